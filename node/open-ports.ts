@@ -47,6 +47,7 @@ import { tunnelsOnDemand } from './network/linux/tunnels-on-demand.ts'
 import { GuestAccess } from './guest-access/guest-access.ts'
 import { carryLogs } from './guest-access/log-carrying.ts'
 import { MovedLogs } from './guest-access/moved-logs.ts'
+import { type ContainerDriver, containerDriver } from './drivers/container/driver.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
 import { snapshotFiles } from './data-folder/snapshot-files.ts'
@@ -154,7 +155,7 @@ async function openAll(
       folder: config.dataDir,
       accelerator: config.driver,
       note,
-      stores,
+      stores: { ...stores, runningGuest: (vm) => container.runningGuest(vm) },
       taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,
@@ -186,7 +187,10 @@ async function openAll(
   const { transport } = network
   const blocks = { lists, work: blockWork }
   const name = `${identity.siteName}/${identity.peerName}`
-  const drivers = new Drivers({ qemu: connectQemu({ transport, clock, dice, blocks }) })
+  const qemu = connectQemu({ transport, clock, dice, blocks })
+  const container: ContainerDriver = containerDriver(qemu, { folder: config.dataDir, stores, taps: routers })
+  closers.push(() => container.close())
+  const drivers = new Drivers({ qemu, container })
   const guests = drivers.access
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })
   carryLogs(drivers.guests, logs)

@@ -53,6 +53,8 @@ export type MachineEvent =
       readonly vm: VmId
       readonly epoch: Epoch
       readonly why: 'shutdown' | 'killed' | 'crashed'
+      /** For people: `its command ended with status 3`. */
+      readonly detail?: string
     }
   /** The guest was paused, or goes on. */
   | { readonly kind: 'changed'; readonly machine: Machine }

@@ -4,12 +4,17 @@ import type { VmId } from '../../protocols/ids.ts'
 /** `namespace`: the path of the network namespace that has it. */
 export type Tap = { readonly name: string; readonly namespace: string }
 
+/** In place of a container's tap, under its name. `end` is the other end of the pair, for the container to take. `address` has a prefix. */
+export type Veth = Tap & { readonly end: string; readonly address: string; readonly gateway: string }
+
 /** A connection from `localAddress` of the host to `address` reaches the card. */
 export type CardPath = { readonly address: string; readonly localAddress: string; readonly network: string }
 
 export type Taps = {
   /** Waits until the router serves the card. @throws Error with the reason why it does not. */
   tapOf(vm: VmId, network: string): Promise<Tap>
+  /** As `tapOf`. Each call makes a new pair, which Linux removes with the container. */
+  vethOf(vm: VmId, network: string): Promise<Veth>
   pathsTo(vm: VmId): CardPath[]
   /** Of all routers, as in /proc/net/dev. */
   counters(): string

@@ -39,7 +39,7 @@ export function noteChange(local: LocalVm, machine: Machine, events: Events): bo
 /** @returns False for the end of another guest than the VM has. */
 export function noteExit(
   local: LocalVm,
-  { epoch, why }: Extract<MachineEvent, { kind: 'exited' }>,
+  { detail, epoch, why }: Extract<MachineEvent, { kind: 'exited' }>,
   host: { readonly isStarted: boolean; readonly isEnding: boolean },
   ports: Ports,
 ): boolean {
@@ -58,10 +58,18 @@ export function noteExit(
     local.hasPoweredOff = true
   // Also the host's out-of-memory killer ends guests.
   if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {
+    if (detail !== undefined) countCrash(local, ports.clock.nowMs())
     const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'
-    noteFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? local.vm, why: cause }, ports)
+    noteFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? local.vm, why: detail ?? cause }, ports)
   }
   return true
+}
+
+/** Crashes that follow each other count as failures in a row, although each start between them has succeeded. */
+function countCrash(local: LocalVm, atMs: number): void {
+  const { crashes } = local
+  local.failures = crashes !== undefined && atMs - crashes.atMs < 2 * BACKOFF_MS.last ? crashes.count : 0
+  local.crashes = { count: Math.min(local.failures + 1, FAILURES_MAX), atMs }
 }
 
 /** An operation has failed, or the guest has crashed. */

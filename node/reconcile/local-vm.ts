@@ -33,6 +33,8 @@ export type LocalVm = {
   /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */
   isRead: boolean
   failures: number
+  /** Of a container, whose start succeeds also when its command fails a moment later. */
+  crashes?: { readonly count: number; readonly atMs: number } | undefined
   failure: Failure | undefined
   retryAtMs: number
   /** The guest shut itself down while it was wanted running. */

@@ -336,6 +336,7 @@ export class Vms {
     if (local === undefined) return
     Object.assign(local, {
       ...NO_FAILURES,
+      crashes: undefined,
       hasPoweredOff: false,
       broughtAs: undefined,
       isStartRequested: true,

@@ -54,8 +54,9 @@ const IDLE_PEER: Uses = {
   'node/{api,api/*,rpc,rpc/operations,status}': 'any peer accepts any command',
   'node/alerts/{alerts,conditions,schedule,services,target,targets}.ts':
     'the rules of alerts, without their adapters',
-  'node/{drivers,drivers/qemu,drivers/qemu/*,guest-access,health,network}':
+  'node/{drivers,drivers/common,drivers/qemu,drivers/qemu/*,guest-access,health,network}':
     'finds its guests at the start, and watches them',
+  'node/drivers/container/{driver,needs}.ts': 'what it has for containers, and the port without its adapter',
   'node/network/linux/{needs,programs,routers-on-demand}.ts':
     'what it has for networks, and the port without its adapter',
   'node/{fleets,images,jobs,moving,pairing,points}':

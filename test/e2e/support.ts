@@ -14,6 +14,7 @@ import type { ErrorEnvelope } from '../../node/control/envelope.ts'
 import type { Method } from '../../node/rpc/operations.ts'
 import { removeGroup } from '../../node/drivers/common/control-group.ts'
 import {
+  type MachineFolder,
   machineFolder,
   type Processes,
   readProcesses,
@@ -251,6 +252,11 @@ export class Mesh {
     await Promise.all(
       this.peers.flatMap(({ folder }) => groupsIn(folder)).map((group) => group.then(removeGroup)),
     )
+    for (const each of this.peers.flatMap(({ folder }) => foldersIn(folder, 'containers'))) {
+      const record = await readRecord(each)
+      if (record !== undefined)
+        await (await import('../../node/drivers/container/start.ts')).clearAway(each, record)
+    }
     await before()
     if (this.#folder !== undefined) rmSync(this.#folder, { recursive: true, force: true })
   }
@@ -280,10 +286,14 @@ export const logOf = ({ config }: Peer): string => config.replace(/yaml$/, 'log'
 
 /** The keepers and guests that a data folder names, dead or alive. */
 export async function machinesIn(folder: string): Promise<Processes[]> {
-  const root = join(folder, 'machines')
-  const found = await Promise.all(names(root).map((vm) => readProcesses(machineFolder(root, vm))))
+  const found = await Promise.all(
+    [...foldersIn(folder, 'machines'), ...foldersIn(folder, 'containers')].map(readProcesses),
+  )
   return found.filter((each) => each !== undefined)
 }
+
+const foldersIn = (folder: string, kind: string): MachineFolder[] =>
+  names(join(folder, kind)).map((vm) => machineFolder(join(folder, kind), vm))
 
 /** Kills the guests and copies of a peer, and their keepers. */
 export async function killGuests({ folder }: Peer): Promise<void> {

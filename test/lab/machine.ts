@@ -28,7 +28,9 @@ const HOLDER = `
 trap '' INT TERM HUP PIPE
 set -e
 echo "$1" >/proc/sys/kernel/hostname
-nsenter --net="$2" mount -t sysfs sys /sys
+nsenter --net="$2" mount -t sysfs sys /mnt
+mount --rbind /sys/fs/cgroup /mnt/fs/cgroup
+mount --move /mnt /sys
 resolver=$(realpath -m /etc/resolv.conf)
 mount -t tmpfs -o mode=755 run /run
 echo "nameserver $3" >/run/.resolver

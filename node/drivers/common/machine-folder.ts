@@ -37,6 +37,8 @@ const recordSchema = z.object({
   qmp: z.string(),
   /** Folder of its control group; empty when it has none. */
   cgroup: z.string(),
+  /** Of a container: the folders of the control groups that have its own processes. */
+  groups: z.array(z.string()).optional(),
   startedAt: z.string(),
   /** Disks that were started before their base was written. */
   served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),

@@ -20,6 +20,7 @@ import { answer } from '../common/waits.ts'
 import { plug } from './hot-plug.ts'
 
 type Options = HypervisorOptions & {
+  /** `runningGuest`: of another driver that shares the disks. */
   readonly stores: Omit<DisksOptions, 'folder'>
   /** Both as in the configuration. */
   readonly listen: readonly string[]
@@ -43,7 +44,7 @@ export async function openQemu(
   const disks = await openDisks({
     ...stores,
     folder: join(folder, 'disks'),
-    runningGuest: guests.runningGuest,
+    runningGuest: async (vm) => (await guests.runningGuest(vm)) ?? stores.runningGuest?.(vm),
   })
   const copiesAt = await openCopies({ machines: join(folder, 'machines'), disks, ports: copyPorts })
   await opened

@@ -15,6 +15,7 @@ import type {
   GuestVm,
   Wire,
 } from '../guest-port.ts'
+import type { Taps } from '../../network/taps.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from '../common/guest-server.ts'
 import { hasEarlierLog, readLog, writeEarlierLog } from '../common/guest-log.ts'
@@ -60,15 +61,23 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       return () => stopping.abort()
     },
     addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), macs), done),
-    connect: (vm, server, timeoutMs, done) => {
-      const card = hypervisor.taps?.pathsTo(vm.id).find(({ network }) => network === server.network)
-      answer(connectServer({ ...server, ...card }, timeoutMs), done)
-    },
-    log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
-    putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
-    hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),
+    ...folderAccess(folderOf, hypervisor.taps),
   }
 }
+
+/** What needs nothing of the guest's process. */
+export const folderAccess = (
+  folderOf: (vm: VmId) => MachineFolder,
+  taps: Taps | undefined,
+): Pick<GuestPort, 'connect' | 'hasEarlierLog' | 'log' | 'putEarlierLog'> => ({
+  connect: (vm, server, timeoutMs, done) => {
+    const card = taps?.pathsTo(vm.id).find(({ network }) => network === server.network)
+    answer(connectServer({ ...server, ...card }, timeoutMs), done)
+  },
+  log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
+  putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
+  hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),
+})
 
 /** The path of its socket. @throws GodwitError GUEST_UNREACHABLE when the guest is off, or was made without this device. */
 async function deviceOf(
@@ -82,13 +91,17 @@ async function deviceOf(
   throw new GodwitError({ code: 'GUEST_UNREACHABLE', vm, what, why: isOff ? 'off' : 'layout' })
 }
 
-/** Guests that an older version has started have no console socket. */
-async function openConsole(folder: MachineFolder, vm: GuestVm): Promise<ConsoleWire> {
+/** Guests that an older version has started have no console socket. @param shown The log as the socket would have sent it. */
+export async function openConsole(
+  folder: MachineFolder,
+  vm: GuestVm,
+  shown = (log: string): string => log,
+): Promise<ConsoleWire> {
   const isOlder = (await readRecord(folder)) !== undefined && !existsSync(folder.socket('console'))
   if (isOlder) return watchLog(folder)
   const socket = await connectTo(await deviceOf(folder, vm, 'console'))
   // What the guest writes from now on waits in the socket, and is in the log as well.
-  const recent = Buffer.from((await readLog(folder, '')).text)
+  const recent = Buffer.from(shown((await readLog(folder, '')).text))
   const wire = wireOf(socket)
   let isFirst = true
   return {

@@ -3,6 +3,8 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { GUEST_DIAL_MS } from '../../../protocols/limits.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import type { Taps } from '../../network/taps.ts'
 import type { GuestPath, GuestVm } from '../guest-port.ts'
 import type { Guest } from './guest.ts'
 import { mayBeGuest, ownAddresses, REASONS } from '../common/guest-server.ts'
@@ -29,17 +31,11 @@ export async function dialGuest(
   const guest = await hypervisor.guestOf(id)
   if (guest === undefined) throw refused('ended')
   const state = dialled.get(guest) ?? watch(guest)
-  const open = async (): Promise<Socket> => {
-    if (path.kind === 'network') {
-      const card = hypervisor.taps?.pathsTo(id).find(({ network }) => network === path.network)
-      if (card === undefined) throw new Error(`its host has no router for ${path.network}`)
-      return connected(card.address, port, card.localAddress)
-    }
-    if (path.kind === 'user') return throughQemu(guest, state, path.card, port)
-    if (mayBeGuest(path.address, ownAddresses())) return connected(path.address, port)
-    throw new Error('it reports an address that no guest can have')
-  }
-  const socket = await open().catch(({ code = '', message }: NodeJS.ErrnoException) => {
+  const opening =
+    path.kind === 'user'
+      ? throughQemu(guest, state, path.card, port)
+      : dialCard(hypervisor.taps, id, path, port)
+  const socket = await opening.catch(({ code = '', message }: NodeJS.ErrnoException) => {
     throw refused(state.hasEnded || guest.process.qmp === undefined ? 'ended' : (REASONS[code] ?? message))
   })
   if (state.hasEnded || socket.destroyed) {
@@ -48,6 +44,21 @@ export async function dialGuest(
   }
   state.sockets.add(socket)
   return socket.once('close', () => state.sockets.delete(socket))
+}
+
+export async function dialCard(
+  taps: Taps | undefined,
+  vm: VmId,
+  path: Exclude<GuestPath, { kind: 'user' }>,
+  port: number,
+): Promise<Socket> {
+  if (path.kind === 'network') {
+    const card = taps?.pathsTo(vm).find(({ network }) => network === path.network)
+    if (card === undefined) throw new Error(`its host has no router for ${path.network}`)
+    return connected(card.address, port, card.localAddress)
+  }
+  if (mayBeGuest(path.address, ownAddresses())) return connected(path.address, port)
+  throw new Error('it reports an address that no guest can have')
 }
 
 /** A guest that has moved away sends no reset, so its connections would hang. */
@@ -66,7 +77,7 @@ async function connected(host: string, port: number, localAddress?: string): Pro
     'error',
     () => {},
   )
-  const timer = setTimeout(() => socket.destroy(late()), GUEST_DIAL_MS)
+  const timer = setTimeout(() => socket.destroy(lateDial()), GUEST_DIAL_MS)
   await once(socket, 'connect').finally(() => clearTimeout(timer))
   return socket
 }
@@ -105,11 +116,11 @@ async function throughQemu(guest: Guest, state: Dialled, card: number, port: num
       if (tcp === undefined && socket.bytesRead === 0) throw new Error('connection refused')
       if (tcp !== 'SYN_SENT') return socket
     }
-    throw late()
+    throw lateDial()
   } catch (error) {
     socket.destroy()
     throw error
   }
 }
 
-const late = (): Error => new Error(`no answer within ${GUEST_DIAL_MS / 1_000} s`)
+export const lateDial = (): Error => new Error(`no answer within ${GUEST_DIAL_MS / 1_000} s`)

@@ -8,14 +8,19 @@ export const LINE_PREFIX = /^(?:\S+: )?qemu-system-\w+: /
 
 type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
 
+export const portInUse = (
+  vm: string,
+  { address, port, protocol }: { address: string; port: number; protocol: string },
+): string =>
+  (address === ''
+    ? `port ${port}/${protocol} of its host is in use`
+    : `port ${port}/${protocol} of its host is in use at ${address}, or that is no address of the host`) +
+  `; \`godwit vm set ${vm} --forward HOSTPORT:PORT\` chooses another`
+
 const ROWS: readonly (readonly [RegExp, Explain])[] = [
   [
     /Could not set up host forwarding rule '(\w+):([\d.]*):(\d+)-/,
-    ([, protocol, address = '', port], vm) =>
-      (address === ''
-        ? `port ${port}/${protocol} of its host is in use`
-        : `port ${port}/${protocol} of its host is in use at ${address}, or that is no address of the host`) +
-      `; \`godwit vm set ${vm} --forward HOSTPORT:PORT\` chooses another`,
+    ([, protocol = '', address = '', port], vm) => portInUse(vm, { protocol, address, port: Number(port) }),
   ],
   [
     /cannot set up guest memory .*Cannot allocate memory/,

@@ -1,5 +1,6 @@
 /** Gives a router's namespace a new holder. Its guests cannot get other taps while they run, so a new namespace would cut them off. */
 import { existsSync, readdirSync, readlinkSync, renameSync } from 'node:fs'
+import { basename } from 'node:path'
 import { NICS_MAX } from '../../../protocols/limits.ts'
 import { textOf } from '../../base/files.ts'
 import { namespaceDescriptor, tapDescriptor } from '../taps.ts'
@@ -29,8 +30,18 @@ function keptByGuest(taps: readonly string[]): string | undefined {
       if (!existsSync(path)) continue
       const tap = /^iff:\s*(\S+)$/m.exec(textOf(`/proc/${pid}/fdinfo/${tapDescriptor(card)}`, 'utf8'))?.[1]
       // Any user can make a tap of that name, but only in a user namespace of their own.
-      if (taps.includes(tap ?? '') && textOf(`/proc/${pid}/uid_map`) === textOf('/proc/self/uid_map'))
+      if (
+        taps.includes(tap ?? namedBy(pid, card)) &&
+        textOf(`/proc/${pid}/uid_map`) === textOf('/proc/self/uid_map')
+      )
         return path
     }
   return undefined
+}
+
+/** In place of a tap, the supervisor of a container has a file of that name. Any user can make one, so only root's count. */
+function namedBy(pid: string, card: number): string {
+  const path = `/proc/${pid}/fd/${tapDescriptor(card)}`
+  const isRoot = /^Uid:\s0\s/m.test(textOf(`/proc/${pid}/status`, 'utf8'))
+  return isRoot && existsSync(path) ? basename(readlinkSync(path)) : ''
 }

@@ -6,8 +6,8 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { overlaps } from '../../../protocols/ipv4.ts'
-import { NETWORK_MTU } from '../../../protocols/networks.ts'
+import { overlaps, rangeOf } from '../../../protocols/ipv4.ts'
+import { gatewayOf, NETWORK_MTU } from '../../../protocols/networks.ts'
 import { textOf } from '../../base/files.ts'
 import { type ProcessId, signalProcess } from '../../base/processes.ts'
 import * as batches from '../render/batches.ts'
@@ -18,7 +18,7 @@ import { routerRuleset } from '../render/router-ruleset.ts'
 import { freeLink, tapOf, VETH, type Wiring, wiringOf } from '../render/wiring.ts'
 import type { RouterPlan } from '../router.ts'
 import { steered } from '../steering.ts'
-import type { Tap } from '../taps.ts'
+import type { Tap, Veth } from '../taps.ts'
 import { keepDnsmasq, replaceFile } from './dnsmasq.ts'
 import { hostBatch, hostDevices, loadRuleset, servedPorts, setSysctl } from './host-network.ts'
 import { replaceLostHolder } from './lost-holder.ts'
@@ -52,6 +52,9 @@ export class LinuxRouter {
   readonly #applied = new Map<string, string>()
   /** Until when, by address. */
   readonly #moved = new Map<string, number>()
+  /** Taps that are to be made again, and whether as a veth. */
+  readonly #renewed = new Map<string, boolean>()
+  readonly #veths = new Set<string>()
   #plan: RouterPlan | undefined
   #namespace: Namespace | undefined
   #routes: RouteTable | undefined
@@ -98,6 +101,20 @@ export class LinuxRouter {
     const { entry: _, ...alone } = steered({ ...this.#plan, cards, routes: {} }, address, to)
     this.#routes?.set(this.#routesOf(alone), batches.routeKeysOf(address))
     this.#plan = steered(this.#plan, address, to)
+  }
+
+  /** Before a guest starts. A container that did not start may have left its pair. */
+  prepare(vm: VmId, isVeth: boolean): void {
+    const tap = tapOf(this.wiring, vm)
+    if (isVeth || this.#veths.has(tap)) this.#renewed.set(tap, isVeth)
+  }
+
+  vethOf(vm: VmId): Veth | undefined {
+    const [tap, card] = [this.tapOf(vm), this.#plan?.cards.find((each) => each.vm === vm)]
+    if (this.#plan === undefined || tap === undefined || card === undefined) return undefined
+    const { subnet } = this.#plan
+    const address = `${card.address}/${rangeOf(subnet).prefix}`
+    return { ...tap, end: batches.endOf(tap.name), address, gateway: gatewayOf(subnet) }
   }
 
   /** Undefined until a guest would find everything that it needs. */
@@ -191,6 +208,8 @@ export class LinuxRouter {
     )
     this.#devices = new Set(links.filter(isUp).map(({ ifname }) => ifname))
     for (const { ifname, qdisc } of links) if (qdisc === 'tbf') this.#applied.set(`rate ${ifname}`, 'unknown')
+    for (const name of this.#devices)
+      if (name.startsWith('tap') && this.counters().includes(batches.endOf(name))) this.#veths.add(name)
     this.#routes = await RouteTable.open(namespace)
     this.#setRoutes()
     return namespace
@@ -255,12 +274,17 @@ export class LinuxRouter {
       const tap = tapOf(this.wiring, card.vm)
       return { tap, rateMbit: card.rateMbit, lines: batches.tapAddresses(tap, subnet, card) }
     })
+    const renewed = new Map(this.#renewed)
+    await this.#removeDevices(
+      [...renewed.keys()].filter((tap) => this.#devices.has(tap)),
+      namespace,
+    )
     const changed = taps.filter(({ lines, tap }) => this.#applied.get(tap) !== lines.join())
     if (changed.length > 0) {
       await namespace.batch(
         'ip',
         changed.flatMap(({ lines, tap }) => [
-          ...(this.#devices.has(tap) ? [] : batches.newTap(tap)),
+          ...(this.#devices.has(tap) ? [] : batches.newTap(tap, renewed.get(tap))),
           ...lines,
         ]),
       )
@@ -277,6 +301,10 @@ export class LinuxRouter {
         this.#devices.add(tap)
       }
       this.#setRoutes()
+    }
+    for (const [tap, isVeth] of renewed) {
+      this.#renewed.delete(tap)
+      if (isVeth) this.#veths.add(tap)
     }
     for (const { rateMbit, tap } of taps) {
       if (rateMbit !== undefined)
@@ -324,6 +352,7 @@ export class LinuxRouter {
     if (names.length === 0) return
     for (const name of names) {
       this.#devices.delete(name)
+      this.#veths.delete(name)
       for (const part of [name, `rate ${name}`]) this.#applied.delete(part)
     }
     this.#setRoutes()

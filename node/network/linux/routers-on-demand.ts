@@ -67,20 +67,23 @@ export function routersOnDemand({
     },
     faults: () => linux?.faults() ?? [],
     close: async () => (await loading?.catch(() => undefined))?.close(),
-    async tapOf(vm, network) {
-      const deadline = performance.now() + PLAN.withinMs
-      while (performance.now() < deadline) {
-        const tap = await linux?.tapOf(vm, network)
-        if (tap !== undefined) return tap
-        await sleep(PLAN.lookMs)
-      }
-      throw new Error(
-        'this host knows no such network, or the VM has no address in it: see `godwit network list`',
-      )
-    },
+    tapOf: (vm, network) => planned(async () => (await linux?.serving(vm, network, false))?.tapOf(vm)),
+    vethOf: (vm, network) => planned(async () => (await linux?.serving(vm, network, true))?.vethOf(vm)),
     pathsTo,
     counters: () => [...(linux?.routers.values() ?? [])].map((router) => router.counters()).join(''),
   }
+}
+
+async function planned<T>(look: () => Promise<T | undefined>): Promise<T> {
+  const deadline = performance.now() + PLAN.withinMs
+  while (performance.now() < deadline) {
+    const tap = await look()
+    if (tap !== undefined) return tap
+    await sleep(PLAN.lookMs)
+  }
+  throw new Error(
+    'this host knows no such network, or the VM has no address in it: see `godwit network list`',
+  )
 }
 
 const answer = <T>(work: Promise<T>, done: Done<T>): void =>

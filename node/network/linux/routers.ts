@@ -5,7 +5,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { whyMalformed } from '../render/plan-check.ts'
 import type { RouterFault, RouterPlan } from '../router.ts'
-import type { CardPath, Tap } from '../taps.ts'
+import type { CardPath } from '../taps.ts'
 import { Forwarding } from './host-network.ts'
 import { whyNoRouters } from './needs.ts'
 import { run, setupFailure } from './programs.ts'
@@ -62,16 +62,17 @@ export class LinuxRouters {
     }))
   }
 
-  /** Undefined while no plan has the card. */
-  async tapOf(vm: VmId, network: string): Promise<Tap | undefined> {
+  /** The router that has made the card's device; undefined while no plan has the card. */
+  async serving(vm: VmId, network: string, isVeth: boolean): Promise<LinuxRouter | undefined> {
     const router = this.routers
       .values()
       .find(({ plan }) => plan?.name === network && plan.cards.some((card) => card.vm === vm))
     if (router === undefined) return undefined
+    router.prepare(vm, isVeth)
     await this.#pass()
     const [tap, fault] = [router.tapOf(vm), this.#faults.find((each) => each.network === network)]
     if (tap === undefined && fault !== undefined) throw fault.error
-    return tap
+    return router
   }
 
   pathsTo(vm: VmId): CardPath[] {

@@ -64,8 +64,10 @@ export const routerEnd = (subnet: string, { host, router }: Wiring): string[] =>
   `route replace default via ${host} dev host`,
 ]
 
-export const newTap = (tap: string): string[] => [
-  `tuntap add ${tap} mode tap vnet_hdr`,
+export const endOf = (tap: string): string => tap.replace('tap', 'end')
+
+export const newTap = (tap: string, isVeth = false): string[] => [
+  isVeth ? `link add ${tap} type veth peer name ${endOf(tap)}` : `tuntap add ${tap} mode tap vnet_hdr`,
   `link set ${tap} address ${GATEWAY_MAC} mtu ${NETWORK_MTU} txqueuelen ${TAP_QUEUE} up`,
 ]
 

@@ -1,0 +1,136 @@
+/** Reaches into a container that runs, through its namespaces. It needs no agent, and no program in the image. */
+import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process'
+import { once } from 'node:events'
+import type { Socket } from 'node:net'
+import type { Readable } from 'node:stream'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { GUEST_DIAL_MS } from '../../../protocols/limits.ts'
+import { runProgram } from '../../base/program.ts'
+import type { Taps } from '../../network/taps.ts'
+import { MIB } from '../../vm/disk-slots.ts'
+import { wrongState } from '../common/failures.ts'
+import { REASONS } from '../common/guest-server.ts'
+import { unlessAborted } from '../common/waits.ts'
+import type { CommandResult, GuestAddress, GuestCommand, GuestPath, GuestVm } from '../guest-port.ts'
+import { dialCard, lateDial } from '../qemu/guest-dial.ts'
+import { userAddress } from './cards.ts'
+import type { Container } from './container.ts'
+import { searchPath } from './needs.ts'
+import { HOME } from './runc-config.ts'
+
+/** Of each stream of a command, as QEMU's agent keeps. */
+const OUTPUT_BYTES_MAX = 16 * MIB
+
+const enter = (args: readonly string[], stdio: StdioOptions): ChildProcess =>
+  spawn('nsenter', args, { stdio, cwd: '/', detached: true, env: { PATH: searchPath() } })
+
+/** With the user, the variables and the confinement of the container's own command. */
+export async function runIn(
+  container: Container,
+  { name }: GuestVm,
+  { args, input, path }: GuestCommand,
+  stopping: AbortSignal,
+): Promise<CommandResult> {
+  if (container.describe().state === 'paused') throw wrongState(name, 'paused', 'given a command')
+  const spaces = `/proc/${container.pid}/ns`
+  const runc = ['runc', `--root=${HOME}/runc`, 'exec', '--ignore-paused', 'it', path, ...args]
+  const child = enter([`--mount=${spaces}/mnt`, `--pid=${spaces}/pid_for_children`, ...runc], 'pipe')
+  child.stdin?.on('error', () => {}).end(input)
+  const streams = Promise.all([firstOf(child.stdout), firstOf(child.stderr)])
+  await unlessAborted(stopping, once(child, 'close')).catch((error: unknown) => {
+    // runc takes 10 MiB outside the container's limit, and a check that hangs is repeated.
+    if (child.pid !== undefined && (child.exitCode ?? child.signalCode) === null)
+      process.kill(-child.pid, 'SIGKILL')
+    throw stopping.aborted ? new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` }) : error
+  })
+  const [output, errors] = await streams
+  const code = child.exitCode ?? 128 + 9
+  const refusal = /^time=\S+ level=error msg="exec failed: (?:.*process: )?(.*)"/.exec(
+    errors.bytes.toString('utf8', 0, 4_096),
+  )?.[1]
+  const result = { code, output: output.bytes, errors: errors.bytes, isCut: output.isCut || errors.isCut }
+  // A program that is not there ends a command as it does in a shell.
+  return code === 255 && refusal
+    ? { ...result, code: 127, errors: Buffer.from(`${refusal.replaceAll('\\"', '"')}\n`) }
+    : result
+}
+
+function firstOf(stream: Readable | null): Promise<{ bytes: Buffer; isCut: boolean }> {
+  const parts: Buffer[] = []
+  let length = 0
+  stream?.on('data', (part: Buffer) => {
+    if (length < OUTPUT_BYTES_MAX) parts.push(part)
+    length += part.length
+  })
+  return new Promise((resolve) =>
+    stream?.on('close', () =>
+      resolve({
+        bytes: Buffer.concat(parts).subarray(0, OUTPUT_BYTES_MAX),
+        isCut: length > OUTPUT_BYTES_MAX,
+      }),
+    ),
+  )
+}
+
+type Link = { readonly address?: string; readonly addr_info: readonly { readonly local: string }[] }
+
+/** They count as an agent's, because a system may give itself any. */
+export async function addressesIn({ home }: Container, macs: readonly string[]): Promise<GuestAddress[]> {
+  const text = await runProgram(['nsenter', `--net=${home}/net`, 'ip', '-json', 'address'], {
+    outputBytesMax: MIB,
+    env: { PATH: searchPath() },
+  })
+  return (JSON.parse(text) as Link[]).flatMap(({ addr_info: all, address: mac = '' }) =>
+    macs.includes(mac)
+      ? all.map(({ local }): GuestAddress => ({ address: local, mac, source: 'agent' }))
+      : [],
+  )
+}
+
+/** @throws GodwitError GUEST_UNREACHABLE */
+export async function dial(
+  container: Container,
+  taps: Taps | undefined,
+  vm: GuestVm,
+  path: GuestPath,
+  port: number,
+): Promise<Socket> {
+  const opening =
+    path.kind === 'user'
+      ? dialInside(container, userAddress(path.card), port)
+      : dialCard(taps, vm.id, path, port)
+  const socket = await opening.catch(({ code, message }: NodeJS.ErrnoException) => {
+    throw new GodwitError({
+      code: 'GUEST_UNREACHABLE',
+      vm: vm.name,
+      what: `port ${port}`,
+      why: REASONS[code ?? message] ?? message,
+    })
+  })
+  container.sockets.add(socket)
+  return socket.once('close', () => container.sockets.delete(socket))
+}
+
+/** It must not read what the server sends first. */
+const DIALER = `
+const socket = net.connect(process.argv[2], process.argv[1], () => process.send('', socket)).pause()
+socket.on('error', ({ code }) => process.send(code))`
+
+/** A card of kind user has no route from the host. So a process in its namespace connects, and hands the socket over. */
+function dialInside({ home }: Container, address: string, port: number): Promise<Socket> {
+  const child = enter(
+    [`--net=${home}/net`, process.execPath, '-e', DIALER, address, String(port)],
+    ['ignore', 'ignore', 'ignore', 'ipc'],
+  )
+  const { promise, reject, resolve } = Promise.withResolvers<Socket>()
+  const timer = setTimeout(() => reject(lateDial()), GUEST_DIAL_MS)
+  child.on('error', reject).on('message', (code: string, socket?: Socket) => {
+    if (socket === undefined) return reject(new Error(code))
+    socket.allowHalfOpen = true
+    resolve(socket.setNoDelay().on('error', () => {}))
+  })
+  return promise.finally(() => {
+    clearTimeout(timer)
+    child.kill('SIGKILL')
+  })
+}

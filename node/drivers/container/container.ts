@@ -1,0 +1,247 @@
+/**
+ * One container that runs. Its supervisor's folder has its mounts, its namespaces and a pipe for orders; its storage daemon has QMP.
+ *
+ * Invariant: outside a hold (hold.ts) its processes are frozen only while it is reported as paused.
+ */
+import { constants } from 'node:fs'
+import { readlink, writeFile } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import { basename, join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { textOf } from '../../base/files.ts'
+import { isAlive } from '../../base/processes.ts'
+import { slotted } from '../../vm/disk-slots.ts'
+import { IMAGE_SLOT } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { qemuFailure } from '../common/failures.ts'
+import {
+  changeRecord,
+  type MachineFolder,
+  type MachineRecord,
+  type Processes,
+} from '../common/machine-folder.ts'
+import { poll, turns, waitFor } from '../common/waits.ts'
+import type { Machine, MachineUsage } from '../guests.ts'
+import type { Preempt } from '../qemu/capture-turns.ts'
+import { releaseDisks, type RunningGuest } from '../qemu/frozen-disks.ts'
+import { GuestProcess } from '../qemu/guest-process.ts'
+import { ServedDisks } from '../qemu/served-disks.ts'
+import { freeze, killGroups, thaw, usageIn } from './groups.ts'
+import { hold } from './hold.ts'
+import { checkRoom, isFull } from './room.ts'
+import { HOME } from './runc-config.ts'
+
+/** For the supervisor to carry out a kill or a reset. A kill writes out what the container has cached. */
+const ORDER_MS = 20_000
+const SECTOR_BYTES = 512
+
+export const homeOf = ({ guest }: Processes): string => `/proc/${guest.pid}/root${HOME}`
+
+type Terms = {
+  readonly folder: MachineFolder
+  readonly record: MachineRecord
+  readonly processes: Processes
+  /** On the file system that has its disks. */
+  readonly disksFolder: string
+  readonly onChange: (machine: Machine) => void
+}
+
+export class Container {
+  readonly process: GuestProcess
+  readonly home: string
+  readonly pid: number
+  /** Connections to it, which would hang after its end. */
+  readonly sockets = new Set<Socket>()
+  /** Why this peer has ended it. */
+  fault: string | undefined
+  readonly #terms: Terms
+  readonly #groups: readonly string[]
+  readonly #slots: readonly number[]
+  readonly #served: ServedDisks
+  readonly #inTurn = turns()
+  #paused: 'operator' | 'disk-full' | undefined
+  #isEnding = false
+  /** A capture of an earlier process of this peer may have left its copies in the daemon. */
+  #isReleased = false
+  #user: string | undefined
+  #preempt: Preempt | undefined
+
+  constructor(terms: Terms) {
+    const { folder, processes, record } = (this.#terms = terms)
+    this.home = homeOf(processes)
+    this.pid = processes.guest.pid
+    this.#groups = record.groups ?? []
+    this.#slots = slotted(specOf({ spec: record.spec ?? '' })).map(({ slot }) => slot)
+    this.#paused = record.paused && 'operator'
+    this.#served = new ServedDisks(record)
+    this.process = new GuestProcess(folder, record, processes, {
+      beforeConnecting: () => this.#served.serve().catch(() => {}),
+      check: () => this.#inTurn(() => this.#check()).catch(() => {}),
+      runStateChanged() {},
+      unwatched: () => {
+        this.#served.close()
+        for (const socket of this.sockets) socket.destroy()
+      },
+    })
+  }
+
+  describe(): Machine {
+    const [{ epoch, spec, vm }, paused] = [this.#terms.record, this.#paused]
+    return {
+      vm,
+      epoch,
+      pid: this.pid,
+      state: paused ? 'paused' : 'running',
+      ...(paused && { paused }),
+      ...(spec && { spec }),
+    }
+  }
+
+  async #check(): Promise<void> {
+    const { qmp } = this.process
+    if (this.#isEnding || qmp === undefined) return
+    const isFullNow = await isFull(this.#terms.disksFolder, this.#paused === 'disk-full')
+    for (const slot of this.#slots)
+      if (Number(textOf(`/sys/fs/ext4/${await this.#deviceOf(slot)}/errors_count`, 'utf8')) > 0) {
+        this.fault = `the file system of disk ${slot} has failed${isFullNow ? ", because its host's disk is full" : ''}; its next start checks it`
+        return void this.kill().catch(() => {})
+      }
+    await this.#setPaused(this.#paused === 'operator' ? 'operator' : isFullNow ? 'disk-full' : undefined)
+    if (this.#user !== undefined) return
+    if (!this.#isReleased) await releaseDisks(qmp)
+    this.#isReleased = true
+    await this.#served.switch(qmp)
+  }
+
+  #deviceOf(slot: number): Promise<string> {
+    return readlink(join(this.home, `device${slot}`)).then(basename, () => 'none')
+  }
+
+  async #setPaused(paused: 'operator' | 'disk-full' | undefined): Promise<void> {
+    const { folder, onChange, record } = this.#terms
+    if (paused === undefined) thaw(this.#groups)
+    else if (!(await freeze(this.#groups)))
+      throw qemuFailure(record.name, 'its processes cannot be frozen now')
+    if (paused === this.#paused) return
+    if ([paused, this.#paused].includes('operator'))
+      await changeRecord(folder, { ...record, paused: paused === 'operator' ? paused : undefined })
+    this.#paused = paused
+    onChange(this.describe())
+  }
+
+  pause(): Promise<void> {
+    return this.#inTurn(() => this.#setPaused('operator'))
+  }
+
+  async resume(): Promise<void> {
+    if (this.#paused !== undefined) await checkRoom(this.#terms.disksFolder)
+    await this.#inTurn(() => this.#setPaused(undefined))
+  }
+
+  /** Its command starts again; mounts and cards stay. */
+  reset(): Promise<void> {
+    const { name } = this.#terms.record
+    return this.#inTurn(async () => {
+      const before = this.#init()
+      await this.#order('reset')
+      await this.#setPaused(undefined)
+      await waitFor(`the reset of ${name}`, ORDER_MS, async () => {
+        if (await this.#hasEnded()) throw qemuFailure(name, 'it has not started again')
+        return ![before, ''].includes(this.#init())
+      })
+    })
+  }
+
+  async powerOff(graceMs: number): Promise<void> {
+    await this.#preempt?.('its shutdown')
+    await this.#inTurn(async () => {
+      await this.#setPaused(undefined)
+      this.#isEnding = true
+    })
+    // One that an earlier process of this peer has started may not take orders yet.
+    let isSent = false
+    await waitFor(`the shutdown of ${this.#terms.record.name}`, graceMs, async () => {
+      isSent ||= await this.#order('stop')
+      return this.#hasEnded()
+    }).finally(() => (this.#isEnding = false))
+  }
+
+  /** The supervisor unmounts the disks, and is killed itself only if that hangs. */
+  async kill(): Promise<void> {
+    this.#isEnding = true
+    const isSent = await this.#order('kill')
+    killGroups(this.#groups)
+    if (isSent) await poll(ORDER_MS, () => this.#hasEnded())
+    await this.process.kill()
+  }
+
+  async #order(word: 'kill' | 'reset' | 'stop'): Promise<boolean> {
+    if (await this.#hasEnded()) return false
+    const flag = constants.O_WRONLY | constants.O_NONBLOCK
+    return writeFile(join(this.home, 'orders'), `${word}\n`, { flag }).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  async #hasEnded(): Promise<boolean> {
+    return !(await isAlive(this.#terms.processes.guest))
+  }
+
+  /** Its first process, by the supervisor's ids. */
+  #init(): string {
+    return textOf(join(this.home, 'started'), 'utf8')
+  }
+
+  async usage(): Promise<MachineUsage> {
+    const devices = await Promise.all(this.#slots.map((slot) => this.#deviceOf(slot)))
+    const disks = devices.map((device) => textOf(`/sys/block/${device}/stat`, 'utf8'))
+    const cards =
+      textOf(`/proc/${this.pid}/root/proc/${this.#init()}/net/dev`, 'utf8').match(/(?<=\beth\d+:).*/g) ?? []
+    const sumOf = (rows: readonly string[], column: number): number =>
+      rows.reduce((sum, row) => sum + Number(row.trim().split(/\s+/)[column] ?? 0), 0)
+    return {
+      vm: this.#terms.record.vm,
+      ...usageIn(this.#groups),
+      diskReadBytes: sumOf(disks, 2) * SECTOR_BYTES,
+      diskWrittenBytes: sumOf(disks, 6) * SECTOR_BYTES,
+      ...(cards.length > 0 && { receivedBytes: sumOf(cards, 0), sentBytes: sumOf(cards, 8) }),
+    }
+  }
+
+  /** Undefined when it has ended. */
+  async accessDisks(): Promise<RunningGuest | undefined> {
+    const { folder, record } = this.#terms
+    const { name } = record
+    await this.process.isReady()
+    const qmp = await this.#inTurn(async () => this.process.qmp)
+    if (qmp === undefined && (await this.#hasEnded())) return undefined
+    if (qmp === undefined) throw qemuFailure(name, 'its storage daemon does not answer')
+    // The capture does that itself.
+    this.#isReleased = true
+    const mounts = this.#slots
+      .filter((slot) => slot !== IMAGE_SLOT)
+      .map((slot) => join(this.home, `disks/${slot}`))
+    return {
+      qmp,
+      name,
+      socket: folder.socket('nbd'),
+      memorySocket: folder.socket('memory'),
+      engine: undefined,
+      lend: async (path, open) => void (await open(path)),
+      use: (by) => {
+        if (this.#user !== undefined) throw new GodwitError({ code: 'BUSY', vm: name, by: this.#user })
+        this.#user = by
+        return () => (this.#user = undefined)
+      },
+      yields: (preempt) => {
+        this.#preempt = preempt
+        return () => (this.#preempt = undefined)
+      },
+      hold: (turn, work) =>
+        this.#inTurn(() =>
+          hold({ name, mounts, groups: this.#groups, isPaused: this.#paused !== undefined }, turn, work),
+        ),
+    }
+  }
+}

@@ -1,0 +1,173 @@
+/**
+ * The containers of this host, as `Guests` of node/drivers/guests.ts with promises. Each has a keeper and a machine folder, as a guest of QEMU.
+ *
+ * Invariant: `exited` is sent only when no process is left in its control groups, and the keeper's lock allows no second start before.
+ */
+import { readdir, rm } from 'node:fs/promises'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { VmId } from '../../../protocols/ids.ts'
+import { isAlive } from '../../base/processes.ts'
+import { WHY_CHARS_MAX, wrongState } from '../common/failures.ts'
+import { messages } from '../common/keeper.ts'
+import {
+  isVmId,
+  type MachineFolder,
+  machineFolder,
+  type MachineRecord,
+  type Processes,
+  readExit,
+  readProcesses,
+  readRecord,
+  revokePermit,
+} from '../common/machine-folder.ts'
+import { turnsByKey, waitFor } from '../common/waits.ts'
+import type { Machine, MachineEvent, MachineUsage } from '../guests.ts'
+import { LOCK_SECONDS, READY_MS } from '../qemu/guest-start.ts'
+import type { QemuMachine } from '../qemu/machine.ts'
+import { Container } from './container.ts'
+import { clearAway, type Host, startContainer } from './start.ts'
+
+type Terms = Host & {
+  readonly folder: string
+  readonly disksFolder: string
+  readonly send: (event: MachineEvent) => void
+}
+
+export class Containers {
+  readonly #terms: Terms
+  readonly #running = new Map<VmId, { readonly container: Container; readonly reported: Promise<void> }>()
+  readonly #starting = new Set<VmId>()
+  readonly #inTurn = turnsByKey<VmId>()
+  #isClosed = false
+
+  constructor(terms: Terms) {
+    this.#terms = terms
+  }
+
+  folderOf(vm: VmId): MachineFolder {
+    return machineFolder(this.#terms.folder, vm)
+  }
+
+  async inspect(): Promise<Machine[]> {
+    const vms = (await readdir(this.#terms.folder)).filter(isVmId).sort()
+    for (const vm of vms)
+      if (!this.#starting.has(vm))
+        await this.#inTurn(vm, () => this.#adopt(vm)).catch((error: Error) =>
+          this.#terms.send({ kind: 'unknown', vm, why: error.message }),
+        )
+    return vms.flatMap((vm) => this.#running.get(vm)?.container.describe() ?? [])
+  }
+
+  async #adopt(vm: VmId): Promise<void> {
+    if (this.#running.has(vm)) return
+    const folder = this.folderOf(vm)
+    const record = await readRecord(folder)
+    // The keeper holds the lock before it writes the processes down.
+    if (record !== undefined)
+      await waitFor(
+        `the start of ${record.name}`,
+        READY_MS,
+        async () => (await readProcesses(folder)) !== undefined || revokePermit(folder, 0),
+      )
+    const processes = await readProcesses(folder)
+    if (processes === undefined || !(await isAlive(processes.guest))) {
+      if (record !== undefined && !(await this.#reportExit(record)))
+        throw new Error('its processes were killed, and have not ended')
+    } else if (record === undefined)
+      throw new Error(
+        `it runs under process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
+      )
+    else this.#watch(record, processes)
+  }
+
+  start(machine: QemuMachine): Promise<Machine> {
+    const { name, vm } = machine
+    return this.#inTurn(vm, async () => {
+      if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
+      this.#starting.add(vm)
+      const { processes, record } = await startContainer(machine, this.folderOf(vm), this.#terms).finally(
+        () => this.#starting.delete(vm),
+      )
+      return this.#watch(record, processes).describe()
+    })
+  }
+
+  #watch(record: MachineRecord, processes: Processes): Container {
+    const { disksFolder, send } = this.#terms
+    const onChange = (machine: Machine): void => send({ kind: 'changed', machine })
+    const container = new Container({
+      folder: this.folderOf(record.vm),
+      record,
+      processes,
+      disksFolder,
+      onChange,
+    })
+    const reported = container.process.ended.then(async () => {
+      // The start of a short command is answered before its end is reported.
+      await nextTurn()
+      // One whose processes hang in the kernel counts as running. Each attempt waits for them.
+      while (!this.#isClosed) if (await this.#reportExit(record, container.fault)) return
+    })
+    this.#running.set(record.vm, { container, reported })
+    if (this.#isClosed) container.process.close()
+    return container
+  }
+
+  async #reportExit(record: MachineRecord, fault?: string): Promise<boolean> {
+    const { epoch, vm } = record
+    const folder = this.folderOf(vm)
+    // The keeper writes the status before it lets go of the lock.
+    await revokePermit(folder, LOCK_SECONDS).catch(() => {})
+    const end = endOf(await readExit(folder), await messages(folder), fault)
+    if (!(await clearAway(folder, record))) return false
+    this.#running.delete(vm)
+    this.#terms.send({ kind: 'exited', vm, epoch, ...end })
+    return true
+  }
+
+  /** After a start in progress has ended. */
+  find(vm: VmId): Promise<Container | undefined> {
+    return this.#inTurn(vm, async () => this.#running.get(vm)?.container)
+  }
+
+  /** Without `graceMs` it is killed. */
+  async end(vm: VmId, graceMs?: number): Promise<void> {
+    const container = await this.find(vm)
+    const reported = this.#running.get(vm)?.reported
+    await (graceMs === undefined ? container?.kill() : container?.powerOff(graceMs))
+    await reported
+  }
+
+  usage(): Promise<MachineUsage[]> {
+    return Promise.all(this.#running.values().map(({ container }) => container.usage()))
+  }
+
+  forget(vm: VmId): Promise<void> {
+    return this.#inTurn(vm, async () => {
+      const folder = this.folderOf(vm)
+      const record = await readRecord(folder)
+      if (this.#running.has(vm) || (record !== undefined && !(await revokePermit(folder, LOCK_SECONDS))))
+        throw wrongState(record?.name ?? vm, 'running', 'forgotten')
+      await rm(folder.path, { recursive: true, force: true })
+    })
+  }
+
+  /** Stops watching the containers, which keep running. */
+  close(): void {
+    this.#isClosed = true
+    for (const { container } of this.#running.values()) container.process.close()
+  }
+}
+
+type End = Pick<Extract<MachineEvent, { kind: 'exited' }>, 'detail' | 'why'>
+
+/** The status of supervisor.pl after a failure. */
+const FAILED = 3
+
+/** @param status There is none when the keeper was killed, or could not write it. */
+function endOf(status: number | undefined, lines: readonly string[], fault: string | undefined): End {
+  const detail = fault ?? (status === FAILED ? lines.at(-1)?.slice(0, WHY_CHARS_MAX) : undefined)
+  if (detail !== undefined) return { why: 'crashed', detail }
+  if (status === 0) return { why: 'shutdown' }
+  return { why: 'killed', detail: `its ${status === undefined ? 'keeper' : 'supervisor'} was killed` }
+}

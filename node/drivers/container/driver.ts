@@ -1,0 +1,112 @@
+/**
+ * runc as a driver (node/drivers/driver.ts), on the disks of QEMU's driver. In the data folder it has `containers/`, with a machine folder
+ * for each. The rest of this folder is loaded when the host has a container, or starts one.
+ */
+import { existsSync, readdirSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import type { Taps } from '../../network/taps.ts'
+import { wrongState } from '../common/failures.ts'
+import { machineFolder } from '../common/machine-folder.ts'
+import { answer, withDone } from '../common/waits.ts'
+import type { Driver } from '../driver.ts'
+import type { GuestPath, GuestPort, GuestVm } from '../guest-port.ts'
+import type { Guests, MachineEvent } from '../guests.ts'
+import type { RunningGuest } from '../qemu/frozen-disks.ts'
+import { folderAccess, openConsole } from '../qemu/guest-access.ts'
+import type { DiskFile, QemuMachine } from '../qemu/machine.ts'
+import type { Container } from './container.ts'
+import type { Containers } from './containers.ts'
+import { whyNoContainers } from './needs.ts'
+import type { SettingsStores } from './settings.ts'
+
+type Options = { readonly folder: string; readonly stores: SettingsStores; readonly taps?: Taps }
+
+export type ContainerDriver = Driver<DiskFile> & {
+  /** For the captures of the shared disks. */
+  runningGuest(vm: VmId): Promise<RunningGuest | undefined>
+  close(): Promise<void>
+}
+
+export function containerDriver(
+  { capture, disks, files }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files'>,
+  { folder: dataDir, stores, taps }: Options,
+): ContainerDriver {
+  const folder = join(dataDir, 'containers')
+  const handlers: ((event: MachineEvent) => void)[] = []
+  const open = async (): Promise<Containers> => {
+    const [{ Containers }, { settingsOf }] = [await import('./containers.ts'), await import('./settings.ts')]
+    return new Containers({
+      folder,
+      ...(taps && { taps }),
+      disksFolder: join(dataDir, 'disks'),
+      settingsOf: (machine) => settingsOf(machine, disks, stores),
+      send: (event) => handlers.forEach((handler) => handler(event)),
+    })
+  }
+  let loaded = existsSync(folder) && readdirSync(folder).length > 0 ? open() : undefined
+  const find = async (vm: VmId): Promise<Container | undefined> => (await loaded)?.find(vm)
+  const needed = async (vm: VmId, wanted: string, name = vm): Promise<Container> =>
+    (await find(vm)) ?? Promise.reject(wrongState(name, 'stopped', wanted))
+  const guests: Guests<DiskFile> = {
+    accelerator: 'none',
+    onEvent: (handler) => void handlers.push(handler),
+    inspect: withDone(async () => (await loaded)?.inspect() ?? []),
+    usage: withDone(async () => (await loaded)?.usage() ?? []),
+    start: withDone(async (machine: QemuMachine) => {
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      return (await (loaded ??= open())).start(machine)
+    }),
+    powerOff: withDone(async (vm: VmId, graceMs: number) => (await loaded)?.end(vm, graceMs)),
+    kill: withDone(async (vm: VmId) => (await loaded)?.end(vm)),
+    forget: withDone(async (vm: VmId) => (await loaded)?.forget(vm)),
+    pause: withDone(async (vm: VmId) => (await needed(vm, 'paused')).pause()),
+    resume: withDone(async (vm: VmId) => (await needed(vm, 'resumed')).resume()),
+    reset: withDone(async (vm: VmId) => (await needed(vm, 'reset')).reset()),
+    wake: (vm, _epoch, done) => answer(Promise.reject(wrongState(vm, 'a container', 'woken')), done),
+  }
+  const access = accessOf(folder, taps, ({ id, name }) => needed(id, 'reached', name))
+  return {
+    guests,
+    disks,
+    ...(capture && { capture }),
+    ...(files && { files }),
+    console: access,
+    health: access,
+    lacks: whyNoContainers,
+    runningGuest: async (vm) => (await find(vm))?.accessDisks(),
+    close: async () => (await loaded)?.close(),
+  }
+}
+
+const accessOf = (
+  folder: string,
+  taps: Taps | undefined,
+  running: (vm: GuestVm) => Promise<Container>,
+): GuestPort => ({
+  ...folderAccess((vm) => machineFolder(folder, vm), taps),
+  console: withDone((vm: GuestVm) =>
+    openConsole(machineFolder(folder, vm.id), vm, (log) => log.replaceAll(/\r?\n/g, '\r\n')),
+  ),
+  screen: withDone(({ name }: GuestVm) =>
+    Promise.reject(
+      new GodwitError({ code: 'USAGE', why: 'a container has no screen', next: `godwit vm console ${name}` }),
+    ),
+  ),
+  run(vm, command, done) {
+    const stopping = new AbortController()
+    answer(
+      import('./access.ts').then(async ({ runIn }) => runIn(await running(vm), vm, command, stopping.signal)),
+      done,
+    )
+    return () => stopping.abort()
+  },
+  addresses: withDone(async (vm: GuestVm, macs: readonly string[]) =>
+    (await import('./access.ts')).addressesIn(await running(vm), macs),
+  ),
+  dial: withDone(async (vm: GuestVm, path: GuestPath, port: number) =>
+    (await import('./access.ts')).dial(await running(vm), taps, vm, path, port),
+  ),
+})

@@ -1,0 +1,129 @@
+/**
+ * The control groups that runc makes for a container: one in version 2, or one in each hierarchy of version 1.
+ *
+ * In version 2 it lies at the root. Below the peer's unit it could have limits only if that unit's own group stayed empty, and systemd
+ * could then not start the peer again. In version 1 they lie below the peer's groups.
+ */
+import { existsSync, readdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { textOf } from '../../base/files.ts'
+import type { ProcessUsage } from '../../base/processes.ts'
+import { ownGroups, removeGroup } from '../common/control-group.ts'
+import { poll } from '../common/waits.ts'
+
+const ROOT = '/sys/fs/cgroup'
+/** Version 2 beside version 1. */
+export const HYBRID = `${ROOT}/unified`
+/** A process freezes when its write to a disk has ended. */
+const FREEZE_MS = 20_000
+
+export type Groups = {
+  /** As runc takes it. */
+  readonly path: string
+  readonly folders: string[]
+  /** Also beside version 1, where it has no limits. */
+  readonly hasV2: boolean
+  readonly countsSwap: boolean
+  /** The peer's group in HYBRID. runc always begins at the root there, so it is shown this group as the root. */
+  readonly hybrid?: string | undefined
+}
+
+export const isUnified = (): boolean => existsSync(join(ROOT, 'cgroup.controllers'))
+
+export function groupsNamed(name: string): Groups {
+  if (isUnified()) return { path: `/${name}`, folders: [join(ROOT, name)], hasV2: true, countsSwap: true }
+  const own = [
+    ...new Set(ownGroups(textOf('/proc/self/mountinfo', 'utf8'), textOf('/proc/self/cgroup', 'utf8'))),
+  ]
+  const hybrid = own.find((folder) => folder.startsWith(HYBRID))
+  return {
+    path: name,
+    hybrid,
+    folders: own.map((folder) => join(folder, name)),
+    hasV2: hybrid !== undefined,
+    countsSwap: fileIn(own, 'memory.memsw.limit_in_bytes') !== undefined,
+  }
+}
+
+const fileIn = (folders: readonly string[], name: string): string | undefined =>
+  folders.map((folder) => join(folder, name)).find((path) => existsSync(path))
+
+const textIn = (folders: readonly string[], name: string): string =>
+  textOf(fileIn(folders, name) ?? '', 'utf8')
+
+/** Version 2 comes first, because a process that it has frozen can still be killed. */
+const FREEZERS = [
+  { name: 'cgroup.freeze', on: '1', off: '0', state: 'cgroup.events', frozen: 'frozen 1' },
+  { name: 'freezer.state', on: 'FROZEN', off: 'THAWED', state: 'freezer.state', frozen: 'FROZEN' },
+] as const
+
+/** Undefined while the container has no groups: between two boots, and at its end. */
+export const freezerOf = (
+  folders: readonly string[],
+): ((typeof FREEZERS)[number] & { path: string }) | undefined =>
+  FREEZERS.map((each) => ({ ...each, path: fileIn(folders, each.name) ?? '' })).find(
+    ({ path }) => path !== '',
+  )
+
+export function isFrozen(folders: readonly string[]): boolean {
+  const freezer = freezerOf(folders)
+  return freezer !== undefined && textIn(folders, freezer.state).includes(freezer.frozen)
+}
+
+/** @returns Whether all its processes stand still. Otherwise all go on. */
+export async function freeze(folders: readonly string[]): Promise<boolean> {
+  const freezer = freezerOf(folders)
+  if (freezer === undefined) return false
+  writeFileSync(freezer.path, freezer.on)
+  await poll(FREEZE_MS, () => isFrozen(folders) || !existsSync(freezer.path))
+  if (isFrozen(folders)) return true
+  thaw(folders)
+  return false
+}
+
+export function thaw(folders: readonly string[]): void {
+  const freezer = freezerOf(folders)
+  if (freezer !== undefined) unlessGone(() => writeFileSync(freezer.path, freezer.off))
+}
+
+/** @returns Whether any process was left in them. */
+export function killGroups(folders: readonly string[]): boolean {
+  const pids = new Set(
+    folders.flatMap(treeOf).flatMap((folder) => textIn([folder], 'cgroup.procs').match(/^[1-9]\d*/gm) ?? []),
+  )
+  for (const pid of pids) unlessGone(() => process.kill(Number(pid), 'SIGKILL'))
+  thaw(folders)
+  return pids.size > 0
+}
+
+/** runc removes them, unless its supervisor was killed. */
+export async function removeGroups(folders: readonly string[]): Promise<void> {
+  for (const folder of folders.flatMap(treeOf)) await removeGroup(folder)
+}
+
+/** The innermost first. A system makes groups of its own. */
+function treeOf(folder: string): string[] {
+  const entries = unlessGone(() => readdirSync(folder, { withFileTypes: true }))
+  if (entries === undefined) return []
+  return [...entries.flatMap((each) => (each.isDirectory() ? treeOf(join(folder, each.name)) : [])), folder]
+}
+
+/** Groups and processes vanish at any moment. */
+function unlessGone<T>(work: () => T): T | undefined {
+  try {
+    return work()
+  } catch {
+    return undefined
+  }
+}
+
+/** Memory is without the cache that Linux would drop first. */
+export function usageIn(folders: readonly string[]): Pick<ProcessUsage, 'cpuSeconds' | 'memoryBytes'> {
+  const number = (name: string, pattern = /(\d+)/): number =>
+    Number(pattern.exec(textIn(folders, name))?.[1] ?? 0)
+  const used = number('memory.current') || number('memory.usage_in_bytes')
+  return {
+    cpuSeconds: number('cpuacct.usage') / 1e9 || number('cpu.stat', /^usage_usec (\d+)/m) / 1e6,
+    memoryBytes: Math.max(0, used - number('memory.stat', /^inactive_file (\d+)/m)),
+  }
+}

@@ -1,0 +1,48 @@
+/** What a host needs to run containers on its own kernel. */
+import { existsSync } from 'node:fs'
+import { release } from 'node:os'
+import { join } from 'node:path'
+import { textOf } from '../../base/files.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+
+/** Each program with its Debian package. */
+const PROGRAMS = {
+  runc: 'runc',
+  'qemu-storage-daemon': 'qemu-system-common',
+  mke2fs: 'e2fsprogs',
+  perl: 'perl-base',
+  ip: 'iproute2',
+  nsenter: 'util-linux',
+  slirp4netns: 'slirp4netns',
+}
+
+export const searchPath = (): string => `${process.env['PATH']}:/usr/sbin:/sbin`
+
+/** With the remedy. Undefined when nothing is missing, also for these cards. */
+export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
+  if (process.getuid?.() !== 0) return 'containers need a peer that runs as root, or `isolation: vm`'
+  // From this version on an overlay takes layers with mapped owners.
+  const [major = 0, minor = 0] = release()
+    .split('.')
+    .map((part) => Number.parseInt(part))
+  if (major * 1_000 + minor < 5_019) return 'containers need Linux 5.19 or later, or `isolation: vm`'
+  const usesDhcp = nics.some(
+    ({ address, address6, kind }) => kind === 'bridge' && (address ?? address6) === undefined,
+  )
+  const folders = searchPath().split(':')
+  const missing = Object.entries({ ...PROGRAMS, ...(usesDhcp && { busybox: 'busybox' }) }).filter(
+    ([program]) => !folders.some((folder) => existsSync(join(folder, program))),
+  )
+  if (missing.length > 0)
+    return `containers need more programs: apt-get install ${missing.map(([, from]) => from).join(' ')}`
+  if (!existsSync('/dev/fuse') || !existsSync('/dev/loop-control'))
+    return 'containers need FUSE and loop devices: modprobe -a fuse loop'
+  const unified = textOf('/sys/fs/cgroup/cgroup.controllers', 'utf8').split(/\s/)
+  const lacking = ['cpu', 'memory', 'pids'].find(
+    (name) => !unified.includes(name) && !existsSync(`/sys/fs/cgroup/${name}/tasks`),
+  )
+  return (
+    lacking &&
+    `containers need the controller ${lacking} in /sys/fs/cgroup: mount it, or boot with cgroup_enable=${lacking}`
+  )
+}

@@ -1,0 +1,124 @@
+/** The config.json of a container, which says what confines it. docs/operations/container-hosts.md describes the same. Pure. */
+import type { ContainerProcess } from '../../vm/container-process.ts'
+import { MIB, type SlottedDisk, slotted } from '../../vm/disk-slots.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import type { MachineConfig } from '../guests.ts'
+import type { Groups } from './groups.ts'
+import { seccompOf } from './seccomp.ts'
+
+/** Empty on the host. Each supervisor mounts a tmpfs there, which the container's root can reach, unlike the data folder. */
+export const HOME = '/run/godwit-container'
+
+/** The host's user and group ids for containers: above those that useradd and Incus give out, and below those of QEMU. */
+export const IDS = { first: 0x4000_0000, size: 2 ** 18, ranges: 2_048 }
+
+/** Processes and threads, for each CPU. A host may have only 32,768 ids. */
+const TASKS_PER_CPU = 2_048
+const CPU_PERIOD_US = 100_000
+/** A host without memory loses a process of a container before a storage daemon or its peer. */
+const OOM_SCORE = 200
+
+/** They count only inside its user namespace. */
+const CAPABILITIES =
+  'CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT'
+const OF_SYSTEMS =
+  'DAC_READ_SEARCH IPC_OWNER NET_ADMIN NET_BROADCAST SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
+
+const MASKED = ['acpi', 'kcore', 'keys', 'latency_stats', 'sched_debug', 'scsi', 'timer_list'].map(
+  (name) => `/proc/${name}`,
+)
+const READ_ONLY = ['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map((name) => `/proc/${name}`)
+
+/** An outer one before those inside it. */
+export const volumesOf = (spec: VmSpec): (SlottedDisk & { mount: string })[] =>
+  slotted(spec)
+    .flatMap(({ mount, ...disk }) => (mount === undefined ? [] : { ...disk, mount }))
+    .toSorted((a, b) => a.mount.length - b.mount.length)
+
+/** @param etc Files of /etc that the host writes. */
+export function runcConfig(
+  { name, spec }: Pick<MachineConfig, 'name' | 'spec'>,
+  { argv, env, system, user, workdir }: ContainerProcess,
+  groups: Groups,
+  etc: readonly string[],
+): object {
+  const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
+    .split(' ')
+    .map((each) => `CAP_${each}`)
+  // The supervisor puts in the range that it has found free.
+  const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
+  const limit = spec.memoryMiB * MIB
+  return {
+    ociVersion: '1.0.2',
+    hostname: name,
+    root: { path: 'root' },
+    process: {
+      args: argv,
+      env,
+      cwd: workdir,
+      user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
+      capabilities: { bounding, ...(user.uid === 0 && { effective: bounding, permitted: bounding }) },
+      oomScoreAdj: OOM_SCORE,
+    },
+    mounts: [
+      ...kernelMounts(limit),
+      ...(system ? systemMounts(groups) : [mount('/sys/fs/cgroup', 'cgroup', `${PLAIN},ro`)]),
+      ...volumesOf(spec).map((volume) => bind(volume.mount, `view${volume.slot}`)),
+      ...etc.map((file) => bind(`/etc/${file}`, `etc/${file}`)),
+    ],
+    linux: {
+      namespaces: [
+        { type: 'user', path: `${HOME}/user` },
+        { type: 'network', path: `${HOME}/net` },
+        ...['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })),
+      ],
+      uidMappings: ids,
+      gidMappings: ids,
+      cgroupsPath: groups.path,
+      resources: {
+        // runc adds null, zero, full, random, urandom, tty and the terminals.
+        devices: [{ allow: false, access: 'rwm' }],
+        memory: { limit, ...(groups.countsSwap && { swap: limit }) },
+        cpu: { quota: spec.cpus * CPU_PERIOD_US, period: CPU_PERIOD_US },
+        pids: { limit: spec.cpus * TASKS_PER_CPU },
+      },
+      sysctl: {
+        'net.ipv4.ip_unprivileged_port_start': '0',
+        'net.ipv4.ping_group_range': `0 ${IDS.size - 1}`,
+      },
+      seccomp: seccompOf(system),
+      // A system could unmount them. Their files belong to the host's root, and that protects them in both kinds.
+      ...(!system && { maskedPaths: [...MASKED, '/sys/firmware'], readonlyPaths: READ_ONLY }),
+    },
+  }
+}
+
+const PLAIN = 'nosuid,noexec,nodev'
+
+const mount = (destination: string, type: string, options: string, source = type): object => ({
+  destination,
+  type,
+  source,
+  options: options.split(','),
+})
+
+/** runc resolves the links in `destination` inside the container's root. */
+const bind = (destination: string, name: string): object =>
+  mount(destination, 'bind', 'bind', `${HOME}/${name}`)
+
+/** Parallel queries of PostgreSQL need a large /dev/shm. What is in it counts as the container's memory. */
+const kernelMounts = (memoryBytes: number): object[] => [
+  mount('/proc', 'proc', PLAIN),
+  mount('/sys', 'sysfs', `${PLAIN},ro`),
+  mount('/dev', 'tmpfs', 'nosuid,mode=755,size=64m'),
+  mount('/dev/pts', 'devpts', 'nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5,max=256'),
+  mount('/dev/shm', 'tmpfs', `${PLAIN},mode=1777,size=${memoryBytes / 2}`),
+  mount('/dev/mqueue', 'mqueue', PLAIN),
+]
+
+/** systemd boots on version 1 of control groups only up to its version 255. */
+const systemMounts = ({ hasV2 }: Groups): object[] => [
+  mount('/sys/fs/cgroup', hasV2 ? 'cgroup2' : 'cgroup', PLAIN),
+  mount('/run', 'tmpfs', 'nosuid,nodev,mode=755'),
+  bind('/dev/console', 'console'),
+]

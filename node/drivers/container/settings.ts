@@ -1,0 +1,40 @@
+/** Reads the settings of a container's image, at the end of its first disk. */
+import { dirname } from 'node:path'
+import { readSettings } from '../../../storage/files/containers/read-settings.ts'
+import {
+  type ContainerSettings,
+  decodeSettings,
+  SETTINGS_BYTES,
+} from '../../../storage/images/container-settings.ts'
+import { IMAGE_SLOT } from '../../vm/runtimes.ts'
+import { qemuFailure, wrongState } from '../common/failures.ts'
+import type { Disks } from '../disks.ts'
+import type { QemuMachine } from '../qemu/machine.ts'
+import { openOverlay } from '../qemu/overlays.ts'
+
+export type SettingsStores = Parameters<typeof readSettings>[0]
+
+/** The store is quicker, but may have dropped the image since the disk was made. */
+export async function settingsOf(
+  { disks: files, name, vm }: QemuMachine,
+  disks: Disks,
+  stores: SettingsStores,
+): Promise<ContainerSettings> {
+  const [disk, file] = [disks.stateOf(vm)?.[IMAGE_SLOT], files[IMAGE_SLOT]]
+  const refusal = qemuFailure(name, 'its first disk is not the image of a container')
+  if (disk === undefined || file === undefined) throw refusal
+  return readSettings(stores, disk.image).catch(async () => {
+    const content = await openOverlay(
+      { path: file.path, bytes: disk.bytes, socket: file.served?.socket },
+      {
+        args: [],
+        contexts: [],
+        place: dirname(dirname(file.path)),
+        inUse: () => wrongState(name, 'running', 'started'),
+      },
+    )
+    const end = Buffer.alloc(SETTINGS_BYTES)
+    await content.read(content.bytes - SETTINGS_BYTES, end).finally(() => content.close())
+    return decodeSettings(end) ?? Promise.reject(refusal)
+  })
+}

@@ -1,0 +1,165 @@
+/**
+ * Starts a container:
+ *
+ *   keeper.sh ──▶ unshare ──▶ supervisor.pl ──▶ qemu-storage-daemon, slirp4netns, udhcpc, and the command that runc leaves behind
+ *
+ * Invariant: when a start fails, nothing of it runs, and nothing will: its permit is withdrawn.
+ */
+import { randomUUID } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { compareEpochs } from '../../../protocols/epoch.ts'
+import { must } from '../../../protocols/outcome.ts'
+import type { ContainerSettings } from '../../../storage/images/container-settings.ts'
+import { textOf } from '../../base/files.ts'
+import { isAlive, signalProcess } from '../../base/processes.ts'
+import { checkBridges } from '../../network/bridges.ts'
+import { macOf } from '../../network/mac.ts'
+import type { Taps } from '../../network/taps.ts'
+import { processOf } from '../../vm/container-process.ts'
+import { slotted } from '../../vm/disk-slots.ts'
+import { writeSpec } from '../../vm/stored-spec.ts'
+import { withoutUserData } from '../../vm/withheld-user-data.ts'
+import { makeGroup, removeGroup } from '../common/control-group.ts'
+import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
+import { messages, startFailure, startKeeper } from '../common/keeper.ts'
+import {
+  closeRecord,
+  type MachineFolder,
+  type MachineRecord,
+  newestEpoch,
+  type Processes,
+  revokePermit,
+  writeRecord,
+} from '../common/machine-folder.ts'
+import { poll } from '../common/waits.ts'
+import { LOCK_SECONDS } from '../qemu/guest-start.ts'
+import { hasDirectIo } from '../qemu/launch.ts'
+import type { QemuMachine } from '../qemu/machine.ts'
+import { servedAmong } from '../qemu/served-disks.ts'
+import { type Card, networkCard, userCard } from './cards.ts'
+import { homeOf } from './container.ts'
+import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
+import { whyNoContainers } from './needs.ts'
+import { planOf, writePlan } from './plan.ts'
+import { IDS } from './runc-config.ts'
+import { checkRoom } from './room.ts'
+
+/** e2fsck and resize2fs take minutes for a large volume, and should not be interrupted. */
+const START_MS = 1_800_000
+/** Killed processes may have to free much memory. */
+const END_MS = 30_000
+/** What the host unmounts later must not stay mounted here. */
+const UNSHARE = ['--mount', '--propagation=slave', '--pid', '--kill-child']
+const SUPERVISOR = join(import.meta.dirname, 'supervisor.pl')
+
+export type Host = {
+  readonly settingsOf: (machine: QemuMachine) => Promise<ContainerSettings>
+  readonly taps?: Taps
+}
+
+/** Resolves once its command has started. That may have ended again. */
+export async function startContainer(
+  machine: QemuMachine,
+  folder: MachineFolder,
+  host: Host,
+): Promise<{ record: MachineRecord; processes: Processes }> {
+  const { epoch, name, spec, vm } = machine
+  await checkStart(machine, folder)
+  const command = must(processOf(await host.settingsOf(machine), { ...spec, name }, spec.cloudInit?.userData))
+  if (Math.max(command.user.uid, ...command.user.groups) >= IDS.size)
+    throw qemuFailure(name, `its user and groups need ids below ${IDS.size}, or \`isolation: vm\``)
+  const cards = await cardsOf(machine, host.taps)
+  const disks = await Promise.all(
+    machine.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
+  )
+  const token = randomUUID()
+  const groupName = `godwit-${vm}-${token.slice(0, 8)}`
+  const groups = groupsNamed(groupName)
+  // In version 1 the keeper stays in the peer's groups, below which runc is to make the container's.
+  const own = isUnified() ? await makeGroup(`${groupName}-keeper`) : { folder: '' }
+  const cgroup = 'folder' in own ? own.folder : ''
+  const record: MachineRecord = {
+    version: 1,
+    vm,
+    name,
+    epoch,
+    qmp: folder.qmp,
+    cgroup,
+    groups: groups.folders,
+    startedAt: new Date().toISOString(),
+    served: servedAmong(disks),
+    spec: writeSpec(withoutUserData(spec)),
+  }
+  try {
+    await writeRecord(folder, record, token)
+    await mkdir(dirname(folder.socket('console')), { recursive: true, mode: 0o700 })
+    const plan = planOf({ ...machine, disks }, { folder, command, cards, groups, arch: process.arch })
+    await writeFile(folder.file('plan'), writePlan(plan), { mode: 0o600 })
+    const args = [...UNSHARE, 'perl', SUPERVISOR, folder.file('plan')]
+    const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'unshare', args })
+    const runs = (): boolean => existsSync(join(homeOf(processes), 'started'))
+    const isOver = await poll(START_MS, async () => runs() || !(await isAlive(processes.guest)))
+    if (runs() || (await messages(folder)).includes('started')) return { record, processes }
+    await signalProcess(processes.guest, 'SIGKILL')
+    throw await startFailure(
+      folder,
+      name,
+      isOver ? 'its supervisor has ended' : `its disks were not ready within ${START_MS / 60_000} minutes`,
+    )
+  } catch (error) {
+    if (await revokePermit(folder, LOCK_SECONDS)) await clearAway(folder, record)
+    throw error
+  }
+}
+
+async function checkStart({ disks, epoch, name, spec }: QemuMachine, folder: MachineFolder): Promise<void> {
+  const lack = whyNoContainers(spec.nics)
+  if (lack !== undefined) throw qemuFailure(name, lack)
+  const foreign = slotted(spec).find(({ mountable }) => mountable !== true)
+  if (foreign !== undefined)
+    throw qemuFailure(
+      name,
+      `its host does not mount disk ${foreign.slot}, which a VM has held or which was imported; \`godwit vm set ${name} --isolation vm\` runs it`,
+    )
+  await checkBridges(spec)
+  await checkRoom(dirname(disks[0]?.path ?? folder.path))
+  await mkdir(folder.path, { recursive: true, mode: 0o700 })
+  if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
+  const newest = await newestEpoch(folder)
+  if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
+}
+
+function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promise<Card[]> {
+  const cards = spec.nics.map(async (written, index): Promise<Card> => {
+    const nic = { ...written, index, mac: written.mac ?? macOf(vm, index) }
+    const { bridge, network } = nic
+    if (network !== undefined) {
+      const refuse = (why: string): Promise<never> =>
+        Promise.reject(qemuFailure(name, `network ${network}: ${why}`))
+      if (taps === undefined) return refuse('this host has no routers')
+      return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
+    }
+    if (bridge === undefined) return userCard(nic)
+    const number = (file: string): number => Number(textOf(`/sys/class/net/${bridge}/${file}`))
+    if (number('mtu') === 0) throw qemuFailure(name, `its host has no bridge ${bridge}`)
+    // Linux removes the port of an earlier start some time after its end.
+    const port = { name: `gwc${randomUUID().slice(-10)}`, untagged: number('bridge/default_pvid') }
+    return { ...nic, mtu: number('mtu'), port }
+  })
+  return Promise.all(cards)
+}
+
+/** After the keeper's child has ended. @returns False while a process of the container is left. */
+export async function clearAway(
+  folder: MachineFolder,
+  { cgroup, groups = [] }: MachineRecord,
+): Promise<boolean> {
+  if (!(await poll(END_MS, () => !killGroups(groups)))) return false
+  await removeGroups(groups)
+  void removeGroup(cgroup)
+  await rm(folder.file('plan'), { force: true }).catch(() => {})
+  await closeRecord(folder)
+  return true
+}

@@ -1,0 +1,297 @@
+# The supervisor of one container. It is process 1 of a namespace that has the container and all its helpers, so none of them outlives
+# it, and neither does a mount. It performs the steps of plan.ts, and then relays the container's output until that has ended. In Perl,
+# because neither sh nor Node has these system calls, and it takes 2 MiB.
+#
+#   perl supervisor.pl PLAN      PLAN has a step on each line: its name and its arguments, with %XX for other bytes than letters
+#
+# It prints `started` once the command runs. Exit status 0: shut down. 137: killed on order. 3: failed; its last line says why.
+use strict;
+
+our (%STEP, %SYS, %HELPERS, $FIRST_ID);
+require($0 =~ s/supervisor\.pl$/mounts.pl/r);
+
+# A log that has reached this replaces LOG.1.
+my $LOG_BYTES_MAX = 2 << 20;
+# Linux drops a signal for which process 1 has no handler. A command that has none after this long is killed.
+my $DEAF_SECONDS = 10;
+my ($O_RDWR, $O_CREAT, $O_NOCTTY, $O_NONBLOCK, $F_SETFL) = (2, 0100, 0400, 04000, 4);
+my ($CLONE_NEWNS, $CLONE_NEWUSER, $CLONE_NEWNET, $MS_BIND) = (0x20000, 0x10000000, 0x40000000, 4096);
+my @RUNC = qw(runc --root runc --log runc.log);
+my (@kept, @groups, @at_boot, $log_path, $log, $listener, $client, $output, $input, @stdio, $is_system);
+
+sub text { open my $in, '<', $_[0] or return ''; local $/; <$in> }
+sub put { my $out; open($out, '>', $_[0]) && print($out $_[1]) && close($out) or die "$_[0]: $!\n" }
+sub nap { select undef, undef, undef, $_[0] }
+sub uptime { (split ' ', text('/proc/uptime'))[0] }
+sub ending { $_[0] & 127 ? 'was killed by signal ' . ($_[0] & 127) : 'ended with status ' . ($_[0] >> 8) }
+sub last_line { (grep /\S/, split /\n/, text($_[0]))[-1] }
+
+sub sys {
+  my ($name, @arguments) = @_;
+  my $result = syscall $SYS{$name}, @arguments;
+  $result >= 0 ? $result : die "$name: $!\n";
+}
+
+# $prepare runs in the child.
+sub spawn {
+  my ($prepare, @command) = @_;
+  my $pid = fork // die "fork: $!\n";
+  return $pid if $pid;
+  $SIG{PIPE} = 'DEFAULT';
+  eval { $prepare->(); exec { $command[0] } @command or die "$command[0]: $!\n" };
+  print STDERR $@;
+  exit 127;
+}
+
+sub output_to { open STDOUT, '>', $_[0]; open STDERR, '>&', STDOUT }
+sub status_of { unlink 'said'; waitpid spawn(sub { output_to('said') }, @_), 0; $? }
+sub run { status_of(@_) == 0 or die "$_[0] " . ending($?) . ': ' . join(' ', split ' ', text('said')) . "\n" }
+sub lost { "its $_[0] " . join(': ', ending($?), $? & 127 ? () : last_line("$_[0].log")) . "\n" }
+
+# Until a helper has made this file. The peer bounds the whole start.
+sub wait_for {
+  until (-e $_[0]) {
+    waitpid($_, 1) > 0 and die lost(delete $HELPERS{$_}) for keys %HELPERS;
+    nap(0.002);
+  }
+}
+
+sub bind_at { sys('mount', @_, 0, $MS_BIND, 0) }
+sub unix_socket { socket my $socket, 1, 1, 0 or die "socket: $!\n"; ($socket, pack 'S Z108', 1, $_[0]) }
+
+%STEP = (%STEP, bind => \&bind_at, run => \&run, file => \&put);
+$STEP{calls} = sub { %SYS = @_ };
+$STEP{groups} = sub { @groups = @_ };
+$STEP{'at-boot'} = sub { push @at_boot, [@_] };
+
+# Keeps a file open under this number.
+$STEP{keep} = sub {
+  my ($number, $path) = @_;
+  open my $file, '<', $path or die "$path: $!\n";
+  sys('dup3', fileno $file, $number + 0, 02000000);
+};
+
+$STEP{home} = sub {
+  my ($path) = @_;
+  mkdir $path;
+  sys('mount', 'godwit', $path, 'tmpfs', 6, 'mode=711,size=8m');
+  chdir $path or die "$path: $!\n";
+};
+
+# Before this step, /proc has the host's process ids.
+$STEP{proc} = sub { sys('mount', 'proc', '/proc', 'proc', 14, 0) };
+
+# Locks two bytes of a file that all peers of the host share: that of the VM, and that of a free range of user ids.
+$STEP{claim} = sub {
+  my ($path, $byte, $first, $size, $count) = @_;
+  sysopen my $file, $path, $O_RDWR | $O_CREAT or die "$path: $!\n";
+  my $F_OFD_SETLK = 37;
+  my $lock = sub { fcntl $file, $F_OFD_SETLK, my $range = pack 's s x4 q q x8', 1, 0, $_[0], 1 };
+  $lock->($count + $byte) or die "this host runs it already, started from another data folder: stop it there first\n";
+  push @kept, $file;
+  $lock->($_) and return $FIRST_ID = $first + $_ * $size for 0 .. $count - 1;
+  die "this host runs $count containers, and has no user ids for more\n";
+};
+
+# Makes `user` and `net`, which the container joins at each boot, and `etc/`, which its root may change.
+$STEP{namespaces} = sub {
+  my ($size) = @_;
+  my $pid = spawn(sub { sys('unshare', $CLONE_NEWUSER | $CLONE_NEWNET); kill 'STOP', $$ }, 'false');
+  waitpid $pid, 2;
+  -e "/proc/$pid" or die "this host allows no user namespace: see sysctl user.max_user_namespaces\n";
+  put("/proc/$pid/${_}_map", "0 $FIRST_ID $size") for qw(uid gid);
+  put($_, ''), bind_at("/proc/$pid/ns/$_", $_) for qw(user net);
+  kill 'KILL', $pid;
+  waitpid $pid, 0;
+  mkdir 'etc';
+  sys('mount', 'godwit', 'etc', 'tmpfs', 6, 'mode=711,size=1m');
+};
+
+$STEP{etc} = sub { put("etc/$_[0]", $_[1]); chmod 0644, "etc/$_[0]"; chown $FIRST_ID, $FIRST_ID, "etc/$_[0]" };
+$STEP{script} = sub { put(@_); chmod 0755, $_[0] };
+$STEP{config} = sub { put('config.json', $_[0] =~ s/"hostID":-1/"hostID":$FIRST_ID/gr) };
+
+# A program without which the container ends. It gets a mount namespace of its own: a storage daemon that was the last process in that of
+# its own disks would unmount them as it dies, and wait for itself.
+$STEP{helper} = sub {
+  my ($name, @command) = @_;
+  $HELPERS{ spawn(sub { sys('unshare', $CLONE_NEWNS); output_to("$name.log") }, @command) } = $name;
+};
+$STEP{wait} = \&wait_for;
+
+# One request to slirp4netns.
+$STEP{ask} = sub {
+  my ($path, $request, $refusal) = @_;
+  my ($socket, $address) = unix_socket($path);
+  # Its socket exists a moment before it listens.
+  for (1 .. 500) { last if connect $socket, $address; nap(0.01) }
+  syswrite $socket, $request;
+  shutdown $socket, 1;
+  <$socket> =~ /"return"/ or die "$refusal\n";
+};
+
+$STEP{console} = sub {
+  ($log_path, my $path) = @_;
+  open $log, '>>', $log_path or die "$log_path: $!\n";
+  unlink $path;
+  ($listener, my $address) = unix_socket($path);
+  bind($listener, $address) && listen($listener, 1) or die "$path: $!\n";
+};
+
+# They belong to the command's user, who may open /dev/stdout again.
+$STEP{pipes} = sub {
+  pipe($stdio[0], $input) && pipe($output, $stdio[1]) or die "pipe: $!\n";
+  chown $FIRST_ID + $_[0], $FIRST_ID, @stdio;
+};
+
+# `console` becomes /dev/console of a system.
+$STEP{terminal} = sub {
+  my ($TIOCSPTLCK, $TIOCGPTN, $number) = (0x40045431, 0x80045430, pack 'i', 0);
+  sysopen $output, '/dev/ptmx', $O_RDWR | $O_NOCTTY or die "/dev/ptmx: $!\n";
+  ioctl $output, $_, $number or die "/dev/ptmx: $!\n" for $TIOCSPTLCK, $TIOCGPTN;
+  my $path = '/dev/pts/' . unpack 'i', $number;
+  sysopen my $terminal, $path, $O_RDWR | $O_NOCTTY or die "$path: $!\n";
+  chown $FIRST_ID, $FIRST_ID, $terminal;
+  put('console', ''), bind_at($path, 'console');
+  ($is_system, $input, @stdio) = (1, $output, $terminal, $terminal);
+};
+
+sub runc {
+  # The container reads its limits in the groups that runc makes.
+  waitpid spawn(sub { umask 022; open STDIN, '<&', $stdio[0]; open $_, '>&', $stdio[1] for \*STDOUT, \*STDERR }, @RUNC, @_), 0;
+  return if $? == 0;
+  my $why = last_line('runc.log') =~ /msg="(?:runc \w+ failed: )?(?:unable to start container process: )?(.*)"/ ? $1 : 'runc ' . ending($?);
+  die 'its command cannot start: ' . ($why =~ s/\\"/"/gr) . "\n";
+}
+
+# Returns the container's process 1, which becomes a child of this one.
+sub boot {
+  run(@$_) for @at_boot;
+  runc($is_system ? 'create' : qw(run --detach), qw(--pid-file init it));
+  if ($is_system) {
+    # Its init may make groups below its own. The files with the limits stay the host's.
+    for my $group (grep { -e "$_/cgroup.controllers" || m{^/sys/fs/cgroup/systemd/} } @groups) {
+      chown $FIRST_ID, $FIRST_ID, map "$group/$_", qw(. cgroup.procs cgroup.threads cgroup.subtree_control tasks);
+    }
+    runc(qw(start it));
+  }
+  text('init') + 0 or die "runc has named no process\n";
+}
+
+# Neither a full disk nor a slow reader holds the container up: they lose output.
+sub relay_output {
+  sysread $output, my $bytes, 65536 or return 0;
+  if (-s $log >= $LOG_BYTES_MAX) {
+    my $next;
+    rename($log_path, "$log_path.1") && open($next, '>>', $log_path) ? ($log = $next) : truncate $log, 0;
+  }
+  syswrite $log, $bytes;
+  syswrite $client, $is_system ? $bytes : $bytes =~ s/\n/\r\n/gr if $client;
+  1;
+}
+
+# A pipe has no line discipline, so its echo is made here.
+sub read_keys {
+  sysread $client, my $keys, 4096 or return undef $client;
+  return $keys if $is_system;
+  $keys =~ s/\r\n?/\n/g;
+  syswrite $client, $keys =~ s/\n/\r\n/gr;
+  $keys;
+}
+
+# Whether it has a handler for the signal, or collects it in another way.
+sub hears {
+  my ($pid, $signal) = @_;
+  text("/proc/$pid/wchan") =~ /sigtimedwait/
+    or grep { hex($_) >> ($signal - 1) & 1 } text("/proc/$pid/status") =~ /^Sig(?:Blk|Cgt):\s*(\w+)/mg;
+}
+
+sub oom_kills { join('', map text($_), map { ("$_/memory.events", "$_/memory.oom_control") } @groups) =~ /^oom_kill (\d+)/m && $1 }
+sub bits_of { my $bits = ''; vec($bits, fileno $_, 1) = 1 for grep $_, @_; $bits }
+
+# Until process 1 has ended. Returns its status and the last order: `stop`, `kill` or `reset`.
+sub watch {
+  my ($init, $orders, $signal) = @_;
+  my ($status, $order, $deaf_at, $keys);
+  while (1) {
+    while ((my $pid = waitpid -1, 1) > 0) {
+      $status = $? if $pid == $init;
+      die lost(delete $HELPERS{$pid}) if $HELPERS{$pid};
+    }
+    # After the wait, because the peer kills right after its order.
+    sysread $orders, my $words, 4096;
+    for (split ' ', $words) {
+      # Many programs take a second signal as the order to give up.
+      next if $order eq 'kill' || $order eq $_;
+      ($order = $_) eq 'stop' ? ($deaf_at = uptime() + $DEAF_SECONDS) : kill 'KILL', $init;
+    }
+    return ($status, $order) if defined $status;
+    # One that has just started gets its handler soon.
+    if ($deaf_at) {
+      if (hears($init, $signal)) { undef $deaf_at } elsif (!$is_system && uptime() > $deaf_at) { kill 'KILL', $init }
+      kill $signal, $init;
+    }
+    my ($readable, $writable) = (bits_of($output, $orders, $listener, !length $keys && $client), bits_of(length $keys && $input));
+    # SIGCHLD ends this wait, unless it came just before.
+    select($readable, $writable, undef, $order ? 0.1 : 2) > 0 or next;
+    relay_output() if vec $readable, fileno $output, 1;
+    $keys = read_keys() if $client && vec $readable, fileno $client, 1;
+    substr $keys, 0, syswrite($input, $keys), '' if length $keys;
+    accept($client, $listener) && fcntl $client, $F_SETFL, $O_NONBLOCK if vec $readable, fileno $listener, 1;
+  }
+}
+
+# Returns the exit status.
+$STEP{supervise} = sub {
+  my ($signal, $out_of_memory) = @_;
+  sys('mknodat', -100, 'orders', 010600, 0);
+  sysopen my $orders, 'orders', $O_RDWR | $O_NONBLOCK or die "orders: $!\n";
+  fcntl $_, $F_SETFL, $O_NONBLOCK for $input, $output;
+  while (1) {
+    my $init = boot();
+    put('started', $init);
+    syswrite STDOUT, "started\n";
+    my ($status, $order) = do { local $SIG{CHLD} = sub { }; watch($init, $orders, $signal + 0) };
+    # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
+    return 137 if $order eq 'kill';
+    return 0 if $order eq 'stop' || $status == 0 || $is_system && $status == 2;
+    if ($order ne 'reset' && !($is_system && $status == 1)) {
+      die 'its command ' . ending($status) . (oom_kills() ? ": $out_of_memory" : '') . "\n";
+    }
+    runc(qw(delete --force it));
+    # A system that reboots at once must not keep its host busy.
+    nap(1) if $order ne 'reset';
+  }
+};
+
+# Also after a step has failed.
+sub clean_up {
+  status_of(@RUNC, qw(delete --force it)) if -e 'runc/it';
+  1 while -e 'orders' && relay_output();
+  unmount_all();
+  # The storage daemon stores its bitmaps now.
+  kill 'TERM', keys %HELPERS;
+  waitpid $_, 0 for keys %HELPERS;
+}
+
+# The keeper's shell has left these ignored, which the container would inherit.
+$SIG{$_} = 'DEFAULT' for qw(INT QUIT);
+$SIG{PIPE} = 'IGNORE';
+%ENV = (PATH => "$ENV{PATH}:/usr/sbin:/sbin", LC_ALL => 'C');
+# The keeper's lock, which children then do not inherit.
+open my $lock, '>>&=', 9;
+my @steps = split /\n/, text($ARGV[0]);
+# It has the values of secrets.
+unlink $ARGV[0];
+my $status;
+my $is_done = eval {
+  for (@steps) {
+    my ($name, @arguments) = map s/%(..)/chr hex $1/ger, split / /, $_, -1;
+    $status = $STEP{$name}->(@arguments);
+  }
+  1;
+};
+my $why = $@;
+eval { clean_up() };
+print STDERR $why;
+exit($is_done ? $status : 3);
