@@ -53,6 +53,7 @@ import { qemuImageReader } from './drivers/qemu/image-reader.ts'
 import { snapshotFiles } from './data-folder/snapshot-files.ts'
 import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
+import type { Driver } from './drivers/driver.ts'
 import { Drivers } from './drivers/drivers.ts'
 import { hostSwitch } from './sleep/host-switch.ts'
 import { answer } from '../storage/images/answer-promise.ts'
@@ -162,6 +163,13 @@ async function openAll(
     },
     closers,
   )
+  const programs: Record<string, Driver> = {}
+  for (const [runtime, program] of Object.entries(config.runtimes)) {
+    const { openProgram } = await import('./drivers/program/driver.ts')
+    const driver = await openProgram({ runtime, program, folder: folder(join('runtimes', runtime)) })
+    closers.push(() => driver.close())
+    programs[runtime] = driver
+  }
   const outside = openMark(config, identity)
   // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
@@ -190,7 +198,7 @@ async function openAll(
   const qemu = connectQemu({ transport, clock, dice, blocks })
   const container: ContainerDriver = containerDriver(qemu, { folder: config.dataDir, stores, taps: routers })
   closers.push(() => container.close())
-  const drivers = new Drivers({ qemu, container })
+  const drivers = new Drivers({ qemu, container, ...programs })
   const guests = drivers.access
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })
   carryLogs(drivers.guests, logs)

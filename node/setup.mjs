@@ -43,6 +43,8 @@ const TOOLS = [
         ['ssh', 'openssh-client'],
         ['psql', 'postgresql-client'],
         ['swtpm', 'swtpm'],
+        ['jq', 'jq'],
+        ['podman', 'podman'],
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
       ]

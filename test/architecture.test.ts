@@ -69,7 +69,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */
 const ADAPTERS =
-  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container)|drivers\/qemu|network\/linux|cli|status|control|proc|packaging))\//
+  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container|contract|program)|drivers\/qemu|network\/linux|cli|status|control|proc|packaging))\//
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {

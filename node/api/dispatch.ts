@@ -10,6 +10,7 @@ import type { Handler } from '../rpc/peer-requests.ts'
 import { HANDLERS } from './handlers.ts'
 import { withCurrent } from './raft-handlers.ts'
 import { followVm } from './vms/search.ts'
+import { refusedForRuntime } from './program-refusals.ts'
 
 type Run = (context: Context, call: Call<never>) => void
 
@@ -24,7 +25,8 @@ export function handlers(
   const handlerFor = (method: string, run: Run): Handler => {
     const row = isMethod(method) ? OPERATIONS[method] : undefined
     return (params, done, hops) => {
-      const failure = row?.changes === false ? undefined : refusal()
+      const failure =
+        (row?.changes === false ? undefined : refusal()) ?? refusedForRuntime(context(), method, params)
       if (failure !== undefined) return done(failed(failure))
       const call = { method, params, done, hops }
       if (row === undefined) run(context(), call)

@@ -45,6 +45,7 @@ import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
 import { PROJECT_COMMANDS } from './commands/project.ts'
 import { RUN } from './commands/run.ts'
 import { VOLUME_COMMANDS } from './commands/volume.ts'
+import { DRIVER_CHECK } from './commands/driver.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -94,6 +95,7 @@ const ROWS: readonly Command[] = [
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
   ...SIGNER_COMMANDS,
+  DRIVER_CHECK,
   ...SIM_COMMANDS,
   ...TOOL_COMMANDS,
 ]
@@ -133,6 +135,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   signer: 'Make and list the keys that sites take commands from',
   project: 'Share the mesh between teams, with quotas',
   operator: 'Manage operators at other machines, and their roles',
+  driver: 'Test programs that run workloads for Godwit',
   sim: 'Simulate your network: what happens when it fails, and what it costs',
   config: 'Show and check the configuration',
 }

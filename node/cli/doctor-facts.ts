@@ -21,6 +21,7 @@ import { within } from '../control/deadline.ts'
 import { networkFacts } from './doctor-networks.ts'
 import { unlessOlder } from './failures.ts'
 import { mainArch, mainProgram } from '../drivers/qemu/architectures.ts'
+import { programAt } from '../drivers/program/calls.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -64,6 +65,12 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }
       return { key, port, isTaken: host.listeners().some((listener) => takes(listener, forward)) }
     }),
+    programs: await Promise.all(
+      Object.entries(config.runtimes).map(async ([runtime, path]) => ({
+        runtime,
+        lacks: (await programAt(path).describe()).lacks,
+      })),
+    ),
     isClockSynchronised,
     disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
     names,

@@ -285,6 +285,13 @@ const ROWS = [
     otherwise: 'auto: KVM if a test guest runs with it, else TCG',
   },
   {
+    key: 'runtimes',
+    flag: 'runtime',
+    kind: 'labels',
+    summary: 'driver programs that specs may name as their runtime, as name=/path/of/program',
+    otherwise: 'none',
+  },
+  {
     key: 'witness',
     kind: 'boolean',
     summary: 'be a witness: vote in the site, and take no VM, copy or replica',

@@ -62,6 +62,9 @@ const mailAddress = z
 /** Each gets a mail of its own. */
 const RECIPIENTS_MAX = 16
 
+/** Every sample of the host names them. */
+const RUNTIMES_MAX = 16
+
 /** Each rule is evaluated every few seconds. */
 const LIMITS_MAX = 32
 const parsed = <T>(parse: (text: string) => T | undefined, otherwise: string) =>
@@ -201,6 +204,22 @@ export const SCHEMAS = {
   billingDay: z.int().min(1).max(28),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
+  runtimes: z
+    .record(
+      z.string(),
+      z
+        .string('must be name=/path/of/program')
+        .max(4_096)
+        .startsWith('/', 'must be the absolute path of a program'),
+    )
+    .refine(
+      (all) =>
+        Object.keys(all).every((name) =>
+          /^(?!(qemu|container)$)[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$/.test(name),
+        ),
+      'a name has up to 32 of a-z, 0-9 and -, and is neither qemu nor container',
+    )
+    .refine((all) => Object.keys(all).length <= RUNTIMES_MAX, `at most ${RUNTIMES_MAX} runtimes`),
   witness: boolean,
   // Systemd forces a shutdown after 30 minutes.
   'hostShutdown.seconds': z.int().min(0).max(1_500),

@@ -276,6 +276,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     guestAccess: 'mesh',
     signers: [],
     driver: 'auto',
+    runtimes: {},
     witness: false,
     'hostShutdown.seconds': 180,
     'hostShutdown.kill': false,

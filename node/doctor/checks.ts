@@ -48,6 +48,8 @@ export type Facts = {
   readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
   /** Names that this host has to resolve. */
   readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
+  /** Of the configuration. */
+  readonly programs?: readonly { readonly runtime: string; readonly lacks: string | null | undefined }[]
   /** Undefined where networks do not matter. */
   readonly networks?: NetworkFacts | undefined
 }
@@ -178,6 +180,16 @@ export const CHECKS: readonly Check[] = [
         ),
       ]
     },
+  },
+  {
+    name: 'runtimes',
+    looksAt: 'whether the driver programs of the configuration answer',
+    judge: ({ programs = [] }) =>
+      programs.length === 0
+        ? [skipped('the configuration names no driver program')]
+        : programs.map(({ lacks, runtime }) =>
+            lacks ? problem(`${runtime}: ${lacks}`, 'godwit driver check PROGRAM') : ok(`${runtime} answers`),
+          ),
   },
   {
     name: 'kvm',

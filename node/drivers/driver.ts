@@ -3,6 +3,7 @@
  *
  * `Handle` is what the driver's disks give to its guests. Nothing else looks into it.
  */
+import type { Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
@@ -39,6 +40,8 @@ export type Driver<Handle = unknown> = {
   readonly lacks?: () => string | undefined
   /** Chunks that its disks contain, and that a move to this host therefore need not send. */
   readonly chunks?: Bases
+  /** For a driver whose guests others can start. Called once, before `inspect`. */
+  readonly follow?: (granted: Granted) => void
 }
 
 /**
@@ -49,3 +52,10 @@ export type Driver<Handle = unknown> = {
  * `moment`: of a recovery point. Such a capture ends with BUSY when a move needs the disks or the guest.
  */
 export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) => void
+
+/** The VMs of this host that name a driver. */
+export type Granted = {
+  vms(): readonly VmId[]
+  /** Undefined without a grant, and for a VM that is deleted. */
+  of(vm: VmId): { readonly epoch: Epoch; readonly spec: string } | undefined
+}

@@ -11,11 +11,11 @@ import { inOrder } from '../base/tasks.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Disks } from './disks.ts'
-import type { Capture, Driver } from './driver.ts'
+import type { Capture, Driver, Granted } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 import type { Pairing } from './pairing.ts'
-import { QEMU, driverOf } from '../vm/runtimes.ts'
+import { QEMU, driverOf, isOfProgram } from '../vm/runtimes.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 
 /** A record, a grant or an offer. */
@@ -55,9 +55,23 @@ export class Drivers {
   }
 
   /** Called once, by reconciliation: it knows the VMs of this host, and the spec under which each is here. */
-  follow<V>(vms: ReadonlyMap<VmId, V>, storedOf: (local: V) => Stored | undefined): void {
+  follow<V>(
+    vms: ReadonlyMap<VmId, V>,
+    storedOf: (local: V) => Stored | undefined,
+    grantOf: Granted['of'] = () => undefined,
+  ): void {
     this.#vms = vms
     this.#storedOf = (vm) => (vms.has(vm) ? storedOf(vms.get(vm) as V) : undefined)
+    for (const driver of this.all) driver.follow?.({ vms: () => this.vmsOf(driver), of: grantOf })
+  }
+
+  /** The workload of a program runs on when its runtime is taken out of the configuration. */
+  whyUnknown(vm: VmId): string | undefined {
+    const stored = this.#storedOf(vm)
+    if (stored === undefined || !isOfProgram(specOf(stored))) return undefined
+    const name = this.#nameOf(stored)
+    const driver = this.#byName.get(name)
+    return driver ? driver.guests.whyUnknown?.(vm) : `the configuration of its host has no runtime ${name}`
   }
 
   /** The VMs for which a driver may have a guest: those that name it, and those that did when it made their disks. */
@@ -122,6 +136,7 @@ function routedGuests(drivers: Drivers): Guests {
       return drivers.main.guests.lacksKvm === true
     },
     inspect: (done) => inOrder(drivers.all, inspect, joined(done)),
+    whyUnknown: (vm) => drivers.whyUnknown(vm),
     usage: (done) => inOrder(all, (each, next: Done<MachineUsage[]>) => each.usage(next), joined(done)),
     onEvent(handler) {
       handlers.push(handler)

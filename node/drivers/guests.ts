@@ -1,5 +1,5 @@
 /**
- * The part of a driver (driver.ts) that starts, finds and ends guests. Every implementation passes test/contracts/hypervisor.ts.
+ * The part of a driver (driver.ts) that starts, finds and ends guests. Every implementation passes contract/cases.ts.
  * It knows nothing of grants: the reconciler (node/reconcile/) checks them before it calls `start`.
  */
 import type { VmId } from '../../protocols/ids.ts'
@@ -58,6 +58,8 @@ export type MachineEvent =
     }
   /** The guest was paused, or goes on. */
   | { readonly kind: 'changed'; readonly machine: Machine }
+  /** A guest that this process has not started, and that `inspect` has not returned. */
+  | { readonly kind: 'found'; readonly machine: Machine }
   /** `inspect` cannot tell whether the VM has a guest, or cannot take charge of it. */
   | { readonly kind: 'unknown'; readonly vm: VmId; readonly why: string }
 
@@ -77,6 +79,8 @@ export type Guests<Handle = unknown> = {
    * Where that is so for single VMs, it sends `unknown` for each of them before `done`.
    */
   inspect(done: Done<Machine[]>): void
+  /** Of a driver that may lose sight of a guest at any time: why it cannot tell now whether the VM has one. */
+  whyUnknown?(vm: VmId): string | undefined
   /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */
   start(machine: MachineConfig<Handle>, done: Done<Machine>): void
   /**

@@ -22,6 +22,7 @@ import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, type FleetKeys, fleetKeys, msOf, outcomeOf } from './template.ts'
 import { withKernel } from '../vm/kernel-disc.ts'
 import { DISKS_MAX } from '../../protocols/limits.ts'
+import { isOfProgram } from '../vm/runtimes.ts'
 
 type Values = SiteRow['values']
 type Refuse = (path: Path, why: string) => void
@@ -119,6 +120,11 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
     refuse(['vm', ...spec.path], spec.why)
     return z.NEVER
   }
+  if (isOfProgram(spec.value))
+    refuse(
+      ['vm', 'runtime'],
+      'a rollout goes back by snapshots, which the workloads of a driver program lack',
+    )
   const timeZone = withDefaults(defaults, cells)['timezone'] || undefined
   if (timeZone !== undefined && !isTimeZone(timeZone))
     refuse(['defaults', 'timezone'], 'must be a time zone: Europe/Berlin')

@@ -7,6 +7,7 @@ import { all } from '../base/tasks.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
 import type { PlanDraft, Step } from '../state/plans.ts'
 import { type Asker, refused, type Scene, type StepKind } from './step-kind.ts'
+import { limitOf } from '../vm/runtime-limits.ts'
 
 type MoveTerms = Omit<Params<'vm.move-batch'>, 'names' | 'isEager'>
 type Movable = { readonly name: string; readonly dependsOn: readonly string[] }
@@ -101,6 +102,8 @@ export const MOVE: StepKind = {
       if (!outcome.ok) return done(outcome)
       const { spec, vm } = outcome.value
       if (plan.drains !== undefined && vm.hostId !== plan.drains) return done(ok(undefined))
+      const why = limitOf(spec, 'move')
+      if (why !== undefined) return done(failed({ code: 'MOVE_REFUSED', vm: vm.name, why }))
       // A host of an earlier version would move it.
       done(spec.policy === 'pinned' ? failed(refusedPinned(vm.name)) : ok(vm.hostId))
     })

@@ -3,6 +3,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import { type Phrase, spelled, type Words } from '../../protocols/phrases.ts'
 import { refusedPinned } from '../../migration/move/mode.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import { limitOf } from '../vm/runtime-limits.ts'
 
 type Asked = { readonly vm: string; readonly host: string }
 type Say = Phrase['say']
@@ -55,6 +56,8 @@ function nextFor(vm: string, { host, why }: Reason): { next?: string } {
 }
 
 export function whyPinned(vm: { readonly name: string; readonly spec: string }): Failure | undefined {
+  const why = limitOf(specOf(vm), 'move')
+  if (why !== undefined) return { code: 'MOVE_REFUSED', vm: vm.name, why }
   return specOf(vm).policy === 'pinned' ? refusedPinned(vm.name) : undefined
 }
 

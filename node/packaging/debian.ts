@@ -105,6 +105,8 @@ function fill(root: string, arch: Arch): void {
     ['fish', 'usr/share/fish/vendor_completions.d/godwit.fish'],
   ] as const)
     copy(join(completion, `godwit.${shell}`), join(root, path), 0o644)
+  for (const name of ['incus', 'pct', 'podman', 'qm'])
+    copy(join(PROJECT, 'docs/examples/runtimes', name), join(root, 'usr/share/godwit/runtimes', name), 0o755)
   write(join(root, 'usr/share/man/man1/godwit.1.gz'), gzipSync(manualPage(), { level: 9 }))
   write(join(root, 'usr/share/doc/godwit/copyright'), COPYRIGHT)
 }
@@ -146,7 +148,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}, ${GUESTS[arch].depends}
 Recommends: ${RECOMMENDS.join(', ')}, ${GUESTS[arch].recommends}
-Suggests: dnsmasq-base, guestfish, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
+Suggests: dnsmasq-base, guestfish, jq, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
 Section: admin
 Priority: optional
 Description: ${about().description}

@@ -7,12 +7,13 @@ import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../v
 import type { Host } from './filters.ts'
 import type { NewSpec, VmSpec } from '../vm/spec.ts'
 import { keyOfLayoutTwo } from '../vm/hardware.ts'
-import { driverOf, QEMU } from '../vm/runtimes.ts'
+import { driverOf, QEMU, isOfProgram } from '../vm/runtimes.ts'
 
 type Layout = NonNullable<VmSpec['machine']>
 
 /** @param latest The newest layout that the peers of other sites know. */
 export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[], latest: Layout): VmSpec {
+  if (isOfProgram(spec)) return { ...spec, cpuModel: BASE_MODEL }
   const all = hosts.filter(hasSay).map(({ published }) => published?.abilities)
   const layout = machine ?? (Math.max(layoutNeededBy(spec), commonLayout(all, latest)) as Layout)
   const hasLevel =

@@ -14,6 +14,7 @@ import { NO_SIZE } from './planner/pieces.ts'
 import type { Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './planner/snapshot.ts'
 import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
+import { isOfProgram } from '../vm/runtimes.ts'
 
 /** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
 const VMS_AT_ONCE = 8
@@ -89,6 +90,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
       ...like,
       ...(like.refusals?.has(host.id) && { refusals: withOwnHost(like.refusals, host, request) }),
       ...(spec.policy === 'pinned' && { stays: 'is pinned', needsNoSpare: true }),
+      ...(isOfProgram(spec) && { stays: 'is run by a driver program', needsNoSpare: true }),
       ...vm,
       ties: [
         ...plannedTies(tiesOf(record)),

@@ -33,6 +33,7 @@ import type { Pull } from '../images/downloads.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
+import { limitOf } from '../vm/runtime-limits.ts'
 
 type Ports = Omit<CapturerPorts, 'vms'> &
   ReceiverPorts &
@@ -111,6 +112,7 @@ export class Points {
 
   /** The VM's own rule, also an empty one, or else that of its site. */
   ruleOf(vm: Pick<Grant, 'spec'>): Protection {
+    if (limitOf(specOf(vm), 'recovery point') !== undefined) return {}
     return specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
   }
 

@@ -4,6 +4,7 @@ import { listed } from '../base/text.ts'
 import type { SurvivalView, VmView } from '../rpc/views.ts'
 import { ADD_WITNESS } from '../vm/copy-advice.ts'
 import type { Known } from './problems.ts'
+import { limitOf } from '../vm/runtime-limits.ts'
 
 type Member = SitePeer & { readonly name: string }
 type Loss = SurvivalView['losses'][number]
@@ -32,8 +33,11 @@ export function survivalOf(known: Known, rooms: Rooms = new Map()): SurvivalView
   const named = (peers: readonly string[]): string =>
     listed(members.filter(({ peer }) => peers.includes(peer)).map(({ name }) => name))
   const unprotected = placed.find(
-    ({ copy, state }) =>
-      state !== 'unknown' && (copy?.isAutomatic !== true || (copy.at === '' && copy.state === 'off')),
+    ({ copy, isolation, runtime, state }) =>
+      limitOf({ runtime, isolation: isolation === 'vm' ? isolation : undefined }, 'synchronous copy') ===
+        undefined &&
+      state !== 'unknown' &&
+      (copy?.isAutomatic !== true || (copy.at === '' && copy.state === 'off')),
   )
   const advice = [
     members.some(({ kind, votes }) => kind === 'remote-witness' && votes) &&

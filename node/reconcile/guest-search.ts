@@ -31,14 +31,14 @@ type Listener = {
 }
 
 export class GuestSearch {
-  readonly #guests: Pick<Guests, 'inspect'>
+  readonly #guests: Pick<Guests, 'inspect' | 'whyUnknown'>
   readonly #tasks: Tasks
   #whyOverdue: string | undefined
   /** Single VMs, with the driver's reason: as the last search has left them, and as the one in progress reports them. */
   #unknown = new Map<VmId, string>()
   #reported = new Map<VmId, string>()
 
-  constructor(tasks: Tasks, guests: Pick<Guests, 'inspect' | 'onEvent'>) {
+  constructor(tasks: Tasks, guests: Pick<Guests, 'inspect' | 'onEvent' | 'whyUnknown'>) {
     this.#guests = guests
     this.#tasks = tasks
     guests.onEvent((event) => {
@@ -48,12 +48,12 @@ export class GuestSearch {
 
   /** Why it is not known whether the VM has a guest. */
   whyUnknown(vm: VmId): string | undefined {
-    return this.#whyOverdue ?? this.#unknown.get(vm)
+    return this.#whyOverdue ?? this.#unknown.get(vm) ?? this.#guests.whyUnknown?.(vm)
   }
 
   /** For an operation that is refused meanwhile. */
   awaitedBy(vm: VmId): string | undefined {
-    return this.whyUnknown(vm) === undefined ? undefined : SEARCH
+    return this.whyUnknown(vm) === undefined ? undefined : (this.#guests.whyUnknown?.(vm) ?? SEARCH)
   }
 
   start(listener: Listener): void {

@@ -134,7 +134,10 @@ export class Vms {
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))
-    drivers.follow(this.#vms, storedSpecOf)
+    drivers.follow(this.#vms, storedSpecOf, (vm) => {
+      const grant = this.grantOf(vm)
+      return grant?.deleting === true || deps.endedUnder(vm) !== undefined ? undefined : grant
+    })
     ports.guests.onEvent(tasks.guard((event) => this.#onEvent(event)))
   }
 
@@ -516,6 +519,10 @@ export class Vms {
 
   #onEvent(event: MachineEvent): void {
     const { clock, events } = this.#ports
+    if (event.kind === 'found') {
+      noteFound(Object.assign(this.#local(event.machine.vm), NO_FAILURES), event.machine, events)
+      this.#deps.changed()
+    }
     if (event.kind === 'changed') {
       const { machine } = event
       // A guest that has arrived is new to this host.

@@ -17,8 +17,8 @@ export type Changes = Readonly<Record<string, unknown>>
 /** cloud-init reads its user data at the first boot alone. */
 const KEPT = ['version', 'cloudInit']
 
-/** Its disks are made for these. */
-const FIXED = ['runtime', 'arch'] as const
+/** Its disks are made for these. Other settings might name another workload, which `vm delete` would then remove. */
+const FIXED = ['runtime', 'arch', 'settings'] as const
 
 const unchangeable = (key: string): Outcome<never> =>
   failed({ code: 'USAGE', why: `${key} of an existing VM cannot be changed: create another VM` })
@@ -63,7 +63,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   })
   if (parsed.ok) {
     const { machine, ...rest } = parsed.value
-    const fixed = FIXED.find((key) => rest[key] !== spec[key])
+    const fixed = FIXED.find((key) => !isDeepStrictEqual(rest[key], spec[key]))
     if (fixed !== undefined) return unchangeable(fixed)
     // Without the key the VM can move to a site of an older version again.
     if (isEmpty(rest.placement)) delete rest.placement

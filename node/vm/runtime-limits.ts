@@ -15,6 +15,14 @@ const LIMITS = {
     process: 'a container has a synchronous copy and automatic failover only with `isolation: vm`',
     program: 'Godwit has none of its disks, so it cannot copy them',
   },
+  move: { program: 'a driver program runs it, and its disks stay on its host' },
+  'recovery point': {
+    program: 'a driver program runs it, so Godwit has none of its disks to save, copy or restore',
+  },
+  'guest access': {
+    program:
+      'a driver program runs it, so Godwit cannot reach into it; use the tools of its runtime on its host',
+  },
 } as const satisfies Record<string, Limit>
 
 /** Undefined when its runtime can do that. */

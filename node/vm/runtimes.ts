@@ -37,3 +37,6 @@ export const runOf = ({ isolation, runtime }: Run): { runtime?: string; isolatio
   ...(runtime && { runtime }),
   ...(isolation && { isolation }),
 })
+
+export const staysOnHost = (spec: Run & { readonly policy: string }): boolean =>
+  spec.policy === 'pinned' || isOfProgram(spec)

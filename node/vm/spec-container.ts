@@ -6,7 +6,7 @@ const WORDS_MAX = 256
 const TEXT_MAX = 8_192
 
 /** YAML reads `5432` and `true` as other types, and a program gets text either way. */
-const word = z.preprocess(
+export const word = z.preprocess(
   (value) => (typeof value === 'boolean' || Number.isSafeInteger(value) ? String(value) : value),
   z
     .string('must be text: put it in quotes')

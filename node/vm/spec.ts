@@ -37,6 +37,7 @@ import { QEMU } from './runtimes.ts'
 import { container } from './spec-container.ts'
 import { checkHardware, withImpliedFirmware } from './hardware.ts'
 import { checkRuntime, withChangesDisk } from './container-spec.ts'
+import { checkProgram, settings } from './program-spec.ts'
 
 export const vmName = plainName
 
@@ -109,7 +110,14 @@ export const storedSpec = z.strictObject({
   uuid: options.uuid.overwrite((uuid) => uuid?.toLowerCase()),
   isolation: options.isolation.overwrite((kind) => (kind === 'process' ? undefined : kind)),
   container: container.optional().describe('what a container runs'),
-  disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
+  settings: settings
+    .optional()
+    .describe('texts for the driver program that `runtime` names; every peer may read them'),
+  disks: z
+    .array(disk)
+    .max(DISKS_MAX)
+    .default([])
+    .describe('disks, the first is booted from; at least one, but none with a driver program'),
   removedDisks: z
     .array(disk)
     .max(DISKS_MAX)
@@ -205,6 +213,7 @@ type Refuse = (path: (string | number)[], message: string) => void
 
 /** Checks that involve more than one key. The operator sees the first refusal. */
 function crossCheck(spec: Written, refuse: Refuse): void {
+  checkProgram(spec, refuse)
   checkRuntime(spec, refuse)
   for (const [index, each] of spec.disks.entries())
     checkDisk(each, (path, message) => refuse(['disks', index, ...path], message))

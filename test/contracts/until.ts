@@ -1,7 +1,6 @@
 /** How a contract suite waits for a condition, in real or virtual time, with a timeout. */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Done, Outcome } from '../../protocols/outcome.ts'
 import type { World } from '../../simulator/world.ts'
 
 export type Until = (condition: () => boolean, ms: number) => Promise<void>
@@ -22,12 +21,4 @@ export const worldUntil =
     assert(condition(), `not within ${ms} virtual ms`)
   }
 
-/** The outcome of a call to a port, which must answer once, and not before the call returns. */
-export async function outcomeOf<T>(until: Until, call: (done: Done<T>) => void): Promise<Outcome<T>> {
-  const answers: Outcome<T>[] = []
-  call((outcome) => answers.push(outcome))
-  assert.equal(answers.length, 0, 'answered before the call returned')
-  await until(() => answers.length > 0, 10_000)
-  assert.equal(answers.length, 1, 'answered twice')
-  return answers[0] as Outcome<T>
-}
+export { outcomeOf } from '../../node/drivers/contract/host.ts'

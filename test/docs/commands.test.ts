@@ -34,6 +34,7 @@ const withSleep: Situation = { lacks: 'a host that can be woken; test/drills/sle
 const withNetwork: Situation = {
   lacks: 'hosts whose networks may be changed; test/drills/network-access.test.ts runs it',
 }
+const withPodman: Situation = { lacks: 'Podman; test/drills/runtimes.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -42,6 +43,8 @@ const withFiles: Situation = {
 const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
   'godwit vm create db --image debian-12 --nic shop --tag db --service orders': withNetwork,
+  'godwit driver check /usr/share/godwit/runtimes/podman --setting image=localhost/web': withPodman,
+  'godwit vm create cache --runtime podman --memory 256MiB --setting image=localhost/web': withPodman,
   'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
   'godwit wait vm/web --for healthy --timeout 10m': withServer,

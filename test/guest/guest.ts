@@ -63,15 +63,7 @@ export async function readCounter(path: string): Promise<number> {
   }
 }
 
-export type Heartbeat = { readonly kind: 'boot' | 'count' | 'off'; readonly count: number }
-
-/** What the guest has said, from lines of its serial log; other lines (the BIOS's) are left out. */
-export function heartbeats(lines: readonly string[]): Heartbeat[] {
-  return lines.flatMap((line) => {
-    const said = /^godwit-guest (?:(boot|off) )?count=(\d+)$/.exec(line.trimEnd())
-    return said === null ? [] : [{ kind: (said[1] ?? 'count') as Heartbeat['kind'], count: Number(said[2]) }]
-  })
-}
+export { type Heartbeat, heartbeats } from '../../node/drivers/contract/host.ts'
 
 function counterSector(count: number): Buffer {
   const sector = Buffer.alloc(SECTOR_BYTES)

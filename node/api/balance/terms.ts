@@ -13,6 +13,7 @@ import { snapshotting } from '../placement/site-snapshot.ts'
 import { hostsWithoutLoad } from '../vms/reachable-hosts.ts'
 import { askProgram, withLoad } from './informed.ts'
 import { hostsOfSite, readLoad } from './load.ts'
+import { staysOnHost } from '../../vm/runtimes.ts'
 
 export type SiteTerms = {
   readonly scores: Map<string, number>
@@ -51,7 +52,7 @@ export function termsFor(
     const site = yield* withLoad(context, yield* snapshotting(context), load)
     const own = site.vms.find(({ id }) => id === asked.id)
     const scores = new Map(candidates.map(({ id }) => [id, CANDIDATE_POINTS + (asked.scores?.get(id) ?? 0)]))
-    const isPinned = request.spec !== undefined && specOf({ spec: request.spec }).policy === 'pinned'
+    const isPinned = request.spec !== undefined && staysOnHost(specOf({ spec: request.spec }))
     return own ? site : { ...site, vms: [...site.vms, { ...asked, scores, needsNoSpare: isPinned }] }
   }
   function* judging(

@@ -323,7 +323,7 @@ function whyNotNow(
   const by = m === undefined ? powerCommands.get(id)?.command : `move ${m}`
   if (by !== undefined) return { code: 'BUSY', vm: name, by }
   if (ports.drivers.namedIn(vm).capture === undefined)
-    return { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
+    return whyPinned(vm) ?? { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }

@@ -19,6 +19,7 @@ import { checkedDisks } from '../vms/creation.ts'
 import { latestLayout, learnHosts } from '../vms/host-abilities.ts'
 import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import { refusesRules } from './rule-checks.ts'
+import { staysOnHost } from '../../vm/runtimes.ts'
 
 export const EXPLANATIONS = {
   'vm.explain'(context, call) {
@@ -37,7 +38,7 @@ export const EXPLANATIONS = {
       learnHosts(context, specOf(vm).placement, (abilities) => {
         // Its own host is judged without it, like the others.
         const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
-        const isPinned = specOf(vm).policy === 'pinned'
+        const isPinned = staysOnHost(specOf(vm))
         const open = hosts.map((host) =>
           isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
         )

@@ -30,6 +30,7 @@ import {
   plain,
   type Request,
 } from './request.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
 
 type Named = { name: string }
 
@@ -107,6 +108,8 @@ export function checkSpec(request: Request, spec: NewSpec, site: string | undefi
       networkNamed(context.agreement.mesh.state, name) ?? refuse({ code: 'NOT_FOUND', what: 'network', name })
     if (!hasProject(request, network)) deny(request, `network ${name} belongs to project ${ownerOf(network)}`)
   }
+  if (rights.project !== undefined && before === undefined && isOfProgram(spec))
+    deny(request, 'the settings of a driver program may name any workload of a host')
   const isNew = (rule: object): boolean =>
     !before?.protect?.backups?.some((each) => isDeepStrictEqual(each, rule))
   if (spec.protect?.backups?.some(isNew))

@@ -7,6 +7,8 @@ import { atSite, SETTLE_MS } from '../forwarding.ts'
 import { namingPeers } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
 const POLL_MS = 100
 
@@ -17,7 +19,8 @@ export const VM_DELETION = {
 function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void {
   const { id, name, host } = vm
   // A reachable host deletes the VM itself, and then nothing of it is left.
-  const force = call.params.force && isHostLost(context, host)
+  const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
+  const force = call.params.force && (isHostLost(context, host) || isRuntimeLost)
   context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {
     if (!outcome.ok) return call.done(outcome)
     if (force) return call.done(ok({ id, name, waitsFor: '' }))

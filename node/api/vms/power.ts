@@ -17,10 +17,14 @@ import { recordWanted, unlessWaiting } from './without-majority.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
 const POLL_MS = 200
 /** For a host that is not connected to this peer, and whose reports may still come through others. */
 const RELAYED_MS = 15_000
+/** A driver program that has failed is asked again within this time. */
+const UNKNOWN_MS = 10_000
 
 export const VM_POWER = {
   'vm.start'(context, call) {
@@ -197,6 +201,10 @@ function untilReached(context: Context, vm: SiteVm, goal: Goal, done: Done<VmVie
     const isPaused = view.state === 'paused' && wanted === 'running'
     if (isReported && (view.state === 'failed' || isPaused))
       return failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
+    if (isHost && view.state === 'unknown' && waitedMs > UNKNOWN_MS && isOfProgram(specOf(vm))) {
+      const why = `${view.why}; the command is recorded, and \`godwit vm show ${vm.name}\` shows when it is done`
+      return failed({ code: 'HYPERVISOR', vm: vm.name, why })
+    }
     if (!isHost && (isHostLost(context, vm.host) || (waitedMs > RELAYED_MS && view.ageMs > RELAYED_MS))) {
       const host = uniqueNameOf(context, vm.host)
       return failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })

@@ -1,4 +1,5 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
+import type { Verdict } from '../../drivers/program/check.ts'
 import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -169,6 +170,7 @@ export const PEERS: Readonly<Record<string, View>> = {
     'found',
     { key: 'next', wide: true, value: (v) => v.next },
   ]),
+  'driver-case': view<Verdict>('case', ['result', 'case', 'why']),
   'alert-delivery': view<DeliveryView>('target', ['target', 'result', 'why']),
   joined: view<{ mesh: string; peer: string; site: string }>('peer', ['peer', 'site', 'mesh']),
 }

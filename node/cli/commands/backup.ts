@@ -12,6 +12,7 @@ import { watch } from '../watch.ts'
 import { VMS } from './arguments.ts'
 import { finish, showStarted } from './job.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
+import { limitOf } from '../../vm/runtime-limits.ts'
 
 const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
 const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
@@ -223,18 +224,22 @@ async function backUp(session: Session): Promise<number> {
   if (every !== undefined || session.has('off'))
     return setRule(session, path, every && { every, keep, drill, check })
   // A mistyped name should not leave a repository behind.
-  await (choice === undefined
-    ? session.get('vm.show', { name })
-    : session.get('point.show', { name, ...choice }))
+  await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
   await open(session, path, true)
   const started = await session.get('backup.create', { path, name, ...choice })
   return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
 }
 
+async function withDisks(session: Session, name: string) {
+  const shown = await session.get('vm.show', { name })
+  const why = limitOf(shown.spec, 'recovery point')
+  return why === undefined ? shown : usage(`${name}: ${why}`)
+}
+
 /** A VM has one rule for each place. */
 async function setRule(session: Session, to: string, terms: object | '' | undefined): Promise<number> {
   const name = session.word('vm')
-  const { protect, spec, vm } = await session.get('vm.show', { name })
+  const { protect, spec, vm } = await withDisks(session, name)
   const others = (protect?.backups ?? []).filter((each) => each.to !== to)
   if (!terms && others.length === (protect?.backups ?? []).length)
     usage(`${vm.name} has no regular backups to ${to}`, `godwit vm show ${name} -o yaml`)

@@ -34,6 +34,8 @@ import { humanBytes } from '../human.ts'
 import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
+import { SETTING_FLAG, settingsOf } from './setting-flag.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -81,6 +83,7 @@ export const vmCreate: Command = {
     VOLUME_FLAG,
     BUS_FLAG,
     ...OPTION_FLAGS,
+    SETTING_FLAG,
     MACHINE_FLAGS.memory,
     MACHINE_FLAGS.cpus,
     MACHINE_FLAGS.nic,
@@ -262,6 +265,7 @@ const SPEC_FLAGS = [
   'firmware',
   'rpo',
   'failover',
+  'setting',
 ] as const
 
 /** From --file. `name`: of the new VM, where the file shows an existing one. */
@@ -330,7 +334,10 @@ async function synchronousRule(session: Session): Promise<object> {
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
   const [images, blank, discs] = [session.list('image'), session.list('disk'), session.list('cdrom')]
-  if (images.length + blank.length + session.list('volume').length === 0)
+  if (
+    images.length + blank.length + session.list('volume').length === 0 &&
+    !isOfProgram({ runtime: session.text('runtime') })
+  )
     usage('--image is missing: a VM needs a disk, or --disk 20GiB for a blank one', 'godwit image list')
   const sizes = session.list('diskSize')
   if (sizes.length > images.length)
@@ -343,6 +350,7 @@ async function fromFlags(session: Session): Promise<object> {
     machine: await machineOf(session),
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
+    settings: settingsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     disks: withBuses<object>(session, [
       ...images.map((image, at) => ({ image, size: sizes[at] })),

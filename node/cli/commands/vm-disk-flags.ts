@@ -85,7 +85,7 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
   const kept = own.filter(
     ({ media, slot = 0 }) => !removed.includes(slot) && (media !== 'cdrom' || disc !== 'none'),
   )
-  if (kept.length === 0) usage(`${spec.name} has to keep one of its disks`)
+  if (kept.length === 0 && own.length > 0) usage(`${spec.name} has to keep one of its disks`)
   const drive = kept.find(({ media }) => media === 'cdrom')
   const image = newImageOf(session, spec)
   const changed = kept.map((disk): Disk => {

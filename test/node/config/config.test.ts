@@ -66,6 +66,7 @@ test('the defaults are valid', async (t) => {
     driver: 'auto',
     placement: { command: [] },
     sleep: { command: [], interface: 'auto', timeoutSeconds: 300, wakeCommand: [] },
+    runtimes: {},
     witness: false,
     hostShutdown: { seconds: 180, kill: false },
     alerts: {

@@ -220,7 +220,7 @@ const faults: [what: string, text: string | Uint8Array, fault: Fault][] = [
     'name: a\ndisks:\n  - media: disk\n',
     at(3, 5, 'disks[0].sizeMiB', 'a disk without an image needs a size'),
   ],
-  ['no disks', 'name: a\ndisks: []\n', at(2, 1, 'disks', 'must have at least 1 entries')],
+  ['no disks', 'name: a\ndisks: []\n', at(2, 1, 'disks', 'a VM needs at least one disk')],
   [
     'a key in capitals',
     'Name: a\ndisks: [{image: x}]\n',

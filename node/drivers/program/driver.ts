@@ -1,0 +1,202 @@
+/**
+ * A program of the operator as a driver (node/drivers/driver.ts). A program sends no events, so it is asked about all its workloads at intervals.
+ *
+ * Invariant: a call that also concerns the guests of other drivers is answered from memory. A program that hangs delays only its own workloads.
+ */
+import { setMaxListeners } from 'node:events'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { writeSpec } from '../../vm/stored-spec.ts'
+import { withDone } from '../common/waits.ts'
+import type { Disks } from '../disks.ts'
+import type { Driver, Granted } from '../driver.ts'
+import type { Guests, MachineConfig, MachineEvent, MachineUsage } from '../guests.ts'
+import { type Program, programAt } from './calls.ts'
+import { openNotes } from './notes.ts'
+import type { Description, Report } from './protocol.ts'
+import { Workload } from './workload.ts'
+
+/** Twice for each reading of the history of load. */
+const LOOK_MS = 5_000
+/** A program that lacks nothing is asked to describe itself once a minute. */
+const DESCRIBE_LOOKS = 12
+
+const PAST = { pause: 'paused', resume: 'resumed', reset: 'reset' } as const
+
+export type ProgramDriver = Driver & {
+  /** Asks the program now. */
+  look(): Promise<void>
+  /** Workloads go on. */
+  close(): Promise<void>
+}
+
+type Options = {
+  readonly runtime: string
+  /** A text is its path. */
+  readonly program: string | Program
+  /** For notes.ts. */
+  readonly folder: string
+  readonly lookMs?: number
+}
+
+export async function openProgram({
+  folder,
+  lookMs = LOOK_MS,
+  runtime,
+  ...given
+}: Options): Promise<ProgramDriver> {
+  const closed = new AbortController()
+  // One for each call in progress.
+  setMaxListeners(0, closed.signal)
+  const program = typeof given.program === 'string' ? programAt(given.program, closed.signal) : given.program
+  const notes = await openNotes(folder)
+  const handlers: ((event: MachineEvent) => void)[] = []
+  const ports = {
+    runtime,
+    program,
+    notes,
+    emit: (event: MachineEvent) => handlers.forEach((each) => each(event)),
+  }
+  const workloads = new Map([...notes.found].map(([vm, note]) => [vm, new Workload(vm, note, ports)]))
+  let granted: Granted | undefined
+  let description: Description | undefined
+  let looks = 0
+
+  function workloadOf(vm: VmId, { epoch, spec }: Pick<Workload['note'], 'epoch' | 'spec'>): Workload {
+    const workload =
+      workloads.get(vm) ?? new Workload(vm, { epoch, spec, isMade: false, isAlive: false }, ports)
+    workloads.set(vm, workload)
+    return workload
+  }
+
+  /** What Godwit did not make is none of its business once its VM is deleted. */
+  const isManaged = ({ note, vm }: Workload): boolean =>
+    note.isMade || granted === undefined || granted.of(vm) !== undefined
+
+  /** Also those that this host has never started: they may run all the same. */
+  function managed(): Workload[] {
+    for (const vm of granted?.vms() ?? []) {
+      const grant = granted?.of(vm)
+      if (grant === undefined) continue
+      const workload = workloadOf(vm, grant)
+      // Under an older epoch one that is started from outside would be killed.
+      if (!workload.note.isAlive) workload.note = { ...workload.note, epoch: grant.epoch }
+    }
+    return [...workloads.values()].filter(isManaged)
+  }
+
+  async function look(): Promise<void> {
+    const [asked, atMs] = [managed(), performance.now()]
+    if (asked.length === 0) return
+    const reports = await program.inspect(asked.map(({ subject }) => subject))
+    const isCurrent = (each: Workload): boolean =>
+      !closed.signal.aborted && workloads.get(each.vm) === each && isManaged(each)
+    await Promise.all(asked.map(async (each, at) => isCurrent(each) && each.see(reports[at] as Report, atMs)))
+  }
+
+  let round: Promise<unknown> | undefined
+  function lookUnlessBusy(): void {
+    if (round !== undefined) return
+    const isDue = looks++ % DESCRIBE_LOOKS === 0 || Boolean(description?.lacks)
+    const describe = async (): Promise<unknown> => isDue && (description = await program.describe())
+    round = Promise.all([look(), describe()]).finally(() => (round = undefined))
+  }
+  let timer: NodeJS.Timeout | undefined
+
+  const change = (verb: keyof typeof PAST): Guests['pause'] =>
+    withDone(async (vm: VmId) => {
+      const workload = workloads.get(vm)
+      if (workload?.machine === undefined)
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: PAST[verb] })
+      if (verb !== 'resume' && description && !description.lacks && !description.can.includes(verb))
+        throw new GodwitError({ code: 'UNSUPPORTED', what: `${verb} with runtime ${runtime}` })
+      await workload.change(verb)
+    })
+
+  const guests: Guests = {
+    accelerator: 'none',
+    // The workloads of an earlier process of this peer are unknown at first, and come as events.
+    inspect: withDone(async () => {
+      if (timer === undefined) {
+        for (const each of managed())
+          each.report ??= { id: each.vm, state: 'unknown', why: 'it has not answered yet' }
+        timer = setInterval(lookUnlessBusy, lookMs).unref()
+        lookUnlessBusy()
+      }
+      return [...workloads.values()].flatMap(({ machine }) => machine ?? [])
+    }),
+    whyUnknown(vm) {
+      const workload = workloads.get(vm)
+      if (workload?.report?.state !== 'unknown' || !isManaged(workload)) return undefined
+      return `runtime ${runtime}: ${workload.report.why || 'it does not know the state'}`
+    },
+    usage: withDone(async () => [...workloads.values()].flatMap(usageOf)),
+    onEvent: (handler) => void handlers.push(handler),
+    start: withDone((config: MachineConfig) =>
+      workloadOf(config.vm, { ...config, spec: writeSpec(config.spec) }).start(config),
+    ),
+    powerOff: withDone(async (vm: VmId, graceMs: number) => workloads.get(vm)?.powerOff(graceMs)),
+    kill: withDone(async (vm: VmId) => {
+      const workload = workloads.get(vm)
+      return workload && isManaged(workload) ? workload.kill() : workload?.release()
+    }),
+    pause: change('pause'),
+    resume: change('resume'),
+    reset: change('reset'),
+    wake: (_vm, _epoch, done) => unsupported(done),
+    forget: withDone(async (vm: VmId) => {
+      workloads.get(vm)?.refuseIfAlive('deleted')
+      if (workloads.delete(vm)) await notes.write(vm, undefined)
+    }),
+  }
+  return {
+    guests,
+    disks: { ...NO_DISKS, remove: withDone(async (vm: VmId) => workloads.get(vm)?.remove()) },
+    lacks: () => description?.lacks ?? undefined,
+    follow: (vms) => void (granted = vms),
+    look,
+    async close() {
+      clearInterval(timer)
+      closed.abort()
+      await round
+    },
+  }
+}
+
+function usageOf({ machine, report, vm }: Workload): MachineUsage[] {
+  if (machine === undefined || machine.state !== report?.state) return []
+  return [
+    {
+      vm,
+      cpuSeconds: report.cpuSeconds ?? 0,
+      memoryBytes: report.memoryBytes ?? 0,
+      diskReadBytes: report.diskReadBytes ?? 0,
+      diskWrittenBytes: report.diskWrittenBytes ?? 0,
+    },
+  ]
+}
+
+const unsupported = withDone((..._: unknown[]) =>
+  Promise.reject(new GodwitError({ code: 'UNSUPPORTED', what: 'that with a driver program' })),
+)
+const nothing = withDone(async (..._: unknown[]) => undefined)
+
+/** A spec without disks always has all of them. */
+const NO_DISKS: Omit<Disks, 'remove'> = {
+  prepare: (_vm, _state, done) => withDone(async () => [])(done),
+  madeFrom: () => [],
+  has: () => false,
+  neededImages: () => [],
+  keptCopies: () => [],
+  stateOf: () => undefined,
+  originOf: () => undefined,
+  renewalOf: () => undefined,
+  variables: nothing,
+  unstage: nothing,
+  dropKeptCopy: nothing,
+  change: (_vm, _changes, done) => unsupported(done),
+  stage: (_vm, _state, done) => unsupported(done),
+  archive: unsupported,
+  captureKept: unsupported,
+  keptCopyBytes: unsupported,
+}

@@ -1,0 +1,238 @@
+/**
+ * One workload of a driver program: its power, and what each report of the program means for it.
+ *
+ * Invariants: only a report changes its state, never the success of a verb. `remove` is called only for what `create` has made.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { turns, within } from '../common/waits.ts'
+import type { Machine, MachineConfig, MachineEvent } from '../guests.ts'
+import type { Program } from './calls.ts'
+import type { Note, Notes } from './notes.ts'
+import { type Report, type Subject, subjectOf, type Verb } from './protocol.ts'
+
+/** Between two looks at a workload that shuts down. */
+const ENDING_MS = 500
+/** A workload that is still booting misses the request. */
+const STOP_AGAIN_MS = 10_000
+
+type Ports = {
+  readonly runtime: string
+  readonly program: Program
+  readonly notes: Notes
+  emit(event: MachineEvent): void
+}
+
+const isAlive = ({ state }: Report): boolean => state === 'running' || state === 'paused'
+
+export class Workload {
+  readonly vm: VmId
+  note: Note
+  machine: Machine | undefined
+  /** The newest. */
+  report: Report | undefined
+  readonly #ports: Ports
+  readonly #inTurn = turns()
+  /** A report that was asked for before this is outdated. Infinite while a verb takes the workload through other states. */
+  #knownAtMs = 0
+  /** The end that this host has asked for. */
+  #ending: 'shutdown' | 'killed' | undefined
+  #stopping: { readonly call: Promise<void>; readonly abort: AbortController } | undefined
+
+  constructor(vm: VmId, note: Note, ports: Ports) {
+    this.vm = vm
+    this.note = note
+    this.#ports = ports
+  }
+
+  get subject(): Subject {
+    return subjectOf(this.vm, specOf(this.note))
+  }
+
+  /** Applies a report, and sends the event that follows from it. */
+  async see(report: Report, askedAtMs: number): Promise<void> {
+    if (askedAtMs < this.#knownAtMs) return
+    const { machine: before, report: last, vm } = this
+    this.#knownAtMs = askedAtMs
+    this.report = report
+    if (report.state === 'unknown') return
+    if (isAlive(report)) {
+      if (before?.state === report.state) return
+      this.machine = this.#machineIn(report)
+      this.#ports.emit({ kind: before === undefined ? 'found' : 'changed', machine: this.machine })
+      return this.#noteAlive(true)
+    }
+    // A workload that reboots is off for a moment. Taken for a shutdown, that would keep it off.
+    const mayReboot = before !== undefined && this.#ending === undefined && last?.state !== report.state
+    if (mayReboot || !this.note.isAlive) return
+    // One that ended while no peer ran may have lost its power with the host.
+    const why = this.#ending ?? (before === undefined || report.state === 'crashed' ? 'crashed' : 'shutdown')
+    this.machine = this.#ending = undefined
+    const noted = this.#noteAlive(false)
+    this.#ports.emit({ kind: 'exited', vm, epoch: this.note.epoch, why })
+    return noted
+  }
+
+  /** Takes over one that runs already. */
+  start({ epoch, spec }: MachineConfig): Promise<Machine> {
+    return this.#unobserved(async () => {
+      this.refuseIfAlive('started')
+      if (compareEpochs(epoch, this.note.epoch) < 0) {
+        const [expected, found] = [printEpoch(epoch), printEpoch(this.note.epoch)]
+        throw new GodwitError({ code: 'STALE', what: `the epoch of ${spec.name}`, expected, found })
+      }
+      await this.#stopping?.call.catch(() => {})
+      // First, so that a full disk fails before anything is made.
+      await this.#write({ epoch, spec: writeSpec(spec) })
+      let report = await this.#ask()
+      if (report.state === 'absent') {
+        await this.#order('create')
+        await this.#write({ isMade: true })
+      }
+      if (!isAlive(report)) report = await this.#order('start').then(() => this.#ask())
+      if (!isAlive(report)) throw this.#unchanged('start', report)
+      this.report = report
+      this.#ending = undefined
+      await this.#noteAlive(true)
+      return (this.machine = this.#machineIn(report))
+    })
+  }
+
+  async powerOff(graceMs: number): Promise<void> {
+    if (this.machine === undefined) return
+    this.#ending ??= 'shutdown'
+    let isOver = false
+    const goesOn = (): boolean => this.#ending !== undefined && !isOver
+    const isAwaited = (): boolean => this.#ending === 'shutdown'
+    await within(`the shutdown of ${this.subject.name}`, graceMs, async () => {
+      if (this.machine?.state === 'paused') await this.change('resume')
+      for (let againAtMs = 0; goesOn();) {
+        const isDue = isAwaited() && performance.now() >= againAtMs
+        if (isDue) againAtMs = performance.now() + STOP_AGAIN_MS
+        await this.#lookAfter(isDue ? this.#stop() : sleep(ENDING_MS), isAwaited)
+      }
+    }).finally(() => (isOver = true))
+  }
+
+  kill(): Promise<void> {
+    return this.#inTurn(async () => {
+      if (this.machine === undefined) return
+      this.#ending = 'killed'
+      this.#stopping?.abort.abort()
+      try {
+        const report = await this.#lookAfter(this.#order('kill'), () => this.machine !== undefined)
+        if (isAlive(report)) throw this.#unchanged('kill', report)
+      } finally {
+        // A shutdown that is still awaited goes on.
+        if (this.machine !== undefined) this.#ending = 'shutdown'
+      }
+    })
+  }
+
+  async change(verb: 'pause' | 'resume' | 'reset'): Promise<void> {
+    const wanted = verb === 'pause' ? 'paused' : 'running'
+    if (verb === 'reset') await this.change('resume')
+    else if (this.machine?.state === wanted) return
+    const report = await this.#lookAfter(
+      this.#unobserved(() => this.#order(verb)),
+      () => true,
+    )
+    if (report.state !== wanted) throw this.#unchanged(verb, report)
+  }
+
+  remove(): Promise<void> {
+    return this.#unobserved(async () => {
+      if (!this.note.isMade) return
+      this.refuseIfAlive('deleted')
+      let report = await this.#ask()
+      if (report.state !== 'absent') report = await this.#order('remove').then(() => this.#ask())
+      if (report.state !== 'absent') throw this.#unchanged('remove', report)
+      await this.#write({ isMade: false })
+    })
+  }
+
+  /** Leaves it as it is, and ends the wait for its shutdown. */
+  release(): void {
+    this.machine = this.#ending = undefined
+  }
+
+  refuseIfAlive(wanted: string): void {
+    if (this.machine !== undefined)
+      throw new GodwitError({
+        code: 'ILLEGAL_STATE',
+        vm: this.subject.name,
+        state: this.machine.state,
+        wanted,
+      })
+  }
+
+  /** Outside of the turns: the call may last as long as the shutdown, and a kill does not wait for that. */
+  #stop(): Promise<void> {
+    const abort = new AbortController()
+    this.#stopping ??= {
+      abort,
+      call: this.#order('stop', abort.signal).finally(() => (this.#stopping = undefined)),
+    }
+    return this.#stopping.call
+  }
+
+  /** A verb also fails when the workload has just ended. So `matters` is asked after the look. */
+  async #lookAfter(call: Promise<void>, matters: () => boolean): Promise<Report> {
+    await call.catch(() => {})
+    const askedAtMs = performance.now()
+    const report = await this.#ask()
+    await this.see(report, askedAtMs)
+    if (matters()) await call
+    return report
+  }
+
+  #unobserved<T>(work: () => Promise<T>): Promise<T> {
+    return this.#inTurn(() => {
+      this.#knownAtMs = Infinity
+      return work().finally(() => (this.#knownAtMs = performance.now()))
+    })
+  }
+
+  async #ask(): Promise<Report> {
+    const [report] = (await this.#ports.program.inspect([this.subject])) as [Report]
+    if (report.state !== 'unknown') return report
+    this.report = report
+    throw this.#failure(report.why ?? 'its state is unknown')
+  }
+
+  async #order(verb: Verb, signal?: AbortSignal): Promise<void> {
+    await this.#ports.program.order(verb, this.subject, signal).catch(({ message }: Error) => {
+      throw this.#failure(message)
+    })
+  }
+
+  #machineIn({ state }: Report): Machine {
+    const machine = { vm: this.vm, epoch: this.note.epoch, spec: this.note.spec }
+    return state === 'paused' ? { ...machine, state, paused: 'operator' } : { ...machine, state: 'running' }
+  }
+
+  /** Without the write the next process of this peer only reports an end twice, or not at all. */
+  async #noteAlive(is: boolean): Promise<void> {
+    if (this.note.isAlive !== is) await this.#write({ isAlive: is }).catch(() => {})
+  }
+
+  #write(changes: Partial<Note>): Promise<void> {
+    this.note = { ...this.note, ...changes }
+    return this.#ports.notes.write(this.vm, this.note)
+  }
+
+  #unchanged(verb: Verb, { state, why }: Report): GodwitError {
+    return this.#failure(`after ${verb}, inspect reports it as ${state}${why ? `: ${why}` : ''}`)
+  }
+
+  #failure(why: string): GodwitError {
+    return new GodwitError({
+      code: 'HYPERVISOR',
+      vm: this.subject.name,
+      why: `runtime ${this.#ports.runtime}: ${why}`,
+    })
+  }
+}
