@@ -5,6 +5,7 @@ import { areSameCards, changedKeys } from './changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
 import { busOf, modelOf } from './hardware.ts'
+import { isContainer } from './runtimes.ts'
 
 /** Ports that a machine of layout 2 or later has in any case. */
 export const PORTS_MIN = { cards: 2, disks: 2 }
@@ -39,6 +40,8 @@ export function plugsFor(
   if (other === 'cpus') return { why: `${NO_SOCKETS} CPUs, and none can be taken out` }
   if (other === 'memoryMiB') return { why: `${NO_SOCKETS} memory, and none can be taken out` }
   if (other !== undefined) return { why: `${other} is fixed when its machine starts` }
+  if (isContainer(running) && keys.length > 0)
+    return { why: 'a container gets its disks and cards when it starts' }
   const disks = keys.includes('disks')
     ? diskPlugs(running, next, state)
     : { spec: running, changes: [], slots: [] }

@@ -13,6 +13,7 @@ import { Client } from '../faults/server/client.ts'
 import { databaseImage } from '../lab/container-images.ts'
 import type { Machine } from '../lab/machine.ts'
 import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
+import { useOwnGroups } from '../lab/control-groups.ts'
 
 const REGISTRY = '127.0.0.1:5000'
 /** Several boots under TCG. */
@@ -81,6 +82,7 @@ async function fillRegistry(machine: Machine): Promise<void> {
 
 test.before(async (t) => {
   t.timeout(TEST_MS)
+  useOwnGroups()
   sites = await openSites({ hosts: { town: ['tower', 'hall', 'gate'], hill: [] } })
   await fillRegistry(sites.machine('tower'))
   await typed(`network create shop --subnet ${SUBNET}`)

@@ -1,5 +1,6 @@
 /** Containers with `isolation: vm` under real peers, one at a time. It needs root, and Debian's packages. */
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { appendFileSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
@@ -7,6 +8,7 @@ import { vmNamed } from '../e2e/guests.ts'
 import { type Ran, until } from '../e2e/support.ts'
 import { busyboxImage, systemRoot } from '../lab/container-images.ts'
 import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
+import { allowingBridges } from '../faults/server/scene.ts'
 
 const SMALL = '--isolation vm --memory 192MiB'
 /** Several boots under TCG. */
@@ -40,7 +42,7 @@ test.before(async (t) => {
   await sites.makeKernel('tower')
 })
 test.afterEach.always(async (t) => {
-  if (!t.passed) t.log((await tried('vm logs app')).out, (await tried('vm show app')).out)
+  if (!t.passed) t.log((await tried('vm logs app')).out, (await tried('vm list -o wide')).out)
   await tried('vm stop app --kill')
   await tried('vm delete app --yes')
 })
@@ -54,6 +56,7 @@ test.serial(
     await sites
       .machine('tower')
       .sh('ip link add lan type bridge; ip address add 192.0.2.1/24 dev lan; ip link set lan up')
+    await once(sites.machine('tower').spawn(...allowingBridges(sites.mesh), 'true'), 'close')
     const sh = (line: string): string =>
       execFileSync('sh', ['-ec', line], { cwd: file(''), encoding: 'utf8', stdio: 'pipe' })
     // One partition, from the first MiB on.

@@ -23,7 +23,7 @@ import type { QemuHypervisor } from './hypervisor.ts'
 import { type MachineFolder, readRecord } from '../common/machine-folder.ts'
 import { connectTo } from '../common/sockets.ts'
 import { answer, idle } from '../common/waits.ts'
-import { hasContainer, inContainer } from './small-vm/guest-terms.ts'
+import { forAgent } from './small-vm/guest-terms.ts'
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200
@@ -54,8 +54,8 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       ),
     run(vm, command, done) {
       const stopping = new AbortController()
-      const ran = readRecord(folderOf(vm.id)).then((record) =>
-        runCommand(agentOf(vm), hasContainer(record) ? inContainer(command) : command, stopping.signal),
+      const ran = agentOf(vm).then(async (agent) =>
+        runCommand(agent, await forAgent(command, folderOf(vm.id), agent, stopping.signal), stopping.signal),
       )
       answer(ran, done)
       return () => stopping.abort()
@@ -182,11 +182,10 @@ type Status = {
 }
 
 async function runCommand(
-  agentOfGuest: Promise<GuestAgent>,
+  agent: GuestAgent,
   { args, input, path }: GuestCommand,
   stopping: AbortSignal,
 ): Promise<CommandResult> {
-  const agent = await agentOfGuest
   const execution = agent.execute('guest-exec', {
     path,
     arg: args,

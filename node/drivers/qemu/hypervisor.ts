@@ -58,7 +58,7 @@ import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
 import { answer, POLL_MS, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
-import { hasFailed } from './small-vm/guest-terms.ts'
+import { failureIn } from './small-vm/guest-terms.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
@@ -401,12 +401,12 @@ export class QemuHypervisor implements Guests<DiskFile> {
   /** Only for a guest whose process is certainly gone. */
   async #reportExit(folder: MachineFolder, record: MachineRecord): Promise<void> {
     const status = await readExit(folder)
-    const ofQemu = exitReason(status, status === 0 && (await wasTerminated(folder)))
-    const why = ofQemu === 'shutdown' && (await hasFailed(folder, record)) ? 'crashed' : ofQemu
+    const why = exitReason(status, status === 0 && (await wasTerminated(folder)))
+    const detail = why === 'shutdown' && (await failureIn(folder, record))
     await closeRecord(folder)
     void removeGroup(record.cgroup)
     const { vm, epoch } = record
-    this.#send({ kind: 'exited', vm, epoch, why })
+    this.#send({ kind: 'exited', vm, epoch, why, ...(detail && { why: 'crashed', detail }) })
   }
 
   /** Fails with BUSY when another operation on the VM is in progress. */

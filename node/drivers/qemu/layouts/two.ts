@@ -42,7 +42,8 @@ export const layoutTwo = {
       const own = disks[position]
       // A gap has a node, so that captures and moves find each disk under its number.
       if (own === undefined) return diskBlock(disk, index)
-      const drive = `drive=disk${index},bootindex=${boots.indexOf(position)}`
+      // QEMU gives the first place to a kernel that it loads.
+      const drive = `drive=disk${index},bootindex=${boots.indexOf(position) + (paths.linux ? 1 : 0)}`
       const device =
         own.media === 'cdrom'
           ? discDevice(spec, discsBefore(spec, position), drive)

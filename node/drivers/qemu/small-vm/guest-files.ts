@@ -20,7 +20,6 @@ export const guestFiles = (
   'config.json': JSON.stringify(configOf(spec, process)),
   settings: settingsOf(spec, process, blank),
   hostname: `${spec.name}\n`,
-  hosts: `127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ${spec.name}\n`,
   'resolv.conf': '',
 })
 
@@ -32,6 +31,12 @@ const mountsOf = (spec: VmSpec): { slot: number; path: string; mode: string }[] 
     )
     .toSorted((a, b) => a.path.length - b.path.length)
 
+type Card = VmSpec['nics'][number]
+
+const isFixed = ({ address, address6 }: Card): boolean => (address ?? address6) !== undefined
+/** A second client would get a second address from the LAN's DHCP server. */
+const isLeftToSystem = (card: Card): boolean => card.kind === 'bridge' && !isFixed(card)
+
 const quoted = (word: string | number): string => `'${String(word).replaceAll("'", `'\\''`)}'`
 const call = (name: string, ...words: (string | number)[]): string => [name, ...words.map(quoted)].join(' ')
 
@@ -40,12 +45,17 @@ function settingsOf(
   { stopSignal, system }: ContainerProcess,
   blank: readonly number[],
 ): string {
-  const cards = spec.nics.flatMap(({ address, address6, gateway = '', gateway6 = '', nameServers }, at) => [
-    call('card', at, (address ?? address6) === undefined ? 'dhcp' : ''),
-    ...(address === undefined ? [] : [call('address', at, address, gateway)]),
-    ...(address6 === undefined ? [] : [call('address', at, address6, gateway6)]),
-    ...(nameServers === undefined ? [] : [call('names', at, '', ...nameServers)]),
-  ])
+  const cards = spec.nics.flatMap((card, at) => {
+    const { address, address6, gateway = '', gateway6 = '', kind, nameServers } = card
+    // Only a router knows the names of its network, so it is asked first.
+    const rank = `${kind === 'network' ? 0 : 1}${at}`
+    return [
+      call('card', at, isFixed(card) || (system && isLeftToSystem(card)) ? '' : rank),
+      ...(address6 === undefined ? [] : [call('address', at, address6, gateway6)]),
+      ...(address === undefined ? [] : [call('address', at, address, gateway)]),
+      ...(nameServers === undefined ? [] : [call('names', rank, '', ...nameServers)]),
+    ]
+  })
   const volumes = mountsOf(spec).map(({ mode, path, slot }) => call('volume', slot, path, mode))
   const values = {
     hostname: spec.name,
@@ -100,7 +110,9 @@ function configOf(spec: VmSpec, { argv, env, system, user, workdir }: ContainerP
       ...mountsOf(spec).map(({ mode, path, slot }) =>
         mount(path, 'bind', `bind,${mode}`, `/container/disk${slot}`),
       ),
-      ...(system ? ['hostname', 'resolv.conf'] : ['hostname', 'hosts', 'resolv.conf']).map(etc),
+      etc('hostname'),
+      ...(system ? [] : [etc('hosts')]),
+      ...(system && spec.nics.every(isLeftToSystem) ? [] : [etc('resolv.conf')]),
     ],
     linux: { namespaces: ['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })) },
   }

@@ -10,6 +10,8 @@ LABEL=godwit
 UNFINISHED='godwit: formatting'
 # How long the start waits for the first card's DHCP server.
 LEASE_SECONDS=15
+# A first process gets no signal for which it has no handler. It is killed after this time.
+DEAF_SECONDS=10
 
 # crun cannot leave the kernel's first root, but a mount of it.
 leave_first_root() {
@@ -34,6 +36,7 @@ boot() {
   ip link set lo up
   echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start
   echo 0 2147483647 >/proc/sys/net/ipv4/ping_group_range
+  hosts 127.0.1.1
   cards
   mount_root
   volumes
@@ -44,8 +47,8 @@ boot() {
   # An init that reboots ends as by SIGHUP, and one that powers off as by SIGINT.
   while [ "$system" ] && [ $status = 129 ] && [ ! -e /run/stopping ]; do run; done
   [ "$system" ] && [ $status = 130 ] && status=0
-  [ $status = 137 ] && dmesg | grep -q 'Out of memory' && echo 'godwit: the container is out of memory'
   [ -e /run/stopping ] && end 'was stopped'
+  [ $status = 137 ] && dmesg | grep -q 'Out of memory' && end 'has run out of memory'
   end "has ended with status $status"
 }
 
@@ -69,10 +72,7 @@ end() {
   poweroff -f
 } 2>/dev/null
 
-fail() {
-  echo "godwit: $1"
-  end 'has ended with status 125'
-}
+fail() { end "cannot start: $1"; }
 
 # Once the container runs, so that a command finds it.
 serve_agent() {
@@ -157,7 +157,7 @@ mount_disk() {
   label=$(probe LABEL) mode=$2
   [ "$label" = $LABEL ] && mode=rw
   case $type.$mode in
-    ext?.rw) said=$(/bin/e2fsck -p "$device" 2>&1) || [ $? -lt 4 ] || fail "disk $1 is damaged: $said" ;;
+    ext?.rw) said=$(/bin/e2fsck -p "$device" 2>&1) || [ $? -lt 4 ] || { echo "$said"; fail "disk $1 is damaged"; } ;;
     *) load "$type" ;;
   esac
   mount -t "$type" -o "$mode,discard" "$device" "/disks/$1" || fail "disk $1 has $type, which cannot be mounted"
@@ -173,19 +173,22 @@ format() {
   type=ext4
 }
 
-# card NUMBER [dhcp]
+# card NUMBER [RANK]: with the rank of its name servers it asks DHCP.
 card() {
   ip link set "eth$1" up
   [ "$2" ] || return
   : >"/run/eth$1.waits"
-  udhcpc -f -i "eth$1" -T 1 -A 2 -O mtu -O search -x "hostname:$hostname" -s /sbin/lease >/dev/null 2>&1 &
+  rank=$2 udhcpc -f -i "eth$1" -T 1 -A 2 -O mtu -O search -x "hostname:$hostname" -s /sbin/lease >/dev/null 2>&1 &
 }
 
 # address NUMBER ADDRESS [GATEWAY]: the first card's gateway is preferred.
 address() {
   ip address add "$2" dev "eth$1"
+  [ "$1" != 0 ] || hosts "${2%/*}"
   [ -z "$3" ] || ip route add default via "$3" dev "eth$1" metric $((100 * $1 + 100)) onlink
 }
+
+hosts() { printf '127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n%s %s\n' "$1" "$(cat /container/hostname)" >/container/hosts; }
 
 # names RANK SEARCH SERVER...: in place, because the container has this file mounted.
 names() {
@@ -203,14 +206,23 @@ lease() {
   ip -4 address flush dev "$interface"
   [ -z "$mtu" ] || ip link set "$interface" mtu "$mtu"
   address "$1" "$ip/$mask" "${router%% *}"
-  names "$1" "${search:-$domain}" $dns
+  names "$rank" "${search:-$domain}" $dns
   rm -f "/run/$interface.waits"
 }
 
 stop() {
   . /container/settings
   : >/run/stopping
-  /bin/crun kill app "$signal"
+  pid=$(cat /run/pid)
+  # One that has just started may still install it. An init blocks its signals, and waits for them.
+  while [ "$system" ] || [ $((waited += 1)) -le $DEAF_SECONDS ]; do
+    for mask in $(awk '/^Sig(Cgt|Blk)/ { print $2 }' "/proc/$pid/status"); do
+      [ $((0x$mask >> (signal - 1) & 1)) = 1 ] && exec kill "-$signal" "$pid"
+    done
+    grep -q sigtimedwait "/proc/$pid/wchan" && exec kill "-$signal" "$pid"
+    sleep 1
+  done
+  kill -KILL "$pid"
 }
 
 # Its status is 127 if crun cannot start the program.
