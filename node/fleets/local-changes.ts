@@ -131,7 +131,12 @@ export function mergedDisks(
     const isNew = replace.includes(disk.slot) && disk.image !== wanted.image
     const isAsFiles = disk.volume === was.volume && disk.mount === was.mount && disk.readOnly === was.readOnly
     const use = isAsFiles && wanted.mount !== undefined && { mount: wanted.mount, readOnly: wanted.readOnly }
-    return { ...(isNew ? wanted : disk), ...use, ...(sizeMiB > 0 && { sizeMiB }) }
+    return {
+      ...(isNew ? wanted : disk),
+      ...use,
+      ...(sizeMiB > 0 && { sizeMiB }),
+      ...(wanted.bus !== was.bus && { bus: wanted.bus }),
+    }
   })
   // One that the base has was removed at the site.
   return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]

@@ -18,6 +18,7 @@ import { secretSources } from '../vm/secret-sources.ts'
 import { disk, plainName } from '../vm/spec-devices.ts'
 import { withSizeAlias } from '../vm/spec-size.ts'
 import { unplaced } from '../vm/spec.ts'
+import { withImpliedFirmware } from '../vm/hardware.ts'
 
 /** `Time Zone`, `time_zone` and `timezone` are one column. */
 export const columnKey = (header: string): string =>
@@ -123,7 +124,9 @@ export const fleetKeys = z.strictObject({
     .describe("by column, the value of an empty cell; `''` leaves out the key that has the placeholder"),
   secrets: secretSources.default({}),
   count: count.prefault(1).describe('VMs at each site: a number, or the keys below'),
-  vm: withSizeAlias('memory', vm).describe('the spec of a VM, without `name` and `project`'),
+  vm: withSizeAlias('memory', vm, withImpliedFirmware).describe(
+    'the spec of a VM, without `name` and `project`',
+  ),
   locked: z
     .array(z.enum(['memory', ...Object.keys(vm.shape)]))
     .default([])

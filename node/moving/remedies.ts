@@ -50,7 +50,11 @@ export const REMEDIES: Rows = {
 
 type Reason = { readonly host: string; readonly why: Words }
 
+/** Sentences that name their own remedy. They are no phrases, because older peers have to show them. */
+const HAS_REMEDY = /install the package|--require/
+
 function nextFor(vm: string, { host, why }: Reason): { next?: string } {
+  if (typeof why === 'string' && HAS_REMEDY.test(why)) return {}
   const row = typeof why === 'string' ? vmsThere : (REMEDIES[why.say] as typeof vmsThere | undefined)
   return row === undefined ? {} : { next: row(why, { vm, host }) }
 }

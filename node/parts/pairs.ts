@@ -34,6 +34,7 @@ import { placedBy } from '../pairing/paired-vm.ts'
 import { whyResting } from '../state/sleep.ts'
 import { tpmFollower } from '../pairing/tpm-follower.ts'
 import { withSiteArchs } from '../placement/architectures.ts'
+import { hardwareNeeded } from '../placement/needs.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -142,10 +143,13 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     },
     whyRuledOut(vm, standby) {
       const record = agreement.site.state.vms[vm]
-      if (record === undefined || specOf(record).placement === undefined) return undefined
+      if (record === undefined) return undefined
+      const abilities = deps.observation().sample(standby)?.sample.abilities
+      // The VM may have got a TPM since its standby was chosen.
+      const lacking = abilities && hardwareNeeded(specOf(record), abilities)
+      if (lacking !== undefined || specOf(record).placement === undefined) return lacking
       const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
-      const published = { abilities: deps.observation().sample(standby)?.sample.abilities }
-      return host && whyNoTakeover(record, { ...host, published })
+      return host && whyNoTakeover(record, { ...host, published: { abilities } })
     },
     whyNoMajority: () =>
       whyNoMajority(deps, (peer) =>

@@ -45,7 +45,7 @@ const HARDWARE: readonly (readonly [
   ['tpm', ({ tpm }) => tpm === true, 'TPM for guests', 'swtpm'],
 ]
 
-const hardwareNeeded: Need = (spec, { hardware = ['x86-64'] }) =>
+export const hardwareNeeded = (spec: VmSpec, { hardware = ['x86-64'] }: Abilities): string | undefined =>
   firstDefined(driverOf(spec) === QEMU ? HARDWARE : [], ([name, isNeeded, what, from]) =>
     isNeeded(spec) && !hardware.includes(name)
       ? `has no ${what}: install the package ${from} there`

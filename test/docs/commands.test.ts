@@ -42,6 +42,11 @@ const withFiles: Situation = {
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
+  'godwit vm create till --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot':
+    { lacks: 'Windows; test/drills/hardware.test.ts runs Linux on such a VM' },
+  'godwit vm create sensor --image debian-12-arm64 --arch arm64': {
+    lacks: 'an image for arm64; test/drills/hardware.test.ts runs it',
+  },
   'godwit vm create db --image debian-12 --nic shop --tag db --service orders': withNetwork,
   'godwit driver check /usr/share/godwit/runtimes/podman --setting image=localhost/web': withPodman,
   'godwit vm create cache --runtime podman --memory 256MiB --setting image=localhost/web': withPodman,

@@ -3,9 +3,11 @@
 # qemu-nbd and qemu-storage-daemon. QEMU before 9.0 loses writes of a busy guest that migrates under TCG.
 # Downloads 60 MB once, and changes nothing else.
 #
-#   PATH=$(test/guest/qemu-10.sh [FOLDER]):$PATH
+#   PATH=$(test/guest/qemu-10.sh [FOLDER [aarch64]]):$PATH
 set -eu
-folder=$(realpath -m "${1:-${XDG_CACHE_HOME:-$HOME/.cache}/godwit-qemu-10}")
+system=qemu-system-${2:-x86_64}
+case ${2:-} in aarch64) emulator=qemu-system-arm ;; *) emulator=qemu-system-x86 ;; esac
+folder=$(realpath -m "${1:-${XDG_CACHE_HOME:-$HOME/.cache}/godwit-qemu-10${2:+-$2}}")
 [ -e "$folder/bin/qemu-storage-daemon" ] && echo "$folder/bin" && exit
 
 work=$folder.part
@@ -21,15 +23,15 @@ apt() {
     -o Acquire::Languages=none -o APT::Sandbox::User=root -o Debug::NoLocking=1 "$@" >&2
 }
 apt update
-apt install --download-only --yes --no-install-recommends qemu-system-x86 qemu-utils
+apt install --download-only --yes --no-install-recommends $emulator qemu-utils
 for package in "$work"/debs/*.deb; do dpkg -x "$package" "$work/root"; done
 
 # The programs run with their own loader and libraries. Its name hides the guests from the check that no other data folder of the host
 # runs the same VM: peers on one machine can move a running guest between them.
 libraries=root/usr/lib/x86_64-linux-gnu
-for program in qemu-system-x86_64 qemu-img qemu-nbd qemu-storage-daemon; do
+for program in "$system" qemu-img qemu-nbd qemu-storage-daemon; do
   data=
-  [ "$program" != qemu-system-x86_64 ] ||
+  [ "$program" != "$system" ] ||
     data="-L $folder/root/usr/share/qemu -L $folder/root/usr/share/seabios -L $folder/root/usr/lib/ipxe/qemu"
   cat >"$work/bin/$program" <<WRAPPER
 #!/bin/sh

@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 
 /** The folder of its programs. */
-export const qemu10 = (): string =>
-  execFileSync(join(import.meta.dirname, 'qemu-10.sh'), { encoding: 'utf8' }).trim()
+export const qemu10 = (...arch: 'aarch64'[]): string =>
+  execFileSync(join(import.meta.dirname, 'qemu-10.sh'), ['', ...arch], { encoding: 'utf8' }).trim()
 
 /** Puts it first in PATH, for this process and those that it starts. @returns The folder of its programs. */
 export function useQemu10(): string {

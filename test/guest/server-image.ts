@@ -16,6 +16,9 @@ export const serverImage = (): Promise<string> => built('debian-server', 'qcow2'
 /** Boots in seconds with 128 MiB (small-linux.sh). */
 export const smallImage = (...extras: 'database'[]): Promise<string> => built('small-linux', 'raw', extras)
 
+/** Boots with Secure Boot, and without virtio (uefi-linux.sh). */
+export const uefiImage = (arch: 'amd64' | 'arm64'): Promise<string> => built('uefi-linux', 'raw', [arch])
+
 export async function built(name: string, format: string, args: readonly string[] = []): Promise<string> {
   const recipe = join(import.meta.dirname, `${name}.sh`)
   const hash = createHash('sha256').update(args.join())

@@ -46,6 +46,7 @@ const MS = { step: 5, poll: 500, deadline: 60_000, linger: 5_000, whole: 3_600_0
 export const ABILITIES = {
   machines: LAYOUTS,
   uefi: true,
+  hardware: ['x86-64', 'tpm'],
   v2: true,
   cpuLevels: [...CPU_LEVELS.keys()],
   bridges: [BRIDGE],
@@ -217,7 +218,8 @@ class SimStage implements Stage {
     for (const [index, { base, written }] of (disks.shelf.vms.get(vm) ?? []).entries())
       if (spec?.disks[index]?.media !== 'cdrom' && base.chunkBytes === CHUNK_BYTES)
         written.set(SCRIBBLED_CHUNK, Buffer.alloc(CHUNK_BYTES, `${vm} ${index}`))
-    if (spec?.firmware === 'uefi') disks.shelf.variables.set(vm, Buffer.from(`variables of ${vm}`))
+    if (spec?.firmware === 'uefi' || spec?.tpm === true)
+      disks.shelf.variables.set(vm, Buffer.from(`variables of ${vm}`))
   }
 
   order(vm: string, order: Order): Promise<void> {

@@ -32,6 +32,10 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
   },
   'a fixed MAC': { spec: (n) => ({ nics: [{ mac: `52:54:00:00:00:${n.toString(16).padStart(2, '0')}` }] }) },
   UEFI: { slots: ['firmware'], spec: () => ({ firmware: 'uefi', memoryMiB: 128 }) },
+  'Windows with a TPM': {
+    slots: ['layout'],
+    spec: () => ({ os: 'windows', tpm: true, disks: [{ sizeMiB: 2, bus: 'scsi' }] }),
+  },
   'a CD': { spec: () => ({ disks: [{ image: 'disc', media: 'cdrom' }] }) },
   'several disks': { spec: () => ({ disks: [{ image: 'data' }, { sizeMiB: 2 }] }) },
   'a volume': { spec: (n) => ({ disks: [{ image: 'data', volume: `v${n}` }] }) },

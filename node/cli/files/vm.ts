@@ -35,6 +35,7 @@ import {
   type World,
 } from './kind.ts'
 import { keepingKernel } from '../../vm/kernel-disc.ts'
+import { withImpliedFirmware } from '../../vm/hardware.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -47,7 +48,7 @@ const keys = z.strictObject({
   secrets: secretSources.default({}),
   ...unplaced.omit({ removedDisks: true }).partial({ name: true }).shape,
 })
-const schema = withSizeAlias('memory', keys)
+const schema = withSizeAlias('memory', keys, withImpliedFirmware)
 
 type Written = Pick<z.output<typeof keys>, 'host' | 'secrets' | 'site' | 'start'> & {
   readonly source: Source

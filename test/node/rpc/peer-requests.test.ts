@@ -59,7 +59,7 @@ const unknown: [what: string, method: string, params: object][] = [
   ['a question', 'vm.pause', vm],
   ['an option', 'vm.stop', { ...vm, afterMs: 9 }],
   ['one more choice', 'vm.move', { ...vm, to: 'hill', mode: 'post-copy' }],
-  ['a key of a spec', 'vm.create', { spec: { ...spec, tpm: true } }],
+  ['a key of a spec', 'vm.create', { spec: { ...spec, tape: true } }],
 ]
 for (const [what, method, params] of unknown)
   test(`${what} that came later is refused here, and not sent`, (t) => {

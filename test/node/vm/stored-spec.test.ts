@@ -27,10 +27,10 @@ test('a key that is missing from an older spec has its default', (t) => {
 })
 
 const newer: [what: string, more: object, unsupported: string[]][] = [
-  ['a key', { tpm: true }, ['tpm']],
+  ['a key', { tape: true }, ['tape']],
   ['a value', { firmware: 'coreboot' }, ['firmware']],
   ['a key of a nic', { nics: [{ kind: 'user', queues: 7 }] }, ['nics.0.queues']],
-  ['several of them', { tpm: true, watchdog: 9, memoryMiB: 2 ** 40 }, ['memoryMiB', 'tpm', 'watchdog']],
+  ['several of them', { tape: true, watchdog: 9, memoryMiB: 2 ** 40 }, ['memoryMiB', 'tape', 'watchdog']],
   ['a key of a disk', { disks: [{ image: 'base', cache: 'none' }] }, ['disks.0.cache']],
 ]
 for (const [what, more, unsupported] of newer)
@@ -40,9 +40,9 @@ for (const [what, more, unsupported] of newer)
   })
 
 test('a key that a newer version adds is written unless it has its default', (t) => {
-  const next = storedSpec.extend({ tpm: z.boolean().default(false) })
+  const next = storedSpec.extend({ tape: z.boolean().default(false) })
   const keys = new Set(Object.keys(spec))
-  t.deepEqual(omitDefaults(next, { ...spec, tpm: false }, keys), JSON.parse(JSON.stringify(spec)))
-  t.like(omitDefaults(next, { ...spec, tpm: true }, keys), { tpm: true })
+  t.deepEqual(omitDefaults(next, { ...spec, tape: false }, keys), JSON.parse(JSON.stringify(spec)))
+  t.like(omitDefaults(next, { ...spec, tape: true }, keys), { tape: true })
   t.deepEqual(omitDefaults(next, next.parse(written)), { ...written })
 })
