@@ -160,6 +160,7 @@ async function openAll(
       taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,
+      devices: config.devices,
     },
     closers,
   )

@@ -27,6 +27,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       identity,
       version: VERSION,
       labels: config.labels,
+      devices: config.devices,
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink },
       limits: { rules: config.transfer.limits, wallTime: wallTimeIn(config.transfer.timeZone) },
       metered: config.metered,

@@ -317,6 +317,12 @@ export const VOLUME_RECORDS_MAX = VOLUMES_MAX + SITE_VMS_MAX * DISKS_MAX
 export const NICS_MAX = 8
 /** Ports of the host that lead to one card of a guest. */
 export const FORWARDS_MAX = 32
+/** Named devices of one VM: their ports are the functions of one PCI slot. */
+export const VM_DEVICES_MAX = 8
+/** Named devices of one host. The faults of all are in each of its samples. */
+export const HOST_DEVICES_MAX = 32
+/** Of the address of a device, or its fault. A USB serial number has up to 126 characters. */
+export const DEVICE_TEXT_MAX = 200
 /** As many as resolvers read. */
 export const NAME_SERVERS_MAX = 3
 export const SPEC_BYTES_MAX = 32 * 1024

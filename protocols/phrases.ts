@@ -8,6 +8,7 @@
  */
 type Row<P> = readonly [stored: (params: P) => string, shown?: (params: P) => string]
 type Named = { readonly name: string }
+type Device = { readonly device: string }
 type Room = { readonly wanted: number; readonly free: number; readonly all: number }
 type Tied = { readonly rule: string; readonly vms: string }
 type Label = { readonly key: string; readonly value: string }
@@ -115,6 +116,17 @@ const ROWS = {
   'no-vlans': row<Named>(
     ({ name }) =>
       `has no VLANs on bridge ${name}: ip link set ${name} type bridge vlan_filtering 1 (kernels without CONFIG_BRIDGE_VLAN_FILTERING refuse it)`,
+  ),
+  'no-device': row<Device>(({ device }) => `has no device named ${device}`),
+  'device-held': row<Device & { readonly vm: string }>(
+    ({ device, vm }) => `has given device ${device} to ${vm}`,
+  ),
+  'device-kept': row<Device & { readonly vm: string }>(
+    ({ device, vm }) =>
+      `has given device ${device} to ${vm}, whose guest keeps it until it is stopped or restarted`,
+  ),
+  'device-fault': row<Device & { readonly why: string }>(
+    ({ device, why }) => `cannot give device ${device}: ${why}`,
   ),
   'port-taken': row<{ readonly port: string }>(
     ({ port }) => `has a program that listens on ${port}, which the VM forwards`,

@@ -87,6 +87,7 @@ export class SimHost {
   node: Node | undefined
   /** Of its configuration. */
   readonly signers: string[] = []
+  readonly devices: Record<string, string> = {}
   peer: SimPeer | undefined
   hypervisor: SimHypervisor
   store: SimStore
@@ -156,6 +157,7 @@ export class SimHost {
         identity: this.identity,
         version: 'sim',
         labels: {},
+        devices: this.devices,
         raft: { noVote: this.terms.noVote ?? false, uplink: this.terms.uplink ?? '' },
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
         metered: this.terms.metered ?? false,

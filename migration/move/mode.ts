@@ -26,6 +26,8 @@ type Asked = { readonly mode: MoveOptions['mode']; readonly pauseMsMax?: number 
 export type Known = Asked & {
   readonly guest: GuestState
   readonly wanted: 'running' | 'stopped'
+  /** Why its spec rules out a live move to any host. */
+  readonly limit?: string | undefined
   /** What runs the guest now; undefined when it cannot send running guests. */
   readonly engine: Engine | undefined
   /** The destination's reason; empty when it can take the guest while it runs, undefined without an answer, as from earlier versions. */
@@ -35,8 +37,9 @@ export type Known = Asked & {
 }
 
 /** Why the guest has to be off; empty when it can keep its memory. */
-export function whyCold({ mode, guest, engine, answered, keepsRest }: Known): string {
+export function whyCold({ mode, guest, engine, answered, keepsRest, limit }: Known): string {
   if (mode === 'cold') return 'it was asked for'
+  if (limit !== undefined) return limit
   if (guest === 'stuck') return 'a fault has paused the guest'
   if (engine === undefined) return 'its host cannot send a running guest'
   if (answered === undefined) return 'the destination has not said that it can take a running guest'

@@ -81,6 +81,7 @@ export type Source = Costs &
     guest: GuestState
     /** The spec of the machine that runs, where a change waits for the guest's next start. */
     machine?: string | undefined
+    limit?: Known['limit']
     /** To the destination. */
     rttMs?: number | undefined
     /** What the destination has said in `seeded`. `isOutdated`: of a guest with another CPU. */
@@ -585,6 +586,7 @@ function decideMode(source: Source): SourceEffect[] | undefined {
     ...wishes,
     ...answer,
     engine,
+    limit: source.limit,
     guest,
     wanted,
   }

@@ -101,6 +101,7 @@ import { VM_SECRETS } from './vms/secrets.ts'
 import { QUEUE_ORDERS } from './queue/orders.ts'
 import { LAST_SEEN } from './queue/last-seen.ts'
 import { VOLUME_HANDLERS } from './volumes/volumes.ts'
+import { DEVICE_HANDLERS } from './placement/devices.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -149,6 +150,7 @@ export const HANDLERS: Required<Handlers> = {
   ...PROJECT_HANDLERS,
   ...VOLUME_HANDLERS,
   ...TUNNEL_HANDLERS,
+  ...DEVICE_HANDLERS,
   ...FLEET_HOST_WORK,
   ...FLEET_ORDERS,
   ...NETWORK_CHANGES,

@@ -46,6 +46,7 @@ import { PROJECT_COMMANDS } from './commands/project.ts'
 import { RUN } from './commands/run.ts'
 import { VOLUME_COMMANDS } from './commands/volume.ts'
 import { DRIVER_CHECK } from './commands/driver.ts'
+import { DEVICE_COMMANDS } from './commands/device.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -92,6 +93,7 @@ const ROWS: readonly Command[] = [
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,
   ...PROJECT_COMMANDS,
+  ...DEVICE_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
   ...SIGNER_COMMANDS,
@@ -134,6 +136,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   token: 'Manage tokens for peers, operators and viewers',
   signer: 'Make and list the keys that sites take commands from',
   project: 'Share the mesh between teams, with quotas',
+  device: 'List the USB and PCI devices that VMs can have',
   operator: 'Manage operators at other machines, and their roles',
   driver: 'Test programs that run workloads for Godwit',
   sim: 'Simulate your network: what happens when it fails, and what it costs',

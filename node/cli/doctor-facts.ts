@@ -22,6 +22,7 @@ import { networkFacts } from './doctor-networks.ts'
 import { unlessOlder } from './failures.ts'
 import { mainArch, mainProgram } from '../drivers/qemu/architectures.ts'
 import { programAt } from '../drivers/program/calls.ts'
+import { checkDevices } from '../drivers/qemu/devices/scan.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -61,6 +62,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
       : undefined,
     bridges: { wanted: config.bridges, found, denied },
+    devices: await checkDevices(config.devices),
     ports: portsOf(config).map(({ address, key, port }) => {
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }
       return { key, port, isTaken: host.listeners().some((listener) => takes(listener, forward)) }

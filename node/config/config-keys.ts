@@ -279,6 +279,14 @@ const ROWS = [
     otherwise: 'those that /etc/qemu/bridge.conf allows',
   },
   {
+    key: 'devices',
+    flag: 'device',
+    kind: 'labels',
+    summary:
+      'USB and PCI devices of this host that a VM may ask for, as name=address; see `godwit device scan`',
+    otherwise: 'none',
+  },
+  {
     key: 'driver',
     kind: 'text',
     summary: 'hypervisor: auto, kvm, tcg or none',

@@ -2,7 +2,14 @@
 import { isIP } from 'node:net'
 import { z } from 'zod'
 import { parseListen } from '../../migration/torrent/gateway.ts'
-import { HOST_BRIDGES_MAX, LABELS_MAX, NAME_LENGTH_MAX, SIGNERS_MAX } from '../../protocols/limits.ts'
+import {
+  HOST_BRIDGES_MAX,
+  LABELS_MAX,
+  NAME_LENGTH_MAX,
+  SIGNERS_MAX,
+  DEVICE_TEXT_MAX,
+  HOST_DEVICES_MAX,
+} from '../../protocols/limits.ts'
 import { parseDays, parseRate, parseTime, type Rule } from '../../protocols/rate/schedule.ts'
 import { keyInLine } from '../../protocols/signatures.ts'
 import { PLAIN } from '../../storage/files/frame-keys.ts'
@@ -10,6 +17,7 @@ import { type Key, nested } from './config-keys.ts'
 import { interfaceName } from './interface-name.ts'
 import { parseBudget, parseBytes, parseQuota } from './quota.ts'
 import { isTimeZone } from './wall-time.ts'
+import { overlap, parseDevice } from './device-address.ts'
 
 /** YAML 1.2 reads these as text, and YAML 1.1 as true and false. */
 const SWITCHES: ReadonlyMap<unknown, boolean> = new Map(
@@ -30,6 +38,22 @@ const sizeIn = (unitBytes: number, max: number) =>
     const bytes = typeof value === 'string' ? parseBytes(value) : undefined
     return bytes === undefined ? value : Math.floor(bytes / unitBytes)
   }, z.int().min(0).max(max))
+
+const DEVICE_FORMS =
+  'must be usb:VENDOR:PRODUCT[:SERIAL], usb:BUS-PORT or pci:BUS:SLOT.FUNCTION, as `godwit device scan` prints it'
+const devices = z
+  .record(z.string(), z.string(DEVICE_FORMS).max(DEVICE_TEXT_MAX).refine(parseDevice, DEVICE_FORMS))
+  .refine((all) => Object.keys(all).length <= HOST_DEVICES_MAX, `at most ${HOST_DEVICES_MAX} devices`)
+  .superRefine((named, context) => {
+    const all = Object.entries(named)
+    for (const [at, [name, address]] of all.entries()) {
+      const refuse = (message: string): void => context.addIssue({ code: 'custom', path: [name], message })
+      if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name))
+        refuse('the name of a device has only a-z, 0-9 and -')
+      const [other] = all.slice(0, at).find(([, earlier]) => overlap(earlier, address)) ?? []
+      if (other !== undefined) refuse(`${name} and ${other} may be the same device`)
+    }
+  })
 
 const ADDRESSES_MAX = 16
 /** The current key, and earlier ones. */
@@ -203,6 +227,7 @@ export const SCHEMAS = {
   // Every month has these days.
   billingDay: z.int().min(1).max(28),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
+  devices,
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
   runtimes: z
     .record(

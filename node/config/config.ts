@@ -175,7 +175,7 @@ function typedValue(
   const name = typed === undefined ? row.env : `--${row.flag}`
   const refuse = (why: string): Outcome<never> => failed({ code: 'USAGE', why: `${name}: ${why}` })
   const twice = row.kind === 'labels' && typeof said !== 'boolean' ? keyGivenTwice(said) : undefined
-  if (twice !== undefined) return refuse(`${twice} is given twice: a label has one value`)
+  if (twice !== undefined) return refuse(`${twice} is given twice: a ${row.flag} has one value`)
   const value = fromText(row.kind, said, machine, env)
   const checked = SCHEMAS[row.key].safeParse(value)
   if (!checked.success) return refuse(lowerFirst(checked.error.issues[0]?.message ?? 'is refused'))
@@ -273,6 +273,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     monthlyBudget: 'off',
     billingDay: 1,
     bridges: [],
+    devices: {},
     guestAccess: 'mesh',
     signers: [],
     driver: 'auto',

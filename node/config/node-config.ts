@@ -2,11 +2,13 @@
 import type { Identity } from '../../storage/records.ts'
 import type { Limits } from './bandwidth-limits.ts'
 import type { Quota } from './quota.ts'
+import type { NamedDevices } from './device-address.ts'
 
 export type NodeConfig = {
   readonly identity: Identity
   readonly version: string
   readonly labels: Readonly<Record<string, string>>
+  readonly devices?: NamedDevices
   /** The part of this host that VMs may use. */
   readonly capacity: { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }
   /** For images; undefined: the disk alone bounds them. */

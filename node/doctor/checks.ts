@@ -41,6 +41,10 @@ export type Facts = {
     readonly found: readonly string[]
     readonly denied: readonly string[]
   }
+  /** Those that the configuration names. `why`: no guest can have it. */
+  readonly devices?: readonly Readonly<
+    Record<'name' | 'address' | 'why' | 'next', string> & { isUnplugged: boolean }
+  >[]
   /** Ports that the peer wants, with the key that names each. */
   readonly ports: readonly { readonly port: number; readonly key: string; readonly isTaken: boolean }[]
   /** Undefined when the host cannot tell. */
@@ -297,6 +301,16 @@ export const CHECKS: readonly Check[] = [
         ? found
         : [ok('their programs are installed, and no firewall drops their packets')]
     },
+  },
+  {
+    name: 'devices',
+    looksAt: 'whether guests can have the USB and PCI devices that the configuration names',
+    judge: ({ devices = [] }) =>
+      devices.map(({ address, isUnplugged, name, next, why }) =>
+        why === ''
+          ? ok(`${name} (${address}) is present`)
+          : (isUnplugged ? warning : problem)(`${name} (${address}): ${why}`, next),
+      ),
   },
   {
     name: 'ports',

@@ -35,7 +35,7 @@ import type { PauseTerms, Sent } from '../drivers/guest-transfer.ts'
 import type { BridgeMap } from './bridge-map.ts'
 import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
-import { roomiest, runningSpec } from './running-spec.ts'
+import { roomiest, runningSpec, whyNeverLive } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { withDiskSize } from '../state/quotas.ts'
@@ -160,6 +160,7 @@ export class Outbound {
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
+    source.limit = started && whyNeverLive(source.spec, started)
     followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
     source.rttMs = transport.rttMs(this.#to.host)
     const effects = stepSource(source, event)

@@ -36,6 +36,10 @@ export const REMEDIES: Rows = {
       ? `ip link add ${name} type bridge on that host`
       : `godwit vm move ${vm} --to ${host} --map-bridge ${name}=${has.split(' ')[0]}`,
   'no-vlans': ({ name }) => `ip link set ${name} type bridge vlan_filtering 1 on that host`,
+  'no-device': (_, { vm }) => `godwit device list; godwit vm set ${vm} --device '' takes its devices away`,
+  'device-held': () => 'godwit device list',
+  'device-kept': ({ vm }) => `godwit vm restart ${vm}`,
+  'device-fault': () => 'godwit doctor on that host',
   'port-taken': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
   'no-address': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
   'lacks-memory': vmsThere,

@@ -2,6 +2,7 @@
 import { asRunning, changedKeys } from '../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import { type BridgeMap, withBridges } from './bridge-map.ts'
+import { limitOf } from '../vm/runtime-limits.ts'
 
 /**
  * @param spec Of the next start, with the destination's bridges.
@@ -18,6 +19,10 @@ export function runningSpec(
   const running = asRunning(present, specOf({ spec: withBridges({ spec: started }, bridges) }))
   return changedKeys(present, running).atNextStart.length === 0 ? undefined : writeSpec(running)
 }
+
+/** Why no host can take it while it runs. Both specs count, because the guest may restart during its move. */
+export const whyNeverLive = (spec: string, started = spec): string | undefined =>
+  limitOf(specOf({ spec: started }), 'live move') ?? limitOf(specOf({ spec }), 'live move')
 
 /** The spec by which the destination finds room: enough for the machine that runs, and for the next one. */
 export function roomiest(spec: string, running: string | undefined): string {

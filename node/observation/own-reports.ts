@@ -175,9 +175,15 @@ const withoutMeasures = (key: string, value: unknown): unknown =>
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
-  const factsOf = ({ alerts, version, vms, vmsRunning }: Sample): string =>
+  const factsOf = ({ abilities, alerts, version, vms, vmsRunning }: Sample): string =>
     JSON.stringify(
-      [alerts, version, vmsRunning, vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)])],
+      [
+        abilities?.deviceFaults,
+        alerts,
+        version,
+        vmsRunning,
+        vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)]),
+      ],
       withoutMeasures,
     )
   return before === undefined || factsOf(before) !== factsOf(after)

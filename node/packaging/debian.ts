@@ -148,7 +148,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}, ${GUESTS[arch].depends}
 Recommends: ${RECOMMENDS.join(', ')}, ${GUESTS[arch].recommends}
-Suggests: dnsmasq-base, guestfish, jq, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
+Suggests: dnsmasq-base, guestfish, jq, kmod, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
 Section: admin
 Priority: optional
 Description: ${about().description}

@@ -47,6 +47,7 @@ import { HealthWatcher } from '../health/watcher.ts'
 import type { HandOver } from '../routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { VolumeKeeper } from '../volumes/keeper.ts'
+import { deviceMark, releasedBy } from '../reconcile/held-devices.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -237,8 +238,17 @@ export class Guests {
     this.pairs.host.update()
     this.health.update()
     this.presentation.update()
+    for (const record of this.#placedHere()) this.#releaseDevices(record)
     if (this.vms.isStarted && (this.#deps.mismatch ?? this.unconfirmedGrants.whyCatchingUp()) === undefined)
       this.volumes.update()
+  }
+
+  #releaseDevices(record: SiteVm): void {
+    const [vm, devices] = [record.id, releasedBy(record, this.vms)]
+    if (devices.length > 0)
+      this.#proposals.run(`release ${vm}`, (done) =>
+        this.#deps.agreement.proposeSite({ kind: 'vm-release', vm, devices }, done),
+      )
   }
 
   /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */
@@ -281,6 +291,7 @@ export class Guests {
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
         ...this.points.marksOf(vm),
+        ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
         copy: this.pairs.host.markOf(vm),
         health: this.health.markOf(vm),

@@ -3,7 +3,7 @@
  * again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { QUIET, FLEETS } from '../../protocols/features.ts'
+import { QUIET, FLEETS, RUNTIMES } from '../../protocols/features.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
@@ -51,12 +51,21 @@ export function publishPeer(
 }
 
 export function publishCapacity(agreement: Agreement, config: NodeConfig, accelerator: string): void {
-  const { capacity, identity, labels } = config
+  const { capacity, devices = {}, identity, labels } = config
   const record = agreement.site.state.hosts[identity.peer]
   // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
   const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
   const driver = isWitness(capacity) ? 'none' : probed
-  const host = { id: identity.peer, name: identity.peerName, ...capacity, driver, labels: { ...labels } }
+  const named = Object.keys(devices).length > 0 &&
+    agreement.site.level >= RUNTIMES && { devices: { ...devices } }
+  const host = {
+    id: identity.peer,
+    name: identity.peerName,
+    ...capacity,
+    driver,
+    labels: { ...labels },
+    ...named,
+  }
   const configured = agreement.site.state.configuredLabels?.[identity.peer] ?? record?.labels
   if (!isDeepStrictEqual({ ...record, labels: configured }, host))
     agreement.proposeSite({ kind: 'host-commit', ...host }, () => {})

@@ -11,6 +11,7 @@ import { whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
+import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
 
@@ -37,6 +38,7 @@ export const FILTERS: readonly Filter[] = [
         ? undefined
         : whyUnable(spec, published.abilities, logs?.mesh),
   },
+  { name: 'devices', refuse: whyNoDevice },
   { name: 'require', refuse: (host, request) => whyUnmet(host, rulesOf(request).require) },
   { name: 'ties', isPlanned: true, refuse: whyTied },
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },

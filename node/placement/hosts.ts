@@ -96,6 +96,7 @@ export function requestOf(vm: {
     vm: vm.name,
     spec: vm.spec,
     id: vm.id,
+    devices: specOf(vm).devices,
     rules: specOf(vm).placement,
   }
 }

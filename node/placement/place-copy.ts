@@ -17,8 +17,13 @@ export function placeCopy(
 ): { host: PeerId } | { why: string } {
   const { hosts, request: whole } = afterLoss(vm, all)
   const stored = { ...whole, cpus: 0, memoryMiB: 0, isLastResort: true }
-  // A copy runs no guest, so it breaks no rule.
-  const requests = [whole, { ...whole, isLastResort: true }, stored, { ...stored, rules: undefined }]
+  // A copy runs no guest, so it breaks no rule, and needs no device.
+  const requests = [
+    whole,
+    { ...whole, isLastResort: true },
+    stored,
+    { ...stored, rules: undefined, devices: undefined },
+  ]
   const named = hosts.filter(({ id }) => preferred.includes(id))
   let last: Placement | undefined
   for (const some of named.length > 0 ? [named, hosts] : [hosts])

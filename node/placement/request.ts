@@ -13,6 +13,7 @@ export type PlaceRequest = Demand & {
   /** Its spec as stored. */
   readonly spec?: string
   readonly id?: VmId | undefined
+  readonly devices?: readonly string[] | undefined
   readonly rules?: Rules | undefined
   /** VMs that it need not stay `together` with, because they come after it. */
   readonly following?: readonly VmId[]

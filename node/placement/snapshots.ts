@@ -81,10 +81,10 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     if (at % VMS_AT_ONCE === 0) yield
     const [spec, request] = [specOf(record), requestOf(record)]
     const { prefer, require } = spec.placement ?? {}
-    const key = JSON.stringify([needsOf(spec), spec.labels, require, prefer])
+    const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, require, prefer])
     const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
     alike.set(key, like)
-    // Two guests cannot have the same port of one host.
+    // Two guests cannot have the same port or device of one host.
     const ports = record.wanted === 'running' ? portsOf(record) : []
     vms.push({
       ...like,
@@ -94,6 +94,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
       ...vm,
       ties: [
         ...plannedTies(tiesOf(record)),
+        ...(spec.devices ?? []).map((name): Tie => ({ kind: 'apart', group: `device ${name}`, by: 'host' })),
         ...ports.map((port): Tie => ({ kind: 'apart', group: `port ${port}`, by: 'host' })),
       ],
     })

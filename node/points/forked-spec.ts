@@ -10,7 +10,12 @@ import type { VmSpec } from '../vm/spec.ts'
  *
  * @param names Of the VMs in its new site. It depends on no others.
  */
-export function forkedSpec(vm: VmId, spec: VmSpec, name: string, names: readonly string[]): VmSpec {
+export function forkedSpec(
+  vm: VmId,
+  { devices: _, ...spec }: VmSpec,
+  name: string,
+  names: readonly string[],
+): VmSpec {
   const hasSeed = spec.cloudInit !== undefined || networkConfig(vm, spec) !== undefined
   const cloudInit = { userData: '#cloud-config\n{}\n', ...spec.cloudInit, metaData: metaDataOf(vm, spec) }
   return {

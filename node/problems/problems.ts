@@ -709,6 +709,15 @@ const rows = {
     on: ([peer]) => peer,
     ...DOCTOR,
   }),
+  'missing-device': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.deviceFault !== undefined && !isLost(vm)),
+    title: vmsThat('runs without a device', 'run without a device'),
+    text: ([vm]) =>
+      `${placeOf(vm)} lacks ${vm.deviceFault?.device}: ${vm.deviceFault?.why}. The guest gets it as soon as that is mended.`,
+    on: ([{ host, site }]) => ({ site, name: host }),
+    ...DOCTOR,
+  }),
   'root-qemu': row<VmView>({
     level: 'watch',
     of: ({ vms }) => vms.filter((vm) => vm.asRoot === true && !isLost(vm)),

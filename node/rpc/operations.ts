@@ -39,6 +39,7 @@ import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
 import { SECRET_OPERATIONS } from './operations/secrets.ts'
 import { QUEUE_OPERATIONS } from './operations/queue.ts'
 import { VOLUME_OPERATIONS } from './operations/volumes.ts'
+import { DEVICE_OPERATIONS } from './operations/devices.ts'
 
 export type { Operation }
 
@@ -62,6 +63,7 @@ const rows = {
   ...LOST_SITE,
   ...SITES,
   ...TUNNEL_OPERATIONS,
+  ...DEVICE_OPERATIONS,
   ...FLEET_SITE_OPERATIONS,
   ...NETWORK_OPERATIONS,
   ...NETWORK_ACCESS_OPERATIONS,

@@ -35,6 +35,7 @@ import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
 import { SECRET_QUESTIONS } from './operations/secrets.ts'
 import { QUEUE_QUESTIONS } from './operations/queue.ts'
 import { VOLUME_QUESTIONS } from './operations/volumes.ts'
+import { DEVICE_QUESTIONS } from './operations/devices.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -89,6 +90,7 @@ export const PEER_QUESTIONS = {
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,
+  ...DEVICE_QUESTIONS,
   ...SIGNER_QUESTIONS,
   ...SITE_QUESTIONS,
   ...ROLLOUT_QUESTIONS,

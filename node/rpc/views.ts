@@ -210,6 +210,10 @@ export const vmView = z.object({
   ]),
   why: z.string().describe('why it is not in the wanted state'),
   slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
+  deviceFault: z
+    .object({ device: z.string(), why: z.string() })
+    .optional()
+    .describe('its guest runs without this device'),
   asRoot: z.boolean().optional().describe('its QEMU runs as root; `godwit doctor` on its host says why'),
   safeAt: z
     .string()

@@ -11,6 +11,7 @@ import type { Words } from '../../protocols/phrases.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
 import { standbyOf } from './pairs.ts'
+import { deviceTaken } from './devices.ts'
 
 type Resources = { cpus: number; memoryMiB: number; diskBytes: number }
 type Labels = Readonly<Record<string, string>>
@@ -80,7 +81,7 @@ export function noRoom(
     const why = check(host, demand)
     if (why !== undefined) return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: host.name, why }] }
   }
-  return undefined
+  return deviceTaken(state, id, vm)
 }
 
 /** @param except A VM whose synchronous copy does not count, because the VM would take its place. */

@@ -31,6 +31,8 @@ import {
   STATE_BYTES_MAX,
   TOMBSTONES_MAX,
   VOLUME_RECORDS_MAX,
+  DEVICE_TEXT_MAX,
+  HOST_DEVICES_MAX,
 } from '../../protocols/limits.ts'
 import {
   boolean,
@@ -75,6 +77,8 @@ export const hostFields = {
   diskBytes: integer(0, 2 ** 52),
   driver: text(16),
   labels: dictionary(text(63, 0), 32),
+  /** Addresses by name (devices.ts). */
+  devices: since(RUNTIMES, optional(dictionary(text(DEVICE_TEXT_MAX), HOST_DEVICES_MAX, name))),
 }
 
 /**
@@ -136,6 +140,8 @@ const vmShape = record(
     origin: since(POINTS, optional(origin)),
     /** Read it with pairs.ts. */
     pair: since(PAIRS, optional(pair)),
+    /** Devices that have left its spec, and that its guest may still have. */
+    releasing: since(RUNTIMES, optional(list(name, HOST_DEVICES_MAX))),
   }),
 )
 export const reservationFields = {

@@ -109,11 +109,10 @@ export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
 
 /** The spec of a VM that goes back to an earlier one: the disks and hardware of that time, and the present values of all other keys. */
 export function restoredSpec(present: VmSpec, earlier: VmSpec): VmSpec {
-  const kept = Object.entries(present).filter(([key]) => AT_ONCE.has(key))
-  return Object.fromEntries([
-    ...Object.entries(earlier).filter(([key]) => !AT_ONCE.has(key)),
-    ...kept,
-  ]) as VmSpec
+  // The devices of that time may be another VM's, or on another host.
+  const stays = (key: string): boolean => AT_ONCE.has(key) || key === 'devices'
+  const kept = Object.entries(present).filter(([key]) => stays(key))
+  return Object.fromEntries([...Object.entries(earlier).filter(([key]) => !stays(key)), ...kept]) as VmSpec
 }
 
 export function merge(target: unknown, patch: unknown): unknown {

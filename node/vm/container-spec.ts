@@ -30,8 +30,11 @@ export function withChangesDisk(spec: Written): Written {
 }
 
 export function checkRuntime(spec: Written, refuse: Refuse): void {
+  const noDevices = spec.devices && limitOf(spec, 'devices')
+  if (noDevices) refuse(['devices'], noDevices)
   const noCopy = limitOf(spec, 'synchronous copy')
-  if (noCopy && spec.failover === 'automatic') refuse(['failover'], noCopy)
+  const noFailover = noCopy ?? limitOf(spec, 'automatic failover')
+  if (noFailover && spec.failover === 'automatic') refuse(['failover'], noFailover)
   if (noCopy && isSynchronous(spec.protect ?? {})) refuse(['protect', 'rpo'], noCopy)
   if (isContainer(spec)) return checkContainer(spec, refuse)
   for (const key of ['container', 'isolation'] as const)

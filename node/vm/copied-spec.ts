@@ -4,7 +4,7 @@ import { whyUnreachable } from './health.ts'
 import { withOwnVolumes } from './volume-disks.ts'
 
 /**
- * A copy loses what only one VM can have: its UUID, MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
+ * A copy loses what only one VM can have: its devices, UUID, MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
  * it up as a new machine. It carries no service, whose clients would get its old data.
  * An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
  * The volumes of a copy have its name appended. An isolated one has ordinary disks instead, and leaves nothing behind.
@@ -15,6 +15,7 @@ export function copiedSpec(
   isIsolated: boolean,
 ): VmSpec {
   delete spec.services
+  delete spec.devices
   spec.disks = withOwnVolumes(spec.disks, isIsolated ? undefined : name)
   if (spec.removedDisks) spec.removedDisks = withOwnVolumes(spec.removedDisks, undefined)
   delete spec.uuid

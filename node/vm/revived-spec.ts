@@ -20,9 +20,13 @@ type Mesh = {
  * The guest is the same machine: what came from the old id is written into the spec, so it keeps its MAC addresses, and cloud-init sees
  * no new instance. `dropped`: what it loses, because this mesh lacks what that names.
  */
-export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpec; dropped: string[] } {
+export function revivedSpec(
+  vm: VmId,
+  { devices = [], ...before }: VmSpec,
+  mesh: Mesh,
+): { spec: VmSpec; dropped: string[] } {
   const { cloudInit, nics, placement, protect } = before
-  const dropped: string[] = []
+  const dropped = devices.map((name) => `its device ${name}`)
   const present = <T>(all: readonly T[], has: (each: T) => boolean, say: (each: T) => string): T[] => {
     dropped.push(...all.filter((each) => !has(each)).map(say))
     return all.filter(has)

@@ -1,15 +1,25 @@
-/** What only a guest of QEMU can do, and the reason that the others give. */
+/** What only a guest of QEMU without devices of its host can do, and the reason that the others give. */
 import { isOfProgram, type Run, sharesKernel } from './runtimes.ts'
+import type { VmSpec } from './spec.ts'
 
-/** `process`: a container on the host's kernel. `program`: the workload of a driver program. No text: it can. */
-type Limit = { readonly process?: string; readonly program?: string }
+/** `process`: a container on the host's kernel. `program`: the workload of a driver program. `devices`: a guest that has some. No text: it can. */
+type Limit = { readonly process?: string; readonly program?: string; readonly devices?: string }
 
 const LIMITS = {
   'live move': {
+    devices: 'the state of a USB or PCI device cannot leave its host',
     process: "a container on its host's kernel moves cold; with `isolation: vm` it moves live",
   },
   'saved memory': {
+    devices: 'the state of a USB or PCI device cannot be saved with the memory of its guest',
     process: 'the memory of a container is saved only with `isolation: vm`',
+  },
+  devices: {
+    process: 'a container gets USB and PCI devices only with `isolation: vm`',
+    program: 'Godwit gives USB and PCI devices only to guests of QEMU',
+  },
+  'automatic failover': {
+    devices: 'a VM with devices fails over only by `godwit vm failover`, because no standby keeps them free',
   },
   'synchronous copy': {
     process: 'a container has a synchronous copy and automatic failover only with `isolation: vm`',
@@ -26,7 +36,11 @@ const LIMITS = {
 } as const satisfies Record<string, Limit>
 
 /** Undefined when its runtime can do that. */
-export function limitOf(spec: Run, what: keyof typeof LIMITS): string | undefined {
+export function limitOf(spec: Run & Pick<VmSpec, 'devices'>, what: keyof typeof LIMITS): string | undefined {
   const limit: Limit = LIMITS[what]
-  return sharesKernel(spec) ? limit.process : isOfProgram(spec) ? limit.program : undefined
+  return sharesKernel(spec)
+    ? limit.process
+    : isOfProgram(spec)
+      ? limit.program
+      : spec.devices && limit.devices
 }

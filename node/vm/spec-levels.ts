@@ -22,6 +22,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
     ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ volume }) => volume !== undefined),
   ],
   [RUNTIMES, (spec) => hardwareKeys(spec).length > 0],
+  [RUNTIMES, ({ devices }) => devices !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

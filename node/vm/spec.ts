@@ -21,6 +21,7 @@ import {
   NICS_MAX,
   TAGS_MAX,
   USER_DATA_LENGTH_MAX,
+  VM_DEVICES_MAX,
 } from '../../protocols/limits.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
@@ -124,6 +125,13 @@ export const storedSpec = z.strictObject({
     .optional()
     .describe('written by `vm set`: the disks that were removed, for recovery points that still have them'),
   nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
+  devices: z
+    .array(plainName)
+    .max(VM_DEVICES_MAX)
+    .refine((names) => new Set(names).size === names.length, 'a device is listed twice')
+    .optional()
+    .overwrite((names) => (names?.length === 0 ? undefined : names))
+    .describe('USB and PCI devices, by the names that its host has given them'),
   tags: z
     .array(
       plainName.refine(

@@ -25,6 +25,7 @@ export type VmMarks = {
   readonly copy?: CopyMark | undefined
   readonly health?: HealthMark | undefined
   readonly slow?: boolean | undefined
+  readonly deviceFault?: { readonly device: string; readonly why: string } | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
   readonly backupFault?: { readonly kind: 'backup' | 'drill'; readonly why: string } | undefined
@@ -34,9 +35,11 @@ export type VmMarks = {
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, backupFault, copy, health, runsWith, safeAt, slow, takeover, unprotected } = vm ?? {}
+  const { asRoot, backupFault, copy, deviceFault, health, runsWith, safeAt, slow, takeover, unprotected } =
+    vm ?? {}
   return {
     ...(slow && { slow }),
+    ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault }),

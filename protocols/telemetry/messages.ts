@@ -23,6 +23,8 @@ import {
   TREND_DAYS,
   UNPROTECTED_WHY_MAX,
   VOTERS_MAX,
+  DEVICE_TEXT_MAX,
+  HOST_DEVICES_MAX,
 } from '../limits.ts'
 import {
   boolean,
@@ -56,6 +58,8 @@ const share = number(0, 1)
  */
 const pressure = record({ some: share, full: optional(share) })
 
+const deviceFault = record({ device: text(63), why: clipped(DEVICE_TEXT_MAX) })
+
 /** What guests can have on a host. Absent in the messages of versions that know machine layout 1 alone. */
 const abilities = record({
   machines: list(integer(1, 255), 16),
@@ -67,6 +71,8 @@ const abilities = record({
   bridges: looseList(text(15), HOST_BRIDGES_MAX),
   /** Those of them that keep VLANs apart. */
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
+  /** Its named devices that no guest can have now. */
+  deviceFaults: optional(looseList(deviceFault, HOST_DEVICES_MAX)),
   /** Of the host, as `uname -m` prints it. Absent in versions without rules of placement. */
   arch: optional(text(16)),
   /** Architectures of guests, `arm64-uefi`, `secure-boot` and `tpm`. Absent in versions that have only `x86-64`. */
@@ -146,6 +152,8 @@ const vmMarks = {
   slow: optional(boolean),
   /** Its QEMU runs as root. */
   asRoot: optional(boolean),
+  /** Its guest runs without this device. */
+  deviceFault: optional(deviceFault),
   /** The size of its guest, while another one waits for the next start. */
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
   /** The time of its newest recovery point that another peer holds, by its host's clock. ISO 8601. */

@@ -41,6 +41,7 @@ const withFiles: Situation = {
 
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
+  'godwit vm set web --device printer': { lacks: 'a USB device; test/drills/devices.test.ts has one' },
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
   'godwit vm create till --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot':
     { lacks: 'Windows; test/drills/hardware.test.ts runs Linux on such a VM' },

@@ -241,8 +241,25 @@ const code = (busy: Busy | undefined, obeys: boolean): Part[][] => [
 ]
 
 /** The boot sector, 512 bytes with its signature; what lies behind the code is free for a partition table. */
-export function bootSector(busy?: Busy, obeys = false): Uint8Array {
-  const parts = code(busy, obeys).flat()
+export const bootSector = (busy?: Busy, obeys = false): Uint8Array => assemble(code(busy, obeys).flat())
+
+/** Another guest: prints the text at the start of its second and third disk, whichever controller they are on, then `done`, and halts. */
+// prettier-ignore
+export const readerSector = (): Uint8Array => assemble([
+  [0x31, 0xc0, 0x8e, 0xd8, 0x8e, 0xc0],             // xor ax, ax; mov ds, ax; mov es, ax
+  ...[0x81, 0x82].flatMap((drive) => [
+    [0xb8, 1, 2, 0xbb, ...word(BUFFER)],            // mov ax, 0x201; mov bx, BUFFER: read one sector
+    [0xb9, 1, 0, 0xba, drive, 0, 0xcd, 0x13],       // mov cx, 1; mov dx, drive; int 0x13
+    [0x72, 5, 0x89, 0xde, 0xe8, near('print')],     // jc past the call; mov si, bx; call print
+  ]),
+  [0xbe, address('done'), 0xe8, near('print')],     // mov si, done; call print
+  [0xfa, 0xf4],                                     // cli; hlt
+  [label('print'), 0xac, 0x84, 0xc0, 0x75, 1, 0xc3], // lodsb; test al, al; jnz past the ret; ret
+  [0xba, ...word(COM1), 0xee, 0xeb, short('print')], // mov dx, COM1; out dx, al; jmp print
+  [label('done'), ...text('done\n')],
+].flat())
+
+function assemble(parts: readonly Part[]): Uint8Array {
   const labels = new Map<string, number>()
   let at = ORIGIN
   for (const part of parts) {

@@ -10,6 +10,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { reachedHosts } from './load.ts'
+import { whyNeverLive } from '../../moving/running-spec.ts'
 
 /** Without its answer a host's moves cost their memory. */
 const ANSWER_MS = 1_000
@@ -37,9 +38,11 @@ export const MOVE_COSTS = {
         const { transfer } = ports.drivers.of(vm)
         const engine = transfer?.engine(vm)
         // What a host like this one would say. The move itself asks its destination.
-        const why = engine
-          ? whyCold(engine, transfer?.platform(arch), cpuModel)
-          : 'its host cannot send a running guest'
+        const why =
+          whyNeverLive(record.spec, vms.startedSpec(vm)) ??
+          (engine
+            ? whyCold(engine, transfer?.platform(arch), cpuModel)
+            : 'its host cannot send a running guest')
         return { vm, writtenBytes, memoryBytes: Math.min(memoryBytes, memoryMiB * 1024 ** 2), whyCold: why }
       })
     const kept = new Set([...points.holdings.vms(), ...ports.drivers.disks.keptCopies().map(({ vm }) => vm)])

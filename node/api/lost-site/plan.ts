@@ -136,7 +136,7 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
   const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
   const planned = inStartOrder(ready).map(({ holders, id, name, point, start, view, ...stored }): Step => {
-    const [as, old] = [names.get(name) ?? name, specOf(stored)]
+    const [as, { devices, ...old }] = [names.get(name) ?? name, specOf(stored)]
     const spec = writeSpec({
       ...old,
       name: as,
@@ -160,7 +160,8 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     const host = placed.value
     mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
     site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
-    return { vm: { ...vm, state: 'ready', to: uniqueNameOf(context, host), toId: host }, point, spec }
+    const why = devices ? `it comes without its devices: ${devices.join(', ')}` : ''
+    return { vm: { ...vm, state: 'ready', why, to: uniqueNameOf(context, host), toId: host }, point, spec }
   })
   const first = order.drill ? undefined : whatComesFirst(context, order.site)
   const vms: VmRecovery[] = [

@@ -34,6 +34,7 @@ import { sleeperFor } from '../sleep/placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { whyNotBrought } from '../../state/volumes.ts'
+import { whyUnready } from '../../placement/devices.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -97,6 +98,7 @@ export const DESTINATION_CHECKS = {
       (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
       whyUnableHere(params.spec, ports.drivers.abilities(), agreement.mesh.state) ??
       whyNoCpu(spec, platform) ??
+      (spec.devices && whyUnready(spec.devices, ports.drivers.abilities())) ??
       whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
       // The VM's own QEMU listens on its ports while it waits for the guest's memory.
       whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))

@@ -13,7 +13,7 @@ import { wayBack, withBridges } from '../../moving/bridge-map.ts'
 import { printWindow } from '../../moving/cutover-window.ts'
 import { forecast } from './forecast.ts'
 import { preflight, type Target } from './preflight.ts'
-import { runningSpec } from '../../moving/running-spec.ts'
+import { runningSpec, whyNeverLive } from '../../moving/running-spec.ts'
 import { strandedCards } from '../../moving/subnets.ts'
 import { whyPinned } from '../../moving/remedies.ts'
 import type { Order } from '../../moving/outbound.ts'
@@ -188,6 +188,7 @@ const knownOf = (
   wanted: vm.wanted,
   engine: ports.drivers.of(vm.id).transfer?.engine(vm.id),
   answered: to.whyCold,
+  limit: whyNeverLive(vm.spec, vms.startedSpec(vm.id)),
   keepsRest: to.keepsRest,
 })
 

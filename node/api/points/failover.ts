@@ -159,7 +159,10 @@ function makeFork(
       of: point.vm,
       job: job.id,
     })
-    job.end(ok({ ...result, fork: `${context.config.identity.siteName}/${as}` }))
+    const without = specOf(point)
+      .devices?.map((name) => `its device ${name}`)
+      .join(', ')
+    job.end(ok({ ...result, ...(without && { without }), fork: `${context.config.identity.siteName}/${as}` }))
   }
   const isTied = tiesOf(point).some(isBySite) && context.agreement.site.state.vms[point.vm] === undefined
   createFrom(

@@ -27,6 +27,7 @@ import { choose, findPoints } from './catalog.ts'
 import { cancelled, describePoint, fetchPoint, type PointJob, runJob, whyUnsupported } from './point-jobs.ts'
 import { POINTS } from '../../../protocols/features.ts'
 import { silentIn } from '../../state/recovery.ts'
+import type { SiteVm } from '../../state/site.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000
@@ -67,10 +68,13 @@ function moving({ moves }: Context, vm: VmId, name: string) {
 function whyNotLoaded(
   { ports }: Context,
   { engine, id, memory, snapshot = id, spec, vm }: Point,
-  name: string,
+  record: SiteVm,
 ) {
+  const { name } = record
   if (memory === undefined || engine === undefined) return undefined
-  const why = whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform(specOf({ spec }).arch))
+  const why = specOf(record).devices
+    ? 'the VM has got devices since'
+    : whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform(specOf({ spec }).arch))
   const next = `godwit vm snapshot restore ${name} ${snapshot} --no-memory`
   return why === ''
     ? undefined
@@ -95,8 +99,7 @@ function commit(context: Context, job: PointJob, point: Point): void {
     const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
     return job.end(failed({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` }))
   }
-  const refused =
-    whyUnsupported(point) ?? moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm.name)
+  const refused = whyUnsupported(point) ?? moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm)
   if (refused !== undefined) return job.end(failed(refused))
   const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
   const terms = {

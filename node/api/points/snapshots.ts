@@ -34,7 +34,8 @@ export const SNAPSHOTS = {
           const why = `${vm.name} has ${SNAPSHOTS_MAX} snapshots, and no VM has more`
           return done(failed({ code: 'USAGE', why, next: `godwit vm snapshot list ${vm.name}` }))
         }
-        const noMemory = memory && limitOf(specOf(vm), 'saved memory')
+        const noMemory =
+          memory && limitOf(specOf({ spec: context.vms.startedSpec(vm.id) ?? vm.spec }), 'saved memory')
         if (noMemory) return done(failed({ code: 'USAGE', why: noMemory, next: 'the same without --memory' }))
         if (memory && !context.vms.runs(vm.id)) {
           const state = context.vms.hasGuest(vm.id) ? 'paused' : 'stopped'

@@ -195,6 +195,10 @@ export const RULES: readonly Rule[] = [
   ),
   wholeSite(['policy.show', 'policy.apply', 'policy.rollback', 'policy.test'], [mesh.allProjects, mesh.site]),
   wholeSite(['balance.plan', 'balance.start', 'site.prices'], [mesh.allProjects, mesh.site]),
+  wholeSite(['device.list'], [mesh.allProjects], (request, { devices, silent }) => ({
+    devices: devices.filter((each) => hasSite(request, each)),
+    silent: silent.filter((site) => hasSite(request, { site })),
+  })),
   wholeSite(['capacity'], [mesh.allProjects], cut.those(hasSite)),
   wholeSite(['vm.plan', 'tunnel.list', 'peer.dial-backs', 'alert.test'], [mesh.allProjects, mesh.thisSite]),
   wholeSite(['image.verify', 'image.rename', 'image.remove'], [mesh.allProjects, mesh.thisSite]),

@@ -43,6 +43,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
     'peer.votes',
     'peer.lives',
     'capacity.read',
+    'device.here',
     'project.here',
     'volume.page',
     'usage.read',

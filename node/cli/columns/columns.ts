@@ -18,6 +18,7 @@ import { NETWORKS } from './networks.ts'
 import { FLEET_SITES } from './fleet-sites.ts'
 import { PROJECTS } from './projects.ts'
 import { VOLUMES } from './volumes.ts'
+import { DEVICES } from './devices.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
@@ -31,6 +32,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...OPERATORS,
   ...FLEET_SITES,
   ...PROJECTS,
+  ...DEVICES,
   ...VOLUMES,
   ...NETWORKS,
   ...ROLLOUTS,

@@ -126,6 +126,13 @@ export const VMS: Readonly<Record<string, View>> = {
         wide: true,
         value: ({ networks = [] }) => list(networks.map((each) => `${each.network} ${each.address}`)),
       },
+      {
+        key: 'devices',
+        wide: true,
+        value: ({ spec }) => list(spec.devices ?? []),
+        text: ({ spec: { devices = ['-'] }, vm: { deviceFault: fault } }) =>
+          `${list(devices)}${fault ? `; runs without ${fault.device}: ${fault.why}` : ''}`,
+      },
       { key: 'tags', wide: true, value: ({ spec }) => list(spec.tags ?? []) },
       { key: 'services', wide: true, value: ({ spec }) => list(spec.services ?? []) },
       { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },

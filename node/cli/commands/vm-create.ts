@@ -259,6 +259,7 @@ const SPEC_FLAGS = [
   'forward',
   'label',
   'tag',
+  'device',
   'service',
   'cpuModel',
   'machine',

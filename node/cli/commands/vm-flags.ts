@@ -34,6 +34,11 @@ export const MACHINE_FLAGS = {
 } as const satisfies Record<string, OptionRow>
 
 export const NAME_FLAGS: readonly OptionRow[] = [
+  {
+    flags: '--device <name>',
+    summary: "its USB and PCI devices, as `device list` names them; '' for none",
+    repeat: true,
+  },
   { flags: '--tag <name>', summary: "its tags, for the rules of networks; '' for none", repeat: true },
   {
     flags: '--service <name>',
@@ -44,12 +49,12 @@ export const NAME_FLAGS: readonly OptionRow[] = [
 
 /** The keys that NAME_FLAGS have set, with `none` for an empty list. */
 export function namesOf(session: Session, none: null | undefined): Record<string, unknown> {
-  const [tags, services] = ['tag', 'service'].map((flag) => {
+  const [devices, tags, services] = ['device', 'tag', 'service'].map((flag) => {
     const written = session.list(flag)
     const names = new Set(written.flatMap((each) => each.split(/[,\s]+/)).filter(Boolean))
     return written.length === 0 ? undefined : names.size === 0 ? none : [...names]
   })
-  return { tags, services }
+  return { devices, tags, services }
 }
 
 const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)

@@ -6,6 +6,7 @@
  *   permit, process, exit, lock, keeper.log, serial.log      written by the keeper or for it: see keeper.sh
  *   keeper, fence, watcher                                   the same
  *   snapshot-frozen, snapshot-stopped, resume.json           see hold-marks.ts and saved-memory.ts
+ *   devices.json                                             see devices/host-devices.ts
  *   cidata.iso, kernel, initrd                               opened by QEMU besides the disks: see machine-files.ts
  *   qmp.sock, console.sock, screen.sock, agent.sock,         created by QEMU, and memory.sock at the source of a live move by
  *   nbd.sock, memory.sock                                    the peer; in a folder with a shorter path where this one is too

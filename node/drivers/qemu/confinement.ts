@@ -351,7 +351,8 @@ async function deviceAccess(devices: readonly string[]): Promise<{ groups: numbe
     // QEMU says that it is missing.
     const { mode, gid } = await stat(device).catch(() => ({ mode: 0o666, gid: 0 }))
     if ((mode & 0o006) === 0o006) continue
-    if ((mode & 0o060) === 0o060 && gid !== 0) access.groups.push(gid)
+    // The group of one PCI device would open those of other guests too.
+    if ((mode & 0o060) === 0o060 && gid !== 0 && !device.startsWith('/dev/vfio/')) access.groups.push(gid)
     else access.steps.push('device', device, device)
   }
   return access

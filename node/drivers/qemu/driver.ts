@@ -48,6 +48,7 @@ export async function openQemu(
   })
   const copiesAt = await openCopies({ machines: join(folder, 'machines'), disks, ports: copyPorts })
   await opened
+  await guests.devices.open()
   return (network) => {
     const { chunks, manifests } = stores
     const migrationStreams = openMigrationStreams({
@@ -80,7 +81,10 @@ export async function openQemu(
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),
       health: access,
-      abilities: () => hostAbilities(guests.host.platform()?.cpu.features),
+      abilities: () => ({
+        ...hostAbilities(guests.host.platform()?.cpu.features),
+        ...guests.devices.faults(),
+      }),
       chunks: openBases(bases, manifests),
     }
   }

@@ -7,6 +7,7 @@
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
  *   the host has the firmware and TPM of the spec (machine-files.ts)           TOOL_MISSING
+ *   its named devices are free, and those on PCI are there (devices/)          HYPERVISOR, with the reason
  *   the routers of its networks are ready (network-cards.ts)                   HYPERVISOR, with the reason
  *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
@@ -41,6 +42,7 @@ import type { QemuMachine } from './machine.ts'
 import { identityOf, toolMissing } from '../common/tools.ts'
 import { SYSTEMS } from './architectures.ts'
 import { archOf } from '../../vm/hardware.ts'
+import type { Devices } from './devices/on-demand.ts'
 
 /** QEMU opens its QMP socket before it initialises devices. */
 export const READY_MS = 15_000
@@ -51,6 +53,7 @@ type StartOptions = {
   readonly folder: MachineFolder
   readonly host: StartTerms
   readonly taps?: Taps | undefined
+  readonly devices: Pick<Devices, 'take'>
   /** The guest was paused, or goes on. */
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
@@ -73,7 +76,14 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   const newest = await newestEpoch(folder)
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
   const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
-  const { command, recorded } = await launchOf(machine, { folder, paths, accelerator, taps: options.taps })
+  const passed = await options.devices.take(machine, folder)
+  const { command, recorded } = await launchOf(machine, {
+    folder,
+    paths,
+    accelerator,
+    passed,
+    taps: options.taps,
+  })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
   // Named after this start: the keeper of an earlier one may still be removing its own group.

@@ -59,6 +59,8 @@ import { answer, POLL_MS, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
+import { devicesOnDemand, type Devices } from './devices/on-demand.ts'
+import type { NamedDevices } from '../../config/device-address.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
@@ -74,6 +76,7 @@ export type HypervisorOptions = {
   readonly stores?: Stores
   /** Without them no guest has a card on a network. */
   readonly taps?: Taps
+  readonly devices?: NamedDevices
 }
 
 type WaitingGuest = {
@@ -96,6 +99,7 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
 export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
   readonly taps: Taps | undefined
+  readonly devices: Devices
   readonly #root: string
   readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
@@ -113,9 +117,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
     root: string,
     host: HostQemu,
     note: (text: string) => void,
-    { stores, taps }: Pick<HypervisorOptions, 'stores' | 'taps'> = {},
+    { devices = {}, stores, taps }: Pick<HypervisorOptions, 'devices' | 'stores' | 'taps'> = {},
   ) {
     this.taps = taps
+    this.devices = devicesOnDemand({ named: devices, root, note })
     this.#stores = stores
     this.#root = root
     this.host = host
@@ -168,7 +173,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const record = await readRecord(folder)
     let processes = await readProcesses(folder)
     if (record === undefined) {
-      if (processes === undefined || !(await isAlive(processes.guest))) return
+      if (processes === undefined || !(await isAlive(processes.guest))) return this.devices.release(folder)
       throw new Error(
         `its QEMU runs as process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
       )
@@ -194,6 +199,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     }
     await guest.release().catch((error: unknown) => this.#note(`${record.name}: ${(error as Error).message}`))
     await guest.process.learnEngine()
+    await this.devices.follow(guest)
     this.#watch(guest)
   }
 
@@ -230,8 +236,13 @@ export class QemuHypervisor implements Guests<DiskFile> {
       onLack: (what, why) => this.#noteLack(what, why),
       arrival,
       taps: this.taps,
+      devices: this.devices,
+    }).catch(async (error: unknown) => {
+      await this.devices.release(this.folderOf(machine.vm))
+      throw error
     })
     await guest.process.learnEngine()
+    await this.devices.follow(guest)
     return guest
   }
 
@@ -283,6 +294,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   /** A guest that never arrived was never reported either. */
   async #forgetArrival(folder: MachineFolder): Promise<void> {
     void removeGroup((await readRecord(folder))?.cgroup ?? '')
+    await this.devices.release(folder)
     await closeRecord(folder)
   }
 
@@ -373,6 +385,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   /** Stops watching the guests, which keep running. */
   async close(): Promise<void> {
     this.#closed = true
+    this.devices.close()
     const probed = this.host.close()
     const close = (): void => {
       for (const guest of this.#running.values()) guest.close()
@@ -403,6 +416,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const status = await readExit(folder)
     const why = exitReason(status, status === 0 && (await wasTerminated(folder)))
     const detail = why === 'shutdown' && (await failureIn(folder, record))
+    await this.devices.release(folder)
     await closeRecord(folder)
     void removeGroup(record.cgroup)
     const { vm, epoch } = record

@@ -22,6 +22,7 @@ import { programsOf } from '../common/tools.ts'
 import { mainProgram, SYSTEMS } from './architectures.ts'
 import { tpmStarter } from './tpm.ts'
 import { archOf } from '../../vm/hardware.ts'
+import type { Passed } from './devices/on-demand.ts'
 
 const VHOST = '/dev/vhost-net'
 /** The number of the system call, by Node's name of the architecture. */
@@ -43,9 +44,13 @@ type Host = {
   readonly paths: MachinePaths
   readonly accelerator: Accelerator
   readonly taps?: Taps | undefined
+  readonly passed?: Passed | undefined
 }
 
-export async function launchOf(config: QemuMachine, { folder, accelerator, ...host }: Host): Promise<Launch> {
+export async function launchOf(
+  config: QemuMachine,
+  { folder, accelerator, passed, ...host }: Host,
+): Promise<Launch> {
   const { spec } = config
   const { program } = SYSTEMS[archOf(spec)]
   const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
@@ -64,7 +69,11 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
     paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost } }) },
   }
 
-  const devices = [...(accelerator === 'kvm' ? ['/dev/kvm'] : []), ...(hasVhost ? [VHOST] : [])]
+  const devices = [
+    ...(accelerator === 'kvm' ? ['/dev/kvm'] : []),
+    ...(hasVhost ? [VHOST] : []),
+    ...(passed?.nodes ?? []),
+  ]
   const isRoot = process.getuid?.() === 0
   const { confined, whyRoot }: Attempt = !isRoot
     ? {}
@@ -75,10 +84,12 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
   const command = [
     ...(joiner ?? []),
     ...networks,
+    ...(passed?.launcher ?? []),
     ...(confined?.launcher ?? []),
     ...(paths.tpm === undefined ? [] : tpmStarter(paths.tpm)),
     program,
     ...commandLine(machine, paths, accelerator),
+    ...(passed?.args ?? []),
   ]
   const served = servedAmong(confined?.disks ?? disks)
   return { command, recorded: { confinement: confined?.confinement, served, whyRoot } }

@@ -32,6 +32,11 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
     (_, __, log) =>
       `its TPM does not start: ${log.find((line) => /swtpm|libtpms/.test(line)) ?? 'swtpm has ended'}`,
   ],
+  [
+    /vfio (\S+): .*set iommu for container: Operation not permitted/i,
+    ([, address]) =>
+      `its host cannot isolate the PCI device ${address}: switch on interrupt remapping in the setup of the machine`,
+  ],
   // QEMU follows its message with this advice.
   [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],
   [

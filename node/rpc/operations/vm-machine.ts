@@ -10,6 +10,10 @@ const abilities = z.object({
   cpuLevels: z.array(z.string()).optional().describe('CPU levels that guests can have, the highest last'),
   bridges: z.array(z.string()),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
+  deviceFaults: z
+    .array(z.object({ device: z.string(), why: z.string() }))
+    .optional()
+    .describe('its named devices that no guest can have now'),
   arch: z.string().optional().describe('of the host: x86_64 or aarch64'),
   hardware: z
     .array(z.string())

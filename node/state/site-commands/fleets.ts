@@ -16,6 +16,7 @@ import { busy, noVm } from './checks.ts'
 import { overQuota } from '../quotas.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyNotHeld } from '../volumes.ts'
+import { keepDevices } from '../devices.ts'
 
 /** `seen`: what the leader has read. The VM has this `renewal` afterwards, or none. */
 const vmChange = record({
@@ -72,6 +73,7 @@ function changeVm(
     if (missing !== undefined) return noVm(missing)
     const refused = whyNotHeld(state, id, { spec }) ?? whyNoFit(state, { ...vm, spec }, level)
     if (refused !== undefined) return failed(refused)
+    keepDevices(state, vm, { spec })
     vm.spec = spec
   }
   if (next.wanted !== undefined)

@@ -92,6 +92,7 @@ export const MOVES = {
       // The two hosts of a pair change places. These terms are of an earlier epoch from here on, and only name the next standby.
       if (vm.pair?.standby === host) vm.pair.standby = vm.host
       vm.host = host
+      delete vm.releasing
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.disks = command.disks
       delete vm.origin

@@ -18,6 +18,7 @@ import type { SiteVm } from '../site.ts'
 import { disks } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
+import { deviceTaken } from '../devices.ts'
 
 export const PAIR_COMMANDS = {
   /** Only terms that arm can be refused for their content: a guest may be waiting for the others. */
@@ -58,11 +59,12 @@ export const PAIR_COMMANDS = {
       if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
       const { [vm.id]: _, ...vms } = state.vms
       const refused =
-        (isDue ? undefined : noRoom({ ...state, vms }, host, vm)) ??
+        (isDue ? deviceTaken(state, host, vm) : noRoom({ ...state, vms }, host, vm)) ??
         brokenAtHost(state, host, vm, 'failover', level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
       delete vm.move
+      delete vm.releasing
       const epoch = nextPlacement(vm.epoch, generationOf(state))
       const reserves = vm.pair?.reserves ?? false
       vm.pair = { epoch, n: 0, state: 'behind', standby: vm.host, reserves, generation: generationOf(state) }

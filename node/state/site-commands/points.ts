@@ -65,6 +65,7 @@ export const POINT_COMMANDS = {
       delete vm.move
       loseVolumes(state, vm, command)
       vm.host = command.host
+      delete vm.releasing
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.origin = command.origin
       vm.spec = command.spec

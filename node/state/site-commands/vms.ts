@@ -10,11 +10,12 @@ import {
   RENAMED_DEPENDENCIES,
   STOPS_WHILE_CANCELLING,
   USER_DATA,
+  RUNTIMES,
 } from '../../../protocols/features.ts'
 import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
-import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
+import { TOMBSTONES_MAX, HOST_DEVICES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { boolean, optional, record, since } from '../../../protocols/shape.ts'
+import { boolean, optional, record, since, list } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { withheldText } from '../../vm/withheld-user-data.ts'
 import { noRoom } from '../capacity.ts'
@@ -30,6 +31,7 @@ import { brokenAtHost } from '../ties.ts'
 import { release } from '../networks.ts'
 import { overQuota } from '../quotas.ts'
 import { loseVolumes, whyNotHeld } from '../volumes.ts'
+import { keepDevices, setReleasing } from '../devices.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
@@ -140,7 +142,21 @@ export const VMS = {
       const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
       if (!renamed.ok) return renamed
       for (const [dependent, text] of renamed.value) dependent.spec = text
+      keepDevices(state, vm, next)
       Object.assign(vm, next)
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** Its host reports that no guest of it has these devices any more. */
+  'vm-release': siteRow({ vm: vmId, devices: list(name, HOST_DEVICES_MAX) })({
+    level: RUNTIMES,
+    by: HOST,
+    uncommitted: 'dropped',
+    apply({ vms }, { devices, vm: id }) {
+      const vm = vms[id]
+      if (vm === undefined) return noVm(id)
+      setReleasing(vm, vm.releasing?.filter((each) => !devices.includes(each)) ?? [])
       return ok(vm.epoch)
     },
   }),

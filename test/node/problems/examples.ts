@@ -145,6 +145,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
+  'missing-device': known(
+    vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
+  ),
   'root-qemu': known(vmWith({ asRoot: true })),
   'filling-disk': peer({
     diskBytes: 893 * GIB,

@@ -1,0 +1,44 @@
+/** Commands for the USB and PCI devices of hosts. */
+import type { Command } from '../command.ts'
+
+const PARTIAL = 7
+
+export const DEVICE_COMMANDS: readonly Command[] = [
+  {
+    name: 'device list',
+    aliases: ['ls'],
+    summary: 'List the devices that hosts have named, and the VMs that hold them',
+    examples: [['device list', 'asks every site']],
+    lists: true,
+    timeout: '2m',
+    async run(session) {
+      const answered = await session.ask('device.list', {})
+      const { devices, silent } = answered.value
+      const warnings =
+        silent.length === 0
+          ? []
+          : [`without these sites, which are silent or run an older godwit: ${silent.join(', ')}`]
+      await session.show('device', { ...answered, value: devices, warnings })
+      if (devices.length === 0) session.note('`godwit device scan` on a host shows what it could name')
+      return silent.length === 0 ? 0 : PARTIAL
+    },
+  },
+  {
+    name: 'device scan',
+    worksOn: 'the host whose devices it shows',
+    summary: 'Show the USB and PCI devices of this host, with their addresses for its configuration',
+    examples: [['device scan', 'needs no running peer']],
+    timeout: '15s',
+    async run(session) {
+      const { config } = await session.readConfig()
+      const { scanDevices } = await import('../../drivers/qemu/devices/scan.ts')
+      // An address that is cut cannot be copied.
+      await session.showItem('found-device', await scanDevices(config.devices), {
+        ...session.output,
+        width: undefined,
+      })
+      session.note('to name one, add `devices: { NAME: ADDRESS }` to the configuration, and restart the peer')
+      return 0
+    },
+  },
+]

@@ -1,0 +1,36 @@
+/** Takes devices from the drivers of this host, and gives them back. */
+import { existsSync } from 'node:fs'
+import { runProgram } from '../../../base/program.ts'
+import { driverOf, namesIn, PCI, USB } from './sysfs.ts'
+
+export const VFIO = 'vfio-pci'
+
+/** In a process of its own, with a time limit: the driver of a GPU that is in use never lets go, and the write never returns. */
+async function write(path: string, input: string): Promise<void> {
+  await runProgram(['tee', path], { input }).catch(({ message }: Error) => {
+    throw new Error(`a write to ${path} has failed: ${message}`)
+  })
+}
+
+export async function takePci(address: string): Promise<void> {
+  if (!existsSync(`${PCI}/drivers/${VFIO}`))
+    await runProgram(['modprobe', VFIO]).catch(({ message }: Error) => {
+      throw new Error(`modprobe ${VFIO} has failed: ${message}`)
+    })
+  await write(`${PCI}/devices/${address}/driver_override`, VFIO)
+  if ((await driverOf(address)) !== '') await write(`${PCI}/devices/${address}/driver/unbind`, address)
+  await write(`${PCI}/drivers/${VFIO}/bind`, address)
+}
+
+/** Also after a part of `takePci`, or of itself. @param driver The one that it had; empty for none. */
+export async function returnPci(address: string, driver: string): Promise<void> {
+  await write(`${PCI}/devices/${address}/driver_override`, '\n')
+  if ((await driverOf(address)) === VFIO) await write(`${PCI}/drivers/${VFIO}/unbind`, address)
+  if (driver !== '' && (await driverOf(address)) === '') await write(`${PCI}/drivers/${driver}/bind`, address)
+}
+
+/** QEMU does this by itself, unless it is killed. An interface that has a driver keeps it. */
+export async function returnUsb(port: string): Promise<void> {
+  for (const name of await namesIn(`${USB}/devices/${port}`))
+    if (name.startsWith(`${port}:`)) await write(`${USB}/drivers_probe`, name)
+}

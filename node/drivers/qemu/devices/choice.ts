@@ -1,0 +1,64 @@
+/** Which of a host's devices an address means, and why no guest can have it. Pure. */
+import {
+  type NamedDevices,
+  parseDevice,
+  pciAddress,
+  type UsbAddress,
+} from '../../../config/device-address.ts'
+
+/** `node` is another one each time that the device is plugged in. */
+export type UsbDevice = {
+  readonly port: string
+  readonly id: string
+  readonly serial: string
+  readonly node: string
+}
+/** `group`: of the IOMMU; empty without one. */
+export type PciFunction = { readonly address: string; readonly group: string }
+export type Hardware = { readonly usb: readonly UsbDevice[]; readonly pci: readonly PciFunction[] }
+
+/** It has one of the three. */
+export type Choice = {
+  readonly usb?: UsbDevice
+  readonly pci?: readonly PciFunction[]
+  readonly why?: string
+}
+
+export const UNPLUGGED = 'it is unplugged or switched off'
+export const NO_IOMMU = 'the host has no IOMMU'
+
+/** @param named All names of the host, so that no device has two. */
+export function choose(text: string, named: NamedDevices, { pci, usb }: Hardware): Choice {
+  const address = parseDevice(text)
+  if (address?.bus === 'pci') return choosePci(address.functions, pci)
+  const [first, second] = usb.filter((device) => address && matches(address, device))
+  if (first === undefined) return { why: UNPLUGGED }
+  if (second !== undefined) return { why: `several devices match ${text}: name it by serial number or port` }
+  const names = namesOfUsb(first, named)
+  return names.length > 1 ? { why: `it has several names: ${names.join(', ')}` } : { usb: first }
+}
+
+export const namesOfUsb = (device: UsbDevice, named: NamedDevices): string[] =>
+  Object.entries(named).flatMap(([name, text]) => {
+    const address = parseDevice(text)
+    return address?.bus === 'usb' && matches(address, device) ? name : []
+  })
+
+const matches = (address: UsbAddress, device: UsbDevice): boolean =>
+  (['id', 'serial', 'port'] as const).every((key) => (address[key] ?? device[key]) === device[key])
+
+/** The IOMMU cannot keep the members of a group apart, so a name has all of them or none. */
+function choosePci(functions: readonly string[], all: readonly PciFunction[]): Choice {
+  const own = all.filter(({ address }) => functions.includes(address))
+  const missing = functions.find((each) => !own.some(({ address }) => address === each))
+  if (missing !== undefined) return { why: `the host has no PCI device at ${missing}` }
+  if (own.some(({ group }) => group === '')) return { why: NO_IOMMU }
+  const whole = all
+    .filter(({ group }) => own.some((each) => each.group === group))
+    .map(({ address }) => address)
+  return whole.length === own.length
+    ? { pci: own }
+    : { why: `its IOMMU group has other members: use another slot, or name all of ${pciAddress(whole)}` }
+}
+
+export const isPci = (text: string): boolean => parseDevice(text)?.bus === 'pci'

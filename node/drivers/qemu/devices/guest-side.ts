@@ -1,0 +1,82 @@
+/**
+ * What QEMU gets for named devices, at addresses that no layout uses:
+ *
+ *   00:1c   a port for each PCI device, whose functions share the slot behind it
+ *   00:1d   a USB controller. Its devices are plugged in while the guest runs, each at the port of its position in the spec
+ */
+import { chown, stat } from 'node:fs/promises'
+import { z } from 'zod'
+import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
+import type { Qmp } from '../qmp.ts'
+import type { PciFunction, UsbDevice } from './choice.ts'
+import type { Passed } from './on-demand.ts'
+
+/** Above those of the layouts' ports. */
+const FIRST_CHASSIS = 128
+/** A PCI device may write anywhere in the guest, so QEMU locks all its memory, and that of its screen and firmware besides. */
+const LOCKED_BEYOND_MIB = 1_024
+
+export function passedFor(
+  pci: readonly (readonly PciFunction[])[],
+  hasUsb: boolean,
+  memoryMiB: number,
+): Passed {
+  const devices = pci.flatMap((functions, at) => [
+    `pcie-root-port,id=host-port${at},bus=pcie.0,addr=1c.${at},multifunction=on,chassis=${FIRST_CHASSIS + at},slot=${FIRST_CHASSIS + at},hotplug=off`,
+    ...functions.map(
+      ({ address }, n) =>
+        `vfio-pci,sysfsdev=/sys/bus/pci/devices/${address},bus=host-port${at},addr=0.${n},multifunction=on`,
+    ),
+  ])
+  if (hasUsb)
+    devices.push(`qemu-xhci,id=host-usb,bus=pcie.0,addr=1d,p2=${VM_DEVICES_MAX},p3=${VM_DEVICES_MAX}`)
+  const args = devices.flatMap((device) => ['-device', device])
+  if (pci.length === 0) return { args, launcher: [], nodes: [] }
+  return {
+    args,
+    launcher: ['prlimit', `--memlock=${(memoryMiB + LOCKED_BEYOND_MIB) * 1024 ** 2}`],
+    nodes: ['vfio', ...new Set(pci.flat().map(({ group }) => group))].map((name) => `/dev/vfio/${name}`),
+  }
+}
+
+const children = z.array(z.object({ name: z.string() }))
+
+/** It names the node, so QEMU's list of devices tells a peer that has restarted what the guest has. */
+const idOf = (position: number, node: string): string => `host-usb${position}${node.replaceAll('/', '.')}`
+
+/** Which of `present` the guest has at that position. One that has left the host is removed from the guest. */
+export async function pluggedAt(
+  qmp: Qmp,
+  position: number,
+  present: readonly UsbDevice[],
+): Promise<UsbDevice | undefined> {
+  const all = children.parse(await qmp.execute('qom-list', { path: '/machine/peripheral' }))
+  const id = all.find(({ name }) => name.startsWith(idOf(position, '/')))?.name
+  if (id === undefined) return undefined
+  const device = present.find(({ node }) => idOf(position, node) === id)
+  // QEMU closes a device whose reset has failed.
+  if (
+    device &&
+    (await qmp.execute('qom-get', { path: `/machine/peripheral/${id}`, property: 'attached' })) === true
+  )
+    return device
+  await qmp.execute('device_del', { id })
+  return undefined
+}
+
+/** @param user Of a confined QEMU, which owns the node only while it opens it. */
+export async function plugUsb(
+  qmp: Qmp,
+  position: number,
+  { node }: UsbDevice,
+  user: number | undefined,
+): Promise<void> {
+  const { uid } = await stat(node)
+  if (user !== undefined) await chown(node, user, -1)
+  try {
+    const place = { id: idOf(position, node), bus: 'host-usb.0', port: String(position + 1) }
+    await qmp.execute('device_add', { driver: 'usb-host', hostdevice: node, ...place })
+  } finally {
+    if (user !== undefined) await chown(node, uid === user ? 0 : uid, -1)
+  }
+}

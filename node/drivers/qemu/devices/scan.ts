@@ -1,0 +1,70 @@
+/** The devices of this host as `device scan` and `doctor` show them. Needs no peer. */
+import { runProgram } from '../../../base/program.ts'
+import { type NamedDevices, overlap, pciAddress } from '../../../config/device-address.ts'
+import { choose, namesOfUsb, NO_IOMMU, UNPLUGGED } from './choice.ts'
+import { driverOf, PCI, readPci, readUsb, textOf, USB, whyNeeded } from './sysfs.ts'
+
+/** `port`: the other address of a USB device. `why`: no guest can have it now. */
+export type FoundDevice = Readonly<Record<'address' | 'port' | 'name' | 'description' | 'why', string>>
+
+/** The members of an IOMMU group are one row. */
+export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
+  const found: FoundDevice[] = []
+  const usb = await readUsb()
+  for (const device of usb) {
+    const [folder, port] = [`${USB}/devices/${device.port}`, `usb:${device.port}`]
+    const isUnique = (text: string): boolean => choose(text, {}, { usb, pci: [] }).usb === device
+    found.push({
+      address: [`usb:${device.id}`, `usb:${device.id}:${device.serial}`].find(isUnique) ?? port,
+      port,
+      name: namesOfUsb(device, named).join(),
+      description: `${await textOf(`${folder}/manufacturer`)} ${await textOf(`${folder}/product`)}`.trim(),
+      why: (await whyNeeded({ usb: device })) ?? '',
+    })
+  }
+  for (const members of Map.groupBy(await readPci(), ({ address, group }) => group || address).values()) {
+    const functions = members.map((each) => each.address)
+    const address = pciAddress(functions)
+    found.push({
+      address,
+      port: '',
+      name: Object.entries(named)
+        .flatMap(([name, text]) => (overlap(text, address) ? name : []))
+        .join(),
+      description: await describePci(functions[0] ?? ''),
+      why: members[0]?.group === '' ? NO_IOMMU : ((await whyNeeded({ pci: members })) ?? ''),
+    })
+  }
+  return found
+}
+
+/** By udev's database of vendors and models, where the host has that. */
+async function describePci(address: string): Promise<string> {
+  const folder = `${PCI}/devices/${address}`
+  const known = await runProgram(['udevadm', 'info', '--query=property', folder], {
+    outputBytesMax: 65_536,
+  }).catch(() => '')
+  const [vendor, model] = ['VENDOR', 'MODEL'].map(
+    (key) => new RegExp(`^ID_${key}_FROM_DATABASE=(.*)`, 'm').exec(known)?.[1],
+  )
+  const id = `${await textOf(`${folder}/vendor`)}:${await textOf(`${folder}/device`)}`.replaceAll('0x', '')
+  const driver = await driverOf(address)
+  return [vendor, model ?? id, driver && `(${driver})`].filter(Boolean).join(' ')
+}
+
+const NEXT: Readonly<Record<string, string>> = {
+  [UNPLUGGED]: 'plug it in and switch it on; `godwit device scan` shows what is there',
+  [NO_IOMMU]:
+    'switch on VT-d or AMD-Vi in the setup of the machine, and boot an Intel host with intel_iommu=on',
+}
+
+/** An empty `why`: a guest can have it. */
+export async function checkDevices(named: NamedDevices) {
+  const hardware = { usb: await readUsb(), pci: await readPci() }
+  const checked = Object.entries(named).map(async ([name, address]) => {
+    const choice = choose(address, named, hardware)
+    const why = choice.why ?? (await whyNeeded(choice)) ?? ''
+    return { name, address, why, isUnplugged: why === UNPLUGGED, next: NEXT[why] ?? 'godwit device scan' }
+  })
+  return Promise.all(checked)
+}

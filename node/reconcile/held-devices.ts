@@ -1,0 +1,26 @@
+/** What a host reports of the named devices of its VMs. */
+import type { VmId } from '../../protocols/ids.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import { faultAmong } from '../placement/devices.ts'
+import { devicesOf } from '../state/devices.ts'
+import type { SiteVm } from '../state/site.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
+import { hasSpec } from './local-vm.ts'
+import type { Vms } from './vms.ts'
+
+/** Those that have left the VM's spec, and that no guest of it has or can still get. */
+export function releasedBy({ id, releasing }: SiteVm, vms: Vms): string[] {
+  if (releasing === undefined || !vms.isSettled || vms.view(id)?.slow === true) return []
+  const [grant, machine] = [vms.grantOf(id), vms.machineOf(id)]
+  // A start is in progress, perhaps with the earlier spec.
+  if (machine === undefined && vms.hasGuest(id)) return []
+  const used = [...(grant ? devicesOf(grant) : []), ...(hasSpec(machine) ? devicesOf(machine) : [])]
+  return releasing.filter((device) => !used.includes(device))
+}
+
+/** Of a guest that runs. One that cannot start has the reason in its state. */
+export function deviceMark(vm: VmId, vms: Vms, drivers: Drivers): VmMarks {
+  const machine = vms.machineOf(vm)
+  const devices = hasSpec(machine) ? devicesOf(machine) : []
+  return devices.length === 0 ? {} : { deviceFault: faultAmong(devices, drivers.abilities()) }
+}

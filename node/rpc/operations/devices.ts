@@ -1,0 +1,39 @@
+/** The operation that lists the named devices of all hosts. */
+import { z } from 'zod'
+import { DEVICE_TEXT_MAX, HOST_DEVICES_MAX, SITE_PEERS_MAX } from '../../../protocols/limits.ts'
+import { nothing, type Rows } from './row.ts'
+
+const word = z.string().max(DEVICE_TEXT_MAX)
+
+const deviceView = z.object({
+  name: word,
+  site: word,
+  host: word,
+  address: word,
+  state: z.enum(['present', 'unavailable', 'unknown']).describe('unknown: its host does not answer'),
+  why: word.describe('why it is unavailable'),
+  vm: word.nullable().describe('that holds it'),
+  releasing: z.boolean().describe('it has left the spec of that VM, and is free once its guest has stopped'),
+})
+export type DeviceView = z.infer<typeof deviceView>
+
+export const DEVICE_OPERATIONS = {
+  'device.list': {
+    params: nothing,
+    answer: z.object({
+      devices: z.array(deviceView),
+      silent: z.array(word).describe('sites that did not answer'),
+    }),
+    kind: 'devices',
+    changes: false,
+  },
+} as const satisfies Rows
+
+export const DEVICE_QUESTIONS = {
+  /** Those of this site. */
+  'device.here': {
+    params: nothing,
+    answer: z.array(deviceView).max(SITE_PEERS_MAX * HOST_DEVICES_MAX),
+    askers: 'mesh',
+  },
+} as const

@@ -1,0 +1,140 @@
+/**
+ * A whole host in QEMU's emulator: Debian's stock kernel with control groups v2, systemd, udev, an IOMMU, and devices that a test plugs in
+ * and out. The peer runs there under its own unit, from this checkout. The machine has no network, and can write no file of this one but the
+ * disks that a test gives it.
+ */
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { GuestAgent } from '../../node/drivers/qemu/guest-agent.ts'
+import { connectQmp } from '../../node/drivers/qemu/qmp.ts'
+import { hostSystem } from '../guest/server-image.ts'
+import { DROP_IN } from './systemd-machine.ts'
+
+const PROJECT = join(import.meta.dirname, '../..')
+/** Where the launcher keeps what it has compiled. */
+const COMPILED = 'node_modules/.cache/godwit'
+/** Everything takes twenty times as long there. */
+const STEP_MS = 400_000
+/** Each question costs the machine some of its one CPU. */
+const POLL_MS = 500
+/** The timer check fails on a busy host. */
+const KERNEL = 'console=ttyS0 quiet rw intel_iommu=on mitigations=off no_timer_check cryptomgr.notests'
+const PATH = 'PATH=/opt/godwit/node_modules/.bin:/usr/local/bin:/usr/sbin:/usr/bin'
+
+type Ran = { readonly code: number; readonly out: string }
+type Status = { exited: boolean; exitcode?: number; 'out-data'?: string }
+
+export class EmulatedHost {
+  /** The machine reads it as /mnt. */
+  readonly folder = mkdtempSync(join(tmpdir(), 'godwit-host-'))
+  readonly #agent = new GuestAgent(join(this.folder, 'agent'), 'the emulated host')
+  #qemu: ChildProcess | undefined
+
+  /** @param hardware More arguments of QEMU, with paths relative to `folder`. */
+  async boot(hardware: readonly string[] = []): Promise<void> {
+    const system = await hostSystem()
+    mkdirSync(join(PROJECT, COMPILED), { recursive: true })
+    // The machine would take minutes for that.
+    execFileSync(process.execPath, [join(PROJECT, 'node/packaging/bundler.ts')])
+    const shares = Object.entries({ project: PROJECT, folder: this.folder })
+    const args = [
+      '-nodefaults -display none -machine q35,accel=tcg -cpu Nehalem -m 2048 -device intel-iommu,intremap=on'.split(
+        ' ',
+      ),
+      ['-kernel', `${system}/linux`, '-initrd', `${system}/initrd`, '-append', KERNEL],
+      ['-drive', `file=${system}/root.raw,format=raw,if=virtio,snapshot=on`],
+      ...shares.map(([tag, path]) => [
+        '-virtfs',
+        `local,path=${path},mount_tag=${tag},security_model=none,readonly=on`,
+      ]),
+      '-serial file:console -qmp unix:qmp,server=on,wait=off -chardev socket,id=agent,path=agent,server=on,wait=off'.split(
+        ' ',
+      ),
+      '-device virtio-serial -device virtserialport,chardev=agent,name=org.qemu.guest_agent.0 -device virtio-rng'.split(
+        ' ',
+      ),
+      hardware,
+    ].flat()
+    this.#qemu = spawn('setpriv', ['--pdeathsig', 'KILL', 'qemu-system-x86_64', ...args], {
+      cwd: this.folder,
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
+    await this.until('its agent', () =>
+      this.#agent.execute('guest-ping').then(
+        () => true,
+        () => false,
+      ),
+    )
+    await this.do(`
+      mkdir /opt/godwit /etc/systemd/system/godwit.service.d
+      mount -t 9p -o ro,cache=loose,msize=512000 project /opt/godwit
+      mount -t 9p -o ro,msize=512000 folder /mnt
+      mount -t tmpfs compiled /opt/godwit/${COMPILED}
+      ln -s /opt/godwit/node/godwit.js /usr/local/bin/godwit
+      cp /opt/godwit/node/godwit.service /etc/systemd/system/
+      echo '${DROP_IN}' >/etc/systemd/system/godwit.service.d/node.conf`)
+  }
+
+  /** Founds a mesh, and starts its peer. @param options More options of `init`. */
+  async found(options = ''): Promise<void> {
+    await this.do(`
+      godwit init --site harbour --name quay --listen /ip4/127.0.0.1/tcp/4710 --no-mdns --driver tcg --memory-mib 1024 ${options}
+      systemctl start godwit`)
+  }
+
+  /** Runs a script as root. `out` has its errors too. */
+  async run(script: string): Promise<Ran> {
+    const command = {
+      path: '/bin/sh',
+      arg: ['-ec', `exec 2>&1; ${script}`],
+      env: [PATH, 'HOME=/root'],
+      'capture-output': true,
+    }
+    const started = (await this.#agent.execute('guest-exec', command, STEP_MS)) as { pid: number }
+    let status: Status = { exited: false }
+    await this.until(script, async () => {
+      status = (await this.#agent.execute('guest-exec-status', started, STEP_MS)) as Status
+      return status.exited
+    })
+    return {
+      code: status.exitcode ?? 128,
+      out: Buffer.from(status['out-data'] ?? '', 'base64')
+        .toString()
+        .trim(),
+    }
+  }
+
+  async do(script: string): Promise<string> {
+    const { code, out } = await this.run(script)
+    if (code !== 0) throw new Error(`${script}: exit ${code}: ${out}`)
+    return out
+  }
+
+  /** Repeats a script until it succeeds. */
+  awaits(script: string): Promise<void> {
+    return this.until(script, async () => (await this.run(script)).code === 0)
+  }
+
+  /** A command to the emulator, such as `device_add`. */
+  async qmp(command: string, args: Record<string, unknown>): Promise<void> {
+    const qmp = await connectQmp(join(this.folder, 'qmp'), 'the emulated host')
+    await qmp.execute(command, args).finally(() => qmp.close())
+  }
+
+  async until(what: string, holds: () => Promise<boolean>): Promise<void> {
+    for (const endMs = performance.now() + STEP_MS; !(await holds()); await sleep(POLL_MS))
+      if (performance.now() > endMs || this.#qemu?.exitCode !== null)
+        throw new Error(
+          `waited for ${what}; its console: ${readFileSync(join(this.folder, 'console'), 'utf8').slice(-2_000)}`,
+        )
+  }
+
+  async close(): Promise<void> {
+    if (this.#qemu?.kill('SIGKILL')) await once(this.#qemu, 'exit')
+    rmSync(this.folder, { recursive: true, force: true })
+  }
+}
