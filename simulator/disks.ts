@@ -53,6 +53,8 @@ type Shelf = {
   readonly variables: Map<VmId, Uint8Array>
   /** VMs whose guest has opened the disks, each with what writes the guest's count to them. */
   readonly open: Map<VmId, () => void>
+  /** Where containers count. */
+  readonly slots: Map<VmId, number>
   /** Extra time to make the disks of a VM: seconds for some gigabytes. */
   prepareMs: number
 }
@@ -76,6 +78,7 @@ export class SimDisks implements Disks {
       origins: new Map(),
       variables: new Map(),
       open: new Map(),
+      slots: new Map(),
       prepareMs: 0,
     }
   }
@@ -338,22 +341,31 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.get(vm)?.some(({ base }) => isBrokenImage(base)) === true
   }
 
-  /** The content of a chunk of the VM's first disk: what was written, else the base's chunk where guests count. */
+  /** The disk that the next three mean, where it is not the first. */
+  countOn(vm: VmId, slot: number): void {
+    if (slot > 0) this.#shelf.slots.set(vm, slot)
+  }
+
+  #counting(vm: VmId): Disk | undefined {
+    return this.#shelf.vms.get(vm)?.[this.#shelf.slots.get(vm) ?? 0]
+  }
+
+  /** The content of a chunk: what was written, else the base's chunk where guests count. */
   readChunk(vm: VmId, index: number): Uint8Array | undefined {
-    const disk = this.#shelf.vms.get(vm)?.[0]
+    const disk = this.#counting(vm)
     return disk?.written.get(index) ?? (index === COUNTER_CHUNK ? disk?.counter : undefined)
   }
 
-  /** Bytes of a chunk of the VM's first disk; 0 when the disk has no such chunk. */
+  /** Bytes of a chunk; 0 when the disk has no such chunk. */
   chunkLength(vm: VmId, index: number): number {
-    const disk = this.#shelf.vms.get(vm)?.[0]
+    const disk = this.#counting(vm)
     if (disk === undefined) return 0
     const place = { bytes: disk.bytes, chunkBytes: disk.base.chunkBytes }
     return index < chunkCount(place) ? chunkLength(place, index) : 0
   }
 
   writeChunk(vm: VmId, index: number, content: Uint8Array): void {
-    this.#shelf.vms.get(vm)?.[0]?.written.set(index, content)
+    this.#counting(vm)?.written.set(index, content)
   }
 
   /** @param flush Writes what the guest has counted so far. */

@@ -1,7 +1,7 @@
 /** Twin of a driver with all parts. Its guests and disks outlive the peer, so the host keeps them. */
 import type { Driver } from '../node/drivers/driver.ts'
 import { STAGES } from '../node/drivers/moment.ts'
-import { failed } from '../protocols/outcome.ts'
+import { failed, ok } from '../protocols/outcome.ts'
 import { inOrder } from '../protocols/tasks.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import type { Abilities } from '../protocols/telemetry/messages.ts'
@@ -45,5 +45,26 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
     console: access,
     health: access,
     abilities: () => host.abilities,
+  }
+}
+
+/** Twin of the driver of containers: the same disks, without live moves and copies. QEMU's twin runs and lists its guests. */
+export function simContainers({ guests, pairing: _pairing, transfer: _transfer, ...shared }: Driver): Driver {
+  return {
+    ...shared,
+    guests: {
+      accelerator: guests.accelerator,
+      inspect: (done) => done(ok([])),
+      usage: (done) => done(ok([])),
+      onEvent() {},
+      kill: (_, done) => done(ok(undefined)),
+      forget: (_, done) => done(ok(undefined)),
+      start: (...args) => guests.start(...args),
+      powerOff: (...args) => guests.powerOff(...args),
+      pause: (...args) => guests.pause(...args),
+      resume: (...args) => guests.resume(...args),
+      wake: (...args) => guests.wake(...args),
+      reset: (...args) => guests.reset(...args),
+    },
   }
 }

@@ -35,7 +35,7 @@ import { decodeSnapshotFile } from '../storage/snapshot-file.ts'
 import type { Op } from '../storage/store.ts'
 import { SimChunkStore, SimManifestStore } from './chunk-store.ts'
 import { SimDisks } from './disks.ts'
-import { simDriver } from './driver.ts'
+import { simContainers, simDriver } from './driver.ts'
 import type { SimGuestImage } from './guest.ts'
 import { SimHypervisor } from './hypervisor.ts'
 import { eventLog } from '../node/events/event-log.ts'
@@ -113,7 +113,7 @@ export class SimHost {
   /** Checks (node/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
   /** Called at each start of the peer. A test may add drivers. */
-  driversOf = (qemu: Driver): Drivers => new Drivers({ qemu })
+  driversOf = (qemu: Driver): Drivers => new Drivers({ qemu, container: simContainers(qemu) })
   journal: SimJournal
   /** Of its clock, from the next start of its peer: 0.1 runs 10 % fast. */
   drift = 0

@@ -21,6 +21,9 @@ import type { SimDisks } from './disks.ts'
 import { counterContent, COUNTER_CHUNK, countOf, serialLines, type Session } from './guest.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
+import type { VmSpec } from '../node/vm/spec.ts'
+import { isContainer, CHANGES_SLOT } from '../node/vm/runtimes.ts'
+import { slotted } from '../node/vm/disk-slots.ts'
 
 export const COUNT_MS = 100
 /** Sessions whose lines the serial log still has. The port keeps 64 KiB. */
@@ -169,6 +172,7 @@ export class SimHypervisor implements Guests {
       return this.#fail(done, new GodwitError({ code: 'HYPERVISOR', vm: name, why: this.refuse }))
     const guest = this.#newGuest(machine, 'spawning')
     this.#host.epochs.set(vm, epoch)
+    this.#disks.countOn(vm, countingSlot(machine.spec))
     this.#disks.hold(vm, () => this.#flush(guest))
     // The keeper continues whatever happens to the peer. Only the answer needs the peer.
     this.#world.after(this.#ms(this.#times.spawnMs), () => {
@@ -303,6 +307,7 @@ export class SimHypervisor implements Guests {
       if (earlier !== undefined && earlier.arrived === undefined) throw illegal(machine.name, 'received')
       if (earlier !== undefined) this.#end(earlier, 'killed')
       const guest = this.#newGuest(machine, 'awaiting', m)
+      this.#disks.countOn(machine.vm, countingSlot(machine.spec))
       this.#disks.hold(machine.vm, () => this.#flush(guest))
     })
   }
@@ -587,3 +592,7 @@ const gone = (vm: string): GodwitError =>
 
 const illegal = (vm: string, wanted: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted })
+
+/** A container never writes to its image. */
+const countingSlot = (spec: VmSpec): number =>
+  isContainer(spec) ? (slotted(spec).find(({ mount }) => mount !== undefined)?.slot ?? CHANGES_SLOT) : 0

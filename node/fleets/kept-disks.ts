@@ -5,6 +5,13 @@ import type { Terms } from './revision.ts'
 type Disks = Pick<Terms, 'replace' | 'spec'>
 
 export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
+  const fixed = (['runtime', 'arch'] as const).find((key) => before.spec[key] !== after.spec[key])
+  if (fixed !== undefined) return { path: ['vm', fixed], why: 'cannot be changed: that needs another fleet' }
+  if (before.spec.isolation === 'vm' && after.spec.isolation !== 'vm')
+    return {
+      path: ['vm', 'isolation'],
+      why: 'has to stay vm: a host does not mount what another kernel has written',
+    }
   for (const [slot, old] of before.spec.disks.entries()) {
     const disk = after.spec.disks[slot]
     if (disk === undefined)

@@ -13,6 +13,7 @@ import { diskIn, plainly, slotted, type SlottedDisk } from '../vm/disk-slots.ts'
 import { type VmSpec, vmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
+import { merge } from '../vm/changed-spec.ts'
 
 /** `null`: the key is absent. `was`: what the files had when the change was made. */
 export type LocalChange = {
@@ -24,7 +25,7 @@ export type LocalChange = {
 type Known = Pick<Member, 'has' | 'noted' | 'systems'>
 
 /** Merged key by key. Any other value is one. */
-const MAPS = ['labels', 'placement', 'protect']
+const MAPS = ['container', 'container.env', 'labels', 'placement', 'protect']
 
 /** No operator sets these. */
 const UNCOMPARED = ['applied', 'cloudInit', 'removedDisks']
@@ -84,7 +85,11 @@ export function merged(
   const values = flat(next)
   for (const { key, site } of kept) values.set(key, site)
   const base = baseOf(member)
-  const disks = mergedDisks(base, own, next, replace)
+  // There is no way back to the host's kernel (node/vm/mountable.ts).
+  if (own.isolation === 'vm') values.set('isolation', 'vm')
+  const disks = mergedDisks(base, own, next, replace).map(({ mountable, ...disk }) =>
+    mountable && values.get('isolation') !== 'vm' ? { ...disk, mountable } : disk,
+  )
   const removedDisks = own.removedDisks?.filter(({ slot }) => disks.every((disk) => disk.slot !== slot)) ?? []
   const parsed = vmSpec.safeParse({
     ...nested(values),
@@ -150,22 +155,28 @@ export function keysBetween(one: VmSpec, other: VmSpec): string[] {
 
 function flat({ disks, ...spec }: VmSpec): Map<string, unknown> {
   const values = new Map<string, unknown>()
-  for (const [key, value] of Object.entries(spec)) {
-    if (UNCOMPARED.includes(key)) continue
+  const add = (key: string, value: unknown): void => {
     const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
-    for (const [part, each] of inner) values.set(`${key}.${part}`, each)
-    if (inner.length === 0 && key !== 'labels') values.set(key, value)
+    for (const [part, each] of inner) add(`${key}.${part}`, each)
+    // An empty rule is not the same as none.
+    if (inner.length === 0 && !['container', 'container.env', 'labels'].includes(key)) values.set(key, value)
   }
-  for (const { slot, source: _source, ...disk } of slotted({ disks })) values.set(`disks.${slot}`, disk)
+  for (const [key, value] of Object.entries(spec)) if (!UNCOMPARED.includes(key)) add(key, value)
+  for (const { mountable: _mark, slot, source: _source, ...disk } of slotted({ disks }))
+    values.set(`disks.${slot}`, disk)
   return values
 }
 
 function nested(values: ReadonlyMap<string, unknown>): Record<string, unknown> {
-  const spec: Record<string, unknown> = {}
+  let spec: unknown = {}
   for (const [path, value] of values) {
-    const [key = '', ...rest] = path.split('.')
-    if (value === null) continue
-    spec[key] = rest.length === 0 ? value : { ...(spec[key] as object), [rest.join('.')]: value }
+    const map = MAPS.findLast((each) => path.startsWith(`${each}.`))
+    const keys = map === undefined ? [path] : [...map.split('.'), path.slice(map.length + 1)]
+    if (value !== null && !isUnder(['disks'], path))
+      spec = merge(
+        spec,
+        keys.reduceRight<unknown>((inner, key) => ({ [key]: inner }), value),
+      )
   }
-  return spec
+  return spec as Record<string, unknown>
 }

@@ -22,7 +22,9 @@ import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, type FleetKeys, fleetKeys, msOf, outcomeOf } from './template.ts'
 import { withKernel } from '../vm/kernel-disc.ts'
 import { DISKS_MAX } from '../../protocols/limits.ts'
-import { isOfProgram } from '../vm/runtimes.ts'
+import { withMarks, withImageArch, isSystemContainer, type Origins } from '../vm/mountable.ts'
+import { isContainer, isOfProgram, IMAGE_SLOT, CHANGES_SLOT } from '../vm/runtimes.ts'
+import { lacksChangesDisk } from '../vm/container-spec.ts'
 
 type Values = SiteRow['values']
 type Refuse = (path: Path, why: string) => void
@@ -45,10 +47,13 @@ export function termsOf(
   const missing = imageNamesIn(named).find((name) => !Object.hasOwn(revision.images, name))
   if (missing !== undefined) return failed({ code: 'NOT_FOUND', what: 'image', name: missing })
   const imageOf = (name: string): FleetImage => revision.images[name] as FleetImage
-  const disks = named.disks.map((disk) =>
+  const origins = { containerIn: (name: string) => imageOf(name).container }
+  const marked = withMarks(withImageArch(named, origins), origins)
+  if (!marked.ok) return marked
+  const disks = marked.value.disks.map((disk) =>
     disk.image === undefined ? disk : { ...disk, image: imageOf(disk.image).image },
   )
-  const spec = { ...named, disks }
+  const spec = { ...marked.value, disks }
   const { cloudInit } = spec
   const versions = secretNamesIn(cloudInit?.userData ?? '').map((name) =>
     String(secrets[name]?.version ?? ''),
@@ -61,7 +66,7 @@ export function termsOf(
     userDataDigest,
     spec: sealedSpec(spec, row.sealed),
     images: imageNamesIn(named).map(imageOf),
-    replace: vm.disks.flatMap(({ replace }, slot) => (replace === true ? [slot] : [])),
+    replace: systemSlots(vm.disks, named, origins),
     locked: locked.map((key) => (key === 'memory' ? 'memoryMiB' : key)),
     count: {
       min: count.min,
@@ -75,6 +80,18 @@ export function termsOf(
     deadlineMs: msOf(update.deadline),
     bakeMs: msOf(update.bake),
   })
+}
+
+/** A container's changes go with its image. Those of a system container are its data, unless the template says otherwise. */
+function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec, origins: Origins): number[] {
+  const slots = written.flatMap(({ replace }, slot) => (replace === true ? [slot] : []))
+  if (!isContainer(spec)) return slots
+  const added = lacksChangesDisk(written) ? 1 : 0
+  const isReplaced = written[0]?.replace ?? !isSystemContainer(spec, origins)
+  return [
+    ...(isReplaced ? [IMAGE_SLOT, CHANGES_SLOT] : []),
+    ...slots.map((slot) => slot + added).filter((slot) => slot > CHANGES_SLOT),
+  ]
 }
 
 export const sealedSpec = ({ cloudInit, ...spec }: NewSpec, sealed: string | undefined): NewSpec => ({
@@ -168,6 +185,11 @@ const FIXED: readonly (readonly [key: RegExp, text: RegExp, why: string])[] = [
 function filled(value: unknown, path: Path, scope: Scope): unknown {
   if (path.at(-1) === 'exec' && Array.isArray(value) && hasPlaceholder(scriptOfCommand(value)))
     scope.refuse(path, 'a shell would parse the value: pass it as an argument after the script')
+  if (path.join('.') === 'vm.container' && hasPlaceholder(scriptOfContainer(value)))
+    scope.refuse(
+      path,
+      'a shell would parse the value: put it into `env`, and let the script read the variable',
+    )
   if (Array.isArray(value))
     return value.map((item, at) => filled(item, [...path, at], scope)).filter((item) => item !== undefined)
   if (isMap(value)) {
@@ -187,6 +209,9 @@ function filled(value: unknown, path: Path, scope: Scope): unknown {
   const fixed = FIXED.find(([keys, text]) => keys.test(key) && text.test(value))
   return fixed === undefined ? typed(fill(value), path) : refuse(fixed[2])
 }
+
+const scriptOfContainer = (keys: unknown): unknown =>
+  scriptOfCommand(['entrypoint', 'command'].flatMap((key) => valueAt(keys, [key]) ?? []))
 
 function filledText(
   text: string,

@@ -1,11 +1,17 @@
 /** A revision of a fleet: its template and table at one `apply`. It never changes. And what it means for one site, its *terms*. */
 import type { ImageId } from '../../protocols/ids.ts'
 import type { NewSpec } from '../vm/spec.ts'
+import type { ContainerImage } from '../../storage/images/container-settings.ts'
 
 /** Minutes from midnight. */
 type Hours = { readonly from: number; readonly until: number }
 
-export type FleetImage = { readonly image: ImageId; readonly bytes: number; readonly dataBytes: number }
+export type FleetImage = {
+  readonly image: ImageId
+  readonly bytes: number
+  readonly dataBytes: number
+  readonly container?: ContainerImage
+}
 
 export type SiteRow = {
   /** The cells of its row, by column. */

@@ -74,7 +74,7 @@ const count = z.preprocess(
 
 const templateDisk = withSizeAlias(
   'size',
-  disk.out.omit({ slot: true, source: true }).extend({
+  disk.out.omit({ mountable: true, slot: true, source: true }).extend({
     replace: z
       .boolean()
       .optional()

@@ -17,7 +17,7 @@ import type { Events } from '../events/event-log.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
-import { captureMsOf, DEFAULT_KEEP, historyMsOf } from '../vm/protection.ts'
+import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../vm/protection.ts'
 import { protection, type Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { BackupTurns } from './backup-turns.ts'
@@ -110,10 +110,13 @@ export class Points {
     }
   }
 
-  /** The VM's own rule, also an empty one, or else that of its site. */
+  /** The VM's own rule, also an empty one, or else as much of that of its site as its runtime allows. */
   ruleOf(vm: Pick<Grant, 'spec'>): Protection {
     if (limitOf(specOf(vm), 'recovery point') !== undefined) return {}
-    return specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
+    const rule = specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
+    if (!isSynchronous(rule) || limitOf(specOf(vm), 'synchronous copy') === undefined) return rule
+    const { remoteRpo, rpo: _, ...rest } = rule
+    return { ...rest, ...(remoteRpo !== undefined && { rpo: remoteRpo }) }
   }
 
   #pointRuleOf(grant: Grant): Protection {

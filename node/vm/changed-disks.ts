@@ -100,10 +100,6 @@ function withImage(old: SlottedDisk, { image = '' }: SpecDisk, facts: DiskFacts)
   if (isSameName && facts.newestImage !== true) return old
   const source = facts.image(image)
   if (source.image === (old.source ?? facts.recorded[old.slot])?.image) return old
-  if (facts.shown.container?.system === true)
-    refuse(
-      'a system container keeps its data among its files, so it cannot get another image: update it from inside',
-    )
   return { ...old, image, source }
 }
 

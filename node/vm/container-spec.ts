@@ -20,11 +20,14 @@ const OF_VMS = ['boot', 'watchdog'] as const
 /** The runtime mounts these by itself. */
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
+export const lacksChangesDisk = ([, second]: Written['disks']): boolean =>
+  second === undefined || (second.mount ?? second.volume) !== undefined || second.media === 'cdrom'
+
 /** Adds the disk for its changes, which an operator writes only to give it a size. */
 export function withChangesDisk(spec: Written): Written {
-  const second = spec.disks[CHANGES_SLOT]
-  const isMissing = second === undefined || isDisc(second) || (second.mount ?? second.volume) !== undefined
-  return isContainer(spec) && isMissing && spec.disks.every(({ slot }) => slot === undefined)
+  return isContainer(spec) &&
+    lacksChangesDisk(spec.disks) &&
+    spec.disks.every(({ slot }) => slot === undefined)
     ? { ...spec, disks: spec.disks.toSpliced(CHANGES_SLOT, 0, { sizeMiB: CHANGES_MIB }) }
     : spec
 }

@@ -12,13 +12,14 @@ import { diskIn, type SlottedDisk, slotted } from './disk-slots.ts'
 import { IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
 import type { NewSpec } from './spec.ts'
 import type { VolumeFacts } from './volume-disks.ts'
+import type { ContainerImage } from '../../storage/images/container-settings.ts'
 
 export type Origins = {
   /** Of a VM that exists. */
   readonly before?: NewSpec
   readonly volume?: VolumeFacts['volume']
   /** What the converter has noted in the catalog; undefined for the image of a disk. */
-  containerIn(image: string): { readonly arch: string } | undefined
+  containerIn(image: string): ContainerImage | undefined
 }
 
 /** Replaces the marks that the spec has. Fails with USAGE for a disk that its runtime cannot take. */
@@ -74,9 +75,18 @@ function whyNotImage(
       why: `${image} is the image of a disk, not of a container`,
       next: `godwit vm create ${name} --image ${image}`,
     }
+  if (origins.before !== undefined && isSystemContainer(spec, origins))
+    return {
+      why: 'a system container keeps its data among its files, so it cannot get another image',
+      next: `update it from inside: godwit vm exec ${name}`,
+    }
   return found.arch === arch
     ? undefined
     : { why: `image ${image} is for ${found.arch}, and ${name} for ${arch}`, next: 'godwit image list' }
+}
+
+export function isSystemContainer({ container, disks: [first] }: NewSpec, origins: Origins): boolean {
+  return container?.system ?? origins.containerIn(first?.image ?? '')?.system === true
 }
 
 /** A new container that names no architecture has that of its image. */

@@ -6,6 +6,9 @@ import type { CopyMark } from '../../vm/vm-marks.ts'
 import type { Context } from '../context.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { isWithoutEffect } from './automatic-failover.ts'
+import { limitOf } from '../../vm/runtime-limits.ts'
+import { isSynchronous } from '../../vm/protection.ts'
+import { siteRule } from '../../points/points.ts'
 
 /** A list has thousands of VMs, and most specs need not be parsed. */
 const isAutomatic = (vm: SiteVm): boolean =>
@@ -13,6 +16,8 @@ const isAutomatic = (vm: SiteVm): boolean =>
 
 /** For a VM whose host reports no copy. */
 export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | undefined {
+  const why = vm.spec.includes('"runtime"') && !specOf(vm).protect && limitOf(specOf(vm), 'synchronous copy')
+  if (why && isSynchronous(siteRule(agreement.site.state.protect))) return { state: 'off', at: '', why }
   if (!isAutomatic(vm) || !isWithoutEffect(agreement.site.state, specOf(vm))) return undefined
   return { state: 'off', at: '', why: 'automatic failover has no effect without rpo 0', isAutomatic: true }
 }

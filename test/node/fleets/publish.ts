@@ -14,10 +14,12 @@ export function publish(
   const { fleet: name = 'till', project = 'default', pruned = {}, sites } = given
   const { newest, stable, ...base } = mesh.value<Answer<'fleet.base'>>(at, 'fleet.base', { name })
   const images = Object.fromEntries(
-    Object.values(mesh.context(at).agreement.site.state.images).map(({ bytes, dataBytes, image, name }) => [
-      name,
-      { image, bytes, dataBytes },
-    ]),
+    Object.values(mesh.context(at).agreement.site.state.images).map(
+      ({ bytes, container, dataBytes, image, name }) => [
+        name,
+        { image, bytes, dataBytes, ...(container && { container }) },
+      ],
+    ),
   )
   const waves = Math.max(0, ...Object.values({ ...sites, ...pruned }).map(({ wave = 0 }) => wave))
   const revision = {
