@@ -42,6 +42,7 @@ const TOOLS = [
     ? [
         ['ssh', 'openssh-client'],
         ['psql', 'postgresql-client'],
+        ['lzop', 'lzop'],
         ['swtpm', 'swtpm'],
         ['jq', 'jq'],
         ['podman', 'podman'],

@@ -8,6 +8,7 @@ import { EVENT_COMMANDS } from './commands/events.ts'
 import { FILE_COMMANDS } from './commands/files.ts'
 import { IMAGE_COMMANDS } from './commands/image.ts'
 import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
+import { IMPORT } from './commands/import.ts'
 import { JOB_COMMANDS } from './commands/job.ts'
 import { LOAD_COMMANDS } from './commands/load.ts'
 import { SITE_COMMANDS } from './commands/site.ts'
@@ -88,6 +89,7 @@ const ROWS: readonly Command[] = [
   ...ROLLOUT_COMMANDS,
   ...FLEET_SITE_COMMANDS,
   ...FILE_COMMANDS,
+  IMPORT,
   ...VOLUME_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,

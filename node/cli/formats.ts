@@ -75,7 +75,7 @@ export async function render(envelope: Envelope, output: Output): Promise<string
 }
 
 /** Quotes text that a reader of YAML 1.1 would take for another type: `on`, `0x1f`, a MAC address of digits. */
-async function yamlText(value: object): Promise<string> {
+export async function yamlText(value: object): Promise<string> {
   const { Document, Schema, visit } = await import('yaml')
   const { tags } = new Schema({ schema: 'yaml-1.1' })
   // Timestamps are not quoted, as in earlier versions. A date alone may be a name.

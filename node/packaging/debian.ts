@@ -53,7 +53,7 @@ const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; sugge
   },
 }
 /** Packed images. */
-const RECOMMENDS = ['bzip2', 'ethtool', 'xz-utils', 'zstd']
+const RECOMMENDS = ['bzip2', 'ethtool', 'lzop', 'xz-utils', 'zstd']
 
 /**
  * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.

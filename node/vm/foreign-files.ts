@@ -1,22 +1,27 @@
 /** Names files of other programs that are given as a VM spec, and says how their VM is made here. */
 
+const IMPORT = '`godwit vm import FILE` makes a VM of it'
 const FLAGS =
   'import its disk with `godwit image import NAME FILE`, then `godwit vm create NAME --image NAME`'
 
 /** The first that matches counts. */
 const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[] = [
-  [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<domain[\s>]/, 'a libvirt domain', FLAGS],
-  [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<(\w+:)?Envelope[\s>]/, 'an OVF description', FLAGS],
+  [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<domain[\s>]/, 'a libvirt domain', IMPORT],
+  [
+    /^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<(\w+:)?Envelope[\s>]/,
+    'an OVF description',
+    IMPORT,
+  ],
   [/^\s*<(!doctype|html|\?xml)/i, 'a web page or XML', 'a spec is YAML or JSON'],
   [/^\s*(```|~~~)/, 'a code block of Markdown', 'remove its first and last line'],
   [/^#cloud-config/, 'cloud-init user data', '`godwit vm create NAME --image IMAGE --user-data FILE`'],
-  [/^(scsi|virtio|ide|sata|net)\d+: ?\S+[:=]/m, 'the configuration of a Proxmox VM', FLAGS],
+  [/^(scsi|virtio|ide|sata|net)\d+: ?\S+[:=]/m, 'the configuration of a Proxmox VM', IMPORT],
   [/^\.encoding ?=|^virtualHW\.version ?=/m, 'the configuration of a VMware VM', FLAGS],
   [
     // A spec has `services` too.
     /^(?![\s\S]*(?<![^\r\n])["']?disks["']? *:)(?:[\s\S]*\n)?services:[ \t]*(#.*)?(\r|\n|$)/,
     'a Compose file',
-    'containers run inside a VM: create one with `godwit vm create`, and start them there',
+    '`godwit import FILE` prints specs for it',
   ],
   [
     /^(?=[\s\S]*\nkind: ?\w)(?:[\s\S]*\n)?apiVersion: ?\S/,

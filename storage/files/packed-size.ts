@@ -16,6 +16,7 @@ export type PackedFile = { readonly file: FileHandle; readonly path: string; rea
 
 /** What each format reaches on zeros, rounded up. */
 export const RATIO_MAX: Readonly<Record<Packing, number>> = {
+  lzop: 260,
   gzip: 1_100,
   xz: 7_500,
   zstd: 32_768,
@@ -29,8 +30,9 @@ const READ_BYTES = 1024 ** 2
 const LIST_MS = 10_000
 
 export function leastUnpackedBytes(by: Packing, packed: PackedFile): Promise<number> {
-  // gzip keeps its size modulo 4 GiB, and needs 16 GiB for 16 TiB.
-  return { gzip: () => Promise.resolve(0), xz: ofXz, zstd: ofZstd, bzip2: ofBzip2 }[by](packed)
+  // gzip keeps its size modulo 4 GiB, and needs 16 GiB for 16 TiB. lzop needs more.
+  if (by === 'gzip' || by === 'lzop') return Promise.resolve(0)
+  return { xz: ofXz, zstd: ofZstd, bzip2: ofBzip2 }[by](packed)
 }
 
 async function ofXz({ part, path }: PackedFile): Promise<number> {

@@ -13,6 +13,7 @@ const TOOLS: Readonly<Record<Packing, { tool: string; args: readonly string[]; p
   gzip: { tool: 'gzip', args: ['-dcq'], package: 'gzip' },
   xz: { tool: 'xz', args: ['-dcq', '--memlimit-decompress=1GiB'], package: 'xz-utils' },
   zstd: { tool: 'zstd', args: ['-dcq', '--memory=1024MB'], package: 'zstd' },
+  lzop: { tool: 'lzop', args: ['-dc'], package: 'lzop' },
   bzip2: { tool: 'bzip2', args: ['-dcq'], package: 'bzip2' },
 }
 /** gzip ends with 2 when zeros or other bytes follow the packed ones, as on a tape. */

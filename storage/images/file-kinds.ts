@@ -11,7 +11,7 @@ export const HEAD_BYTES = 64 * 1024
 /** Smallest unit of a disk. */
 export const SECTOR_BYTES = 512
 
-export type Packing = 'gzip' | 'xz' | 'zstd' | 'bzip2'
+export type Packing = 'gzip' | 'xz' | 'zstd' | 'bzip2' | 'lzop'
 
 export type FileKind =
   | { readonly kind: 'disk'; readonly format: ImageFormat }
@@ -50,9 +50,7 @@ const ROWS: readonly Row[] = [
   { magic: 'Bochs Virtual HD Image', is: other(`it is an image of Bochs; ${convertFrom('bochs')}`) },
   {
     magic: 'VMA\0',
-    is: other(
-      'it is a backup of Proxmox; on a Proxmox host, this takes its disks out: vma extract FILE FOLDER',
-    ),
+    is: other('it is a backup of Proxmox; this makes a VM of it: godwit vm import FILE'),
   },
   {
     magic: 'partclone-image',
@@ -67,6 +65,7 @@ const ROWS: readonly Row[] = [
   { magic: '\x1f\x8b\x08', is: packed('gzip') },
   { magic: '\xfd7zXZ\0', is: packed('xz') },
   { magic: '\x28\xb5\x2f\xfd', is: zstdKind },
+  { magic: '\x89LZO\0', is: packed('lzop') },
   { magic: 'BZh', is: packed('bzip2') },
   { magic: 'ustar', at: 257, is: () => ({ kind: 'tar' }) },
   { magic: '\x04\x22\x4d\x18', is: unpackWith('packed with lz4', 'lz4 -dc FILE') },

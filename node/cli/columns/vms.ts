@@ -1,4 +1,5 @@
 /** Columns of the `vm` commands. */
+import type { LeftBehind } from '../../imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../guest-access/addresses.ts'
 import { describeCopy } from '../../vm/copy-advice.ts'
@@ -161,6 +162,13 @@ export const VMS: Readonly<Record<string, View>> = {
     'epoch',
     'id',
   ]),
+  'vm-import': {
+    ...view<Answer<'vm.create'>>('name', ['name', 'host', 'id']),
+    sections: ({ leftBehind }: { leftBehind: readonly LeftBehind[] }) => ({
+      'left behind': leftBehind.map(({ key, why }) => [key, why]),
+    }),
+  },
+  'compose-import': view<{ name: string }>('name', ['name']),
   'vm-changed': view<Answer<'vm.set'>>('name', [
     'name',
     'state',

@@ -1,5 +1,5 @@
 /**
- * `vm export` and `vm import`: a VM as a folder of files that other programs read too.
+ * `vm export` and `vm import`: a VM as a folder of files that other programs read too. Imports from other programs are in ../imports/.
  *
  *   vm.yaml              its spec with the user data; `image` of each disk names a file of the folder. Written last
  *   disk0.qcow2 …        by slot, or .raw; a disc is an .iso
@@ -17,6 +17,7 @@ import type { JobView } from '../../rpc/views.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
+import { yamlText } from '../formats.ts'
 import { follow } from '../job-wait.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
@@ -25,6 +26,7 @@ import { readBytes } from '../text-input.ts'
 import { VM } from './arguments.ts'
 import { JOB_TIMEOUT, START_MS } from './job.ts'
 import { withSlots } from './vm-disk-flags.ts'
+import { MACHINE_FLAGS } from './vm-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
 
 const SPEC_FILE = 'vm.yaml'
@@ -58,16 +60,46 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm import',
-    summary: 'Create a VM from a folder that vm export has written',
+    summary: 'Create a VM from a Proxmox backup, a libvirt domain, an OVA, or a folder of vm export',
     about:
-      'Its disks become the images NAME-disk0 and so on. Under another name it is a copy, without the fixed addresses, forwarded ports ' +
-      'and dependencies of the spec.',
+      'Its disks become the images NAME-disk0 and so on. A VM of another program keeps its MAC addresses and stays off, and the command lists ' +
+      'what was left behind. A folder under another name is a copy, without the fixed addresses, forwarded ports and dependencies of the spec.',
     arguments: [
-      { name: 'folder', summary: `folder with a ${SPEC_FILE}`, file: 'read' },
-      { name: 'name', summary: 'of the new VM; that of the spec by default', optional: true },
+      {
+        name: 'source',
+        summary: `file, - for standard input, or a folder with a ${SPEC_FILE}`,
+        file: 'read',
+      },
+      { name: 'name', summary: 'of the new VM; that of the source by default', optional: true },
     ],
-    options: [{ flags: '--no-start', summary: 'leave it off' }],
+    options: [
+      { flags: '--start', summary: 'start it; the default for a folder' },
+      { flags: '--no-start', summary: 'leave it off' },
+      { flags: '--dry-run', summary: 'print the spec, and read no disk' },
+      {
+        flags: '--map <old=new>',
+        summary: 'put the cards of a bridge, BRIDGE.VLAN or network elsewhere: as for --nic, or none',
+        repeat: true,
+      },
+      {
+        flags: '--disks <folder>',
+        summary: 'where the files of a domain or a Proxmox configuration are, if not beside it',
+        repeat: true,
+        file: 'read',
+      },
+      MACHINE_FLAGS.cpus,
+      MACHINE_FLAGS.memory,
+      { flags: '--project <name>', summary: 'the project that it belongs to' },
+      {
+        flags: '--work-dir <folder>',
+        summary: 'where an archive is unpacked; default: TMPDIR, or /var/tmp',
+        file: 'written',
+      },
+    ],
     examples: [
+      ['vm import - --map vmbr0=bridge=br0 < vzdump-qemu-101.vma.zst', 'from Proxmox, onto another bridge'],
+      ['vm import web.xml --disks /var/lib/libvirt/images', 'from libvirt'],
+      ['vm import router.ova --dry-run', 'what it would become'],
       ['vm import ./web', 'under its own name'],
       ['vm import ./web web-2', 'beside the original'],
     ],
@@ -161,8 +193,13 @@ async function writeFiles(
 }
 
 async function importVm(session: Session): Promise<number> {
-  const typed = resolve(session.io.cwd, session.word('folder'))
+  const typed = resolve(session.io.cwd, session.word('source'))
   const folder = basename(typed) === SPEC_FILE ? dirname(typed) : typed
+  if (session.word('source') === '-' || !(await onFile(folder, () => stat(folder))).isDirectory())
+    return (await import('../imports/vm-import.ts')).importForeign(session, session.word('source'))
+  for (const flag of ['map', 'disks', 'cpus', 'memory', 'project'])
+    if (session.text(flag) ?? session.list(flag)[0])
+      usage(`--${flag} is not for a folder: edit its ${SPEC_FILE}`)
   const spec = await specIn(session, folder)
   const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false
@@ -176,6 +213,11 @@ async function importVm(session: Session): Promise<number> {
   for (const name of spec.disks.flatMap(({ volume }) => volume ?? []))
     if ((await session.get('volume.list', { site })).volumes.some((each) => each.name === name))
       throw new GodwitError({ code: 'NAME_TAKEN', what: 'volume', name })
+  if (session.has('dryRun')) {
+    if (session.isText) session.io.out(await yamlText(spec))
+    else await session.showItem('vm-import', { name: spec.name, spec, leftBehind: [] })
+    return 0
+  }
   const disks = []
   for (const [index, disk] of spec.disks.entries()) {
     const [file, image] = [
@@ -202,14 +244,9 @@ async function importVm(session: Session): Promise<number> {
 
 async function specIn(session: Session, folder: string): Promise<NewSpec> {
   const file = join(folder, SPEC_FILE)
-  if (!(await onFile(folder, () => stat(folder))).isDirectory())
-    usage(
-      `${session.word('folder')} is not a folder; a disk alone becomes an image`,
-      'godwit image import --help',
-    )
   if ((await stat(file).catch(() => undefined)) === undefined)
     usage(
-      `${session.word('folder')} has no ${SPEC_FILE}: it is no export of a VM, or one that was interrupted`,
+      `${session.word('source')} has no ${SPEC_FILE}: it is no export of a VM, or one that was interrupted`,
     )
   const [{ parseExportedSpec }, { copiedSpec }] = await Promise.all([
     import('../../vm/spec-text.ts'),

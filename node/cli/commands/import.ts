@@ -1,0 +1,33 @@
+/** `godwit import`: specs for a Compose file. */
+import type { Command } from '../command.ts'
+
+export const IMPORT: Command = {
+  name: 'import',
+  summary: 'Print the specs of containers for a Compose file',
+  about:
+    'It changes nothing, and needs no peer. Comments at the top list the commands to type before and after `godwit apply`, and what was left behind. ' +
+    'The specs hold the values of all variables, also passwords.',
+  arguments: [{ name: 'file', summary: 'Compose file, or - for standard input', file: 'read' }],
+  options: [
+    {
+      flags: '--name <name>',
+      summary: "begins the names of containers and volumes; default: the file's `name`, or its folder",
+    },
+    // Node itself acts on --env-file, wherever it stands.
+    {
+      flags: '--variables <file>',
+      summary: 'values for ${NAME}; default: .env beside the file',
+      file: 'read',
+    },
+    {
+      flags: '--subnet <subnet>',
+      summary: 'of the network between the services; default: a /22 in 10.128.0.0/10',
+    },
+    { flags: '--volume-size <size>', summary: 'of each volume', otherwise: '10GiB' },
+  ],
+  examples: [
+    ['import compose.yaml > shop.yaml', 'for godwit apply -f shop.yaml'],
+    ['import compose.yaml --name staging --variables staging.env', 'a second set of the same services'],
+  ],
+  run: async (session) => (await import('../imports/compose-import.ts')).importCompose(session),
+}

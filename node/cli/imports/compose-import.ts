@@ -1,0 +1,77 @@
+/** `godwit import`: reads a Compose file and its env files, and prints the documents for `apply`. */
+import { existsSync, statSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { must } from '../../../protocols/outcome.ts'
+import { readYaml, type YamlDocument } from '../../config/yaml.ts'
+import { translateCompose } from '../../imports/compose.ts'
+import { readEnvFile, type Variables } from '../../imports/compose-text.ts'
+import { whyNoSubnet } from '../../network/subnets.ts'
+import { usage } from '../failures.ts'
+import { yamlText } from '../formats.ts'
+import type { Session } from '../session.ts'
+import { BYTES_MAX, readBytes, textOf } from '../text-input.ts'
+import { commentsFor, leftComments, withName } from './report.ts'
+
+export async function importCompose(session: Session): Promise<number> {
+  const { io } = session
+  const file = session.word('file')
+  const folder = dirname(file)
+  const subnet = session.text('subnet')
+  const why = subnet && whyNoSubnet(subnet)
+  if (why) usage(`--subnet: ${why}`)
+  const text =
+    (file === '-' ? await io.readAll(BYTES_MAX) : readBytes(io, file)) ??
+    usage(`stdin: longer than ${BYTES_MAX} bytes`)
+  const [document] = must(readYaml({ code: 'SPEC_INVALID', file, text, bytesMax: BYTES_MAX }, 1))
+  const cwd = resolve(io.cwd, folder)
+  const files = {
+    isFile: (path: string) => existsSync(resolve(cwd, path)) && statSync(resolve(cwd, path)).isFile(),
+    read: (path: string) => textOf(readBytes({ cwd }, path), path),
+  }
+  const variables = variablesOf(
+    session,
+    session.text('variables') ?? (files.isFile('.env') ? join(folder, '.env') : undefined),
+  )
+  const name = session.text('name') ?? variables.get('COMPOSE_PROJECT_NAME')
+  const volumeSize = session.text('volumeSize') ?? '10GiB'
+  const composed = translateCompose(document as YamlDocument, {
+    files,
+    folder: basename(cwd),
+    name,
+    subnet,
+    variables,
+    volumeSize,
+  })
+  const overrides = ['yaml', 'yml']
+    .map((end) => `${basename(file).replace(/\.ya?ml$/, '')}.override.${end}`)
+    .filter(files.isFile)
+  const leftBehind = [
+    ...composed.leftBehind,
+    ...overrides.map((key) => ({ key, why: 'docker compose config | godwit import - merges it' })),
+  ]
+  if (!session.isText && session.output.format !== 'yaml') {
+    await session.showItem('compose-import', { ...composed, leftBehind })
+    return 0
+  }
+  const { after, before, documents } = composed
+  const head =
+    commentsFor('Before godwit apply:', before) + commentsFor('After it:', after) + leftComments(leftBehind)
+  io.out([head, ...(await Promise.all(documents.map(yamlText)))].join('---\n'))
+  if (!io.stdoutTty) session.note(head.trimEnd())
+  return 0
+}
+
+/** Those of the shell win. */
+function variablesOf({ io }: Session, file: string | undefined): Variables {
+  const shell = {
+    get: (name: string) => (Object.hasOwn(io.env, name) ? io.env[name] : undefined),
+    unset: new Set<string>(),
+  }
+  if (file === undefined) return shell
+  try {
+    const values = readEnvFile(textOf(readBytes(io, file), file), file, shell)
+    return { ...shell, get: (name) => shell.get(name) ?? values.get(name) }
+  } catch (error) {
+    throw withName(error, file)
+  }
+}

@@ -1,0 +1,65 @@
+/**
+ * The images that one `vm import` makes. Invariant: they keep their names only if the VM is created.
+ *
+ * A command that is killed, or whose terminal closes, cannot remove them. So a shell of its own waits for the end of this process, and
+ * then types the commands that it was given.
+ */
+import { spawn } from 'node:child_process'
+import type { Writable } from 'node:stream'
+import { START_MS } from '../commands/job.ts'
+import { follow } from '../job-wait.ts'
+import { readByPeer } from '../named-files.ts'
+import type { Session } from '../session.ts'
+
+/** Its lines hold only names of images and ids of jobs. */
+const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
+echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
+
+export class NewImages {
+  readonly #session: Session
+  readonly #names: string[] = []
+  readonly #guard: Writable
+  #job: string | undefined
+
+  constructor(session: Session) {
+    const { flags, io } = session
+    const words = ['config', 'data-dir', 'socket'].flatMap((name) =>
+      typeof flags[name] === 'string' ? `--${name}=${flags[name]}` : [],
+    )
+    const guard = spawn('sh', ['-c', GUARD, 'sh', ...process.argv.slice(0, 2), ...words], {
+      cwd: io.cwd,
+      env: { ...io.env, GODWIT_SIGN_WITH: session.text('signWith') ?? io.env['GODWIT_SIGN_WITH'] },
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+    })
+    guard.on('error', () => {}).unref()
+    this.#session = session
+    this.#guard = guard.stdin.on('error', () => {})
+  }
+
+  /** @param terms Of `image.import`. @returns The exit status, which is not 0 after Ctrl-C. */
+  add(name: string, file: string, terms: object): Promise<number> {
+    return readByPeer(this.#session, file, async (path) => {
+      const { job } = await this.#session.get('image.import', { ...terms, name, path }, START_MS)
+      this.#job = job
+      this.#guard.write(`job cancel ${job}\nimage rm ${name} --yes\n`)
+      const end = await follow(this.#session, job, { needsCommand: true })
+      this.#job = undefined
+      if ('exit' in end) return end.exit
+      this.#names.push(name)
+      return 0
+    })
+  }
+
+  async end(isCreated: boolean): Promise<void> {
+    const session = this.#session
+    // After a timeout it still runs.
+    if (this.#job !== undefined)
+      await session.get('job.cancel', { name: this.#job }, START_MS).catch(() => {})
+    for (const name of isCreated ? [] : this.#names)
+      await session
+        .get('image.remove', { name }, START_MS)
+        .catch(() => session.warn([`an image is left: godwit image rm ${name}`]))
+    await new Promise((done) => this.#guard.end('dismissed\n', () => done(undefined)))
+  }
+}

@@ -1,0 +1,59 @@
+/** Reads what vzdump writes: the VMA of a VM, and the tar archive of a container. */
+import { Readable } from 'node:stream'
+import { CONTAINER_BYTES_MAX } from '../../../protocols/limits.ts'
+import { ByteStream } from '../../../storage/files/byte-stream.ts'
+import { membersOf } from '../../../storage/files/tar.ts'
+import { HEAD_BYTES } from '../../../storage/images/file-kinds.ts'
+import { MIB, refuse } from '../../imports/foreign-vm.ts'
+import { proxmoxContainer, ROOT_FILE } from '../../imports/proxmox-container.ts'
+import { proxmoxVm } from '../../imports/proxmox-vm.ts'
+import { EXTENT_HEAD_BYTES, headerBytesOf, Vma } from '../../imports/vma.ts'
+import { type Paths, type Source, textIn } from './source.ts'
+import type { WorkFile, WorkFiles } from './work-files.ts'
+
+const VM_CONFIG = 'qemu-server.conf'
+const FIREWALL = 'the rules of its firewall'
+
+export async function openVma(stream: ByteStream, work: WorkFiles): Promise<Source> {
+  const vma = new Vma(await stream.read(headerBytesOf(await stream.peek(HEAD_BYTES))))
+  const vm = proxmoxVm(vma.files.get(VM_CONFIG) ?? refuse(`the backup has no ${VM_CONFIG}`), vma.sizes)
+  for (const name of vma.files.keys())
+    if (name !== VM_CONFIG) vm.leave(name, name.endsWith('.fw') ? FIREWALL : undefined)
+  return { vm, read: () => readDevices(vma, stream, work) }
+}
+
+async function readDevices(vma: Vma, stream: ByteStream, work: WorkFiles): Promise<Paths> {
+  const files = new Map<string, WorkFile>()
+  for (const [name, bytes] of vma.sizes) {
+    const file = await work.create()
+    await file.handle.truncate(bytes)
+    files.set(name, file)
+  }
+  // An extent has less.
+  const blocks = Buffer.alloc(4 * MIB)
+  // To the very end, where a packed backup has its checksum.
+  while (vma.doneBytes < vma.totalBytes || (await stream.peek(1)).length > 0) {
+    const { bytes, runs } = vma.extent(await stream.read(EXTENT_HEAD_BYTES))
+    if ((await stream.readInto(blocks.subarray(0, bytes))) < bytes) vma.incomplete()
+    for (const { device, from, length, to } of runs)
+      await work.write(files.get(device) as WorkFile, blocks.subarray(from, from + length), to)
+  }
+  return new Map([...files].map(([name, { path }]) => [name, path]))
+}
+
+/** Undefined for another archive. vzdump writes the configuration first. The peer checks the entries as it converts them. */
+export async function openContainerBackup(stream: ByteStream, work: WorkFiles): Promise<Source | undefined> {
+  const start = new ByteStream(Readable.from([await stream.peek(MIB)]))
+  const files = new Map<string, string>()
+  for await (const { bytes, name } of membersOf(start, '')) {
+    const kind = /^(?:\.\/)?etc\/vzdump\/pct\.(conf|fw)$/.exec(name)?.[1]
+    if (kind === undefined) continue
+    const content = await start.read(bytes)
+    files.set(kind, content.length === bytes ? textIn(content) : refuse('the backup is incomplete'))
+  }
+  const config = files.get('conf')
+  if (config === undefined) return undefined
+  const vm = proxmoxContainer(config)
+  if (files.get('fw')?.trim()) vm.leave('pct.fw', FIREWALL)
+  return { vm, read: async () => new Map([[ROOT_FILE, await work.copy(stream.take(), CONTAINER_BYTES_MAX)]]) }
+}

@@ -1,0 +1,84 @@
+/** Tells by its first bytes what `vm import` was given, and reads no more of it than its description. */
+import { stat } from 'node:fs/promises'
+import { basename, dirname, join, parse, resolve } from 'node:path'
+import { ByteStream } from '../../../storage/files/byte-stream.ts'
+import { HEAD_BYTES, inspect } from '../../../storage/images/file-kinds.ts'
+import { type ForeignVm, refuse } from '../../imports/foreign-vm.ts'
+import { libvirtVm } from '../../imports/libvirt.ts'
+import { proxmoxContainer } from '../../imports/proxmox-container.ts'
+import { proxmoxVm } from '../../imports/proxmox-vm.ts'
+import { isVma } from '../../imports/vma.ts'
+import { parseXml } from '../../imports/xml.ts'
+import { usage } from '../failures.ts'
+import { openOva, openOvf } from './ovf-package.ts'
+import { openContainerBackup, openVma } from './proxmox-backups.ts'
+import { plainFile, type Source, TEXT_BYTES_MAX, textIn } from './source.ts'
+import type { WorkFiles } from './work-files.ts'
+
+/** `file`: absent for a pipe. `folders`: those of --disks. */
+type Places = { readonly file: string | undefined; readonly folders: readonly string[] }
+
+export async function openSource(input: ByteStream, places: Places, work: WorkFiles): Promise<Source> {
+  const outer = inspect('auto', await input.peek(HEAD_BYTES))
+  const stream = outer.kind === 'packed' ? new ByteStream(work.unpacked(outer.by, input.take())) : input
+  const head = await stream.peek(HEAD_BYTES)
+  if (head.length === 0) refuse('it is empty')
+  if (isVma(head)) return openVma(stream, work)
+  if (inspect('auto', head).kind === 'tar')
+    return (await openContainerBackup(stream, work)) ?? openOva(stream, work)
+  const bytes = await stream.read(TEXT_BYTES_MAX + 1)
+  const text = textIn(bytes.subarray(0, TEXT_BYTES_MAX))
+  if (text.trimStart().startsWith('<')) {
+    const root = parseXml(textIn(bytes))
+    if (root.name === 'domain') return withFiles(libvirtVm(root), places)
+    if (root.name === 'Envelope') return openOvf(root, places.file, work)
+  } else if (/^services:/m.test(text)) usage('this is a Compose file', 'godwit import FILE')
+  else if (!text.includes('\0')) {
+    if (/^[ \t]*(rootfs|hostname|unprivileged) ?:/m.test(text)) {
+      const lacks = 'the files of a container come with its backup: vzdump ID --stdout | godwit vm import -'
+      return { vm: proxmoxContainer(text), lacks, read: () => refuse(lacks) }
+    }
+    if (/^[ \t]*((ide|sata|scsi|virtio|net|smbios|efidisk)\d+|bios|cores|ostype|vmgenid) ?:/m.test(text))
+      return withFiles(proxmoxVm(textIn(bytes)), places)
+  }
+  return usage(
+    `${places.file ?? 'the input'} is not a folder of vm export, a Proxmox backup or configuration, a libvirt domain, an OVA or an OVF; a disk alone becomes an image`,
+    'godwit image import --help',
+  )
+}
+
+/** A description may name any file of this host. So its files are looked for only beside it, and where the operator says. */
+async function withFiles(vm: ForeignVm, places: Places): Promise<Source> {
+  vm.name ||= parse(places.file ?? '').name
+  const paths = new Map<string, string>()
+  for (const { file } of [...vm.disks, ...Object.values(vm.state)]) {
+    if (file === undefined || paths.has(file)) continue
+    const path = await find(file, places)
+    if (path === undefined) continue
+    if (paths.values().some((other) => other === path))
+      refuse(`two of its disks would be read from ${path}: give them different names`)
+    paths.set(file, path)
+  }
+  const missing = new Set(vm.disks.filter(({ file = '' }) => !paths.has(file)))
+  for (const { file, isDisc, key } of missing)
+    if (isDisc) vm.leave(key, `its disc ${file} is not in a folder of --disks`)
+  vm.disks = vm.disks.filter((disk) => !(disk.isDisc && missing.has(disk)))
+  const disk = vm.disks.find((each) => missing.has(each))
+  const lacks =
+    disk &&
+    `${disk.key} is ${disk.file}: put that file beside the description, or name its folder with --disks`
+  return { vm, lacks, read: () => Promise.resolve(paths) }
+}
+
+async function find(named: string, { file, folders }: Places): Promise<string | undefined> {
+  const isInside = (path: string): boolean => folders.some((folder) => path.startsWith(join(folder, '/')))
+  const candidates = [named, basename(named)].flatMap((name) =>
+    folders.map((folder) => resolve(folder, name)),
+  )
+  for (const path of candidates.filter(isInside)) {
+    // The volumes of LVM and ZFS are links to devices.
+    const found = await stat(path).catch(() => undefined)
+    if (found?.isFile() || found?.isBlockDevice()) return path
+  }
+  return file && plainFile(dirname(file), basename(named))
+}

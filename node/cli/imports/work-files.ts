@@ -1,0 +1,90 @@
+/** The temporary files of an import. They have no names, so they are gone when the command ends, however it does. */
+import { type FileHandle, open, readlink, statfs, unlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { DISK_RESERVE_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
+import { ByteStream, type Parts } from '../../../storage/files/byte-stream.ts'
+import type { Packing } from '../../../storage/images/file-kinds.ts'
+import { unpack } from '../../../storage/files/unpacker.ts'
+import { errorEnvelope } from '../../control/envelope.ts'
+import { MIB, refuse } from '../../imports/foreign-vm.ts'
+import { Refused } from '../failures.ts'
+
+const ZEROS = Buffer.alloc(MIB)
+
+/** Under `path` the peer opens it too. */
+export type WorkFile = { readonly handle: FileHandle; readonly path: string }
+
+export class WorkFiles {
+  readonly #folder: string
+  readonly #files = new Map<string, FileHandle>()
+  readonly #stops: (() => void)[] = []
+  #uncheckedBytes = Infinity
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  async create(): Promise<WorkFile> {
+    const name = join(this.#folder, `godwit-import-${crypto.randomUUID()}`)
+    const handle = await open(name, 'wx+', 0o600)
+    await unlink(name)
+    // Not process.pid: /proc may be that of an outer namespace.
+    const path = `/proc/${await readlink('/proc/self')}/fd/${handle.fd}`
+    this.#files.set(path, handle)
+    return { handle, path }
+  }
+
+  /** @throws Refused DISK_FULL before the disk is full: guests may write to it as well. */
+  async write({ handle }: WorkFile, bytes: Buffer, position: number): Promise<void> {
+    this.#uncheckedBytes += bytes.length
+    if (this.#uncheckedBytes >= MIB) {
+      this.#uncheckedBytes = 0
+      const { bavail, blocks, bsize } = await statfs(this.#folder)
+      if (bavail - bytes.length / bsize < blocks * DISK_RESERVE_SHARE) throw this.#full()
+    }
+    try {
+      for (let at = 0; at < bytes.length;)
+        at += (await handle.write(bytes, at, bytes.length - at, position + at)).bytesWritten
+    } catch (error) {
+      throw ['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '') ? this.#full() : error
+    }
+  }
+
+  /** Zeros take no room. @returns The path of the copy. */
+  async copy(parts: Parts, bytesMax = IMAGE_BYTES_MAX): Promise<string> {
+    const [file, stream, room] = [await this.create(), new ByteStream(parts), Buffer.alloc(MIB)]
+    for (let length = await stream.readInto(room); length > 0; length = await stream.readInto(room)) {
+      if (stream.position > bytesMax)
+        refuse(`it unpacks to more than its limit of ${Math.ceil(bytesMax / MIB)} MiB`)
+      if (ZEROS.compare(room, 0, length, 0, length) !== 0)
+        await this.write(file, room.subarray(0, length), stream.position - length)
+    }
+    await file.handle.truncate(stream.position)
+    return file.path
+  }
+
+  unpacked(by: Packing, from: Parts): Parts {
+    const { close, parts } = unpack(by, from, '')
+    this.#stops.push(close)
+    return parts
+  }
+
+  /** Does nothing to a file of the operator. */
+  async release(path: string): Promise<void> {
+    await this.#files.get(path)?.close()
+    this.#files.delete(path)
+  }
+
+  async close(): Promise<void> {
+    for (const stop of this.#stops) stop()
+    for (const path of this.#files.keys()) await this.release(path)
+  }
+
+  #full(): Refused {
+    const envelope = errorEnvelope({ code: 'DISK_FULL', path: this.#folder }, '')
+    return new Refused({
+      ...envelope,
+      next: 'the same with --work-dir FOLDER, where the data of its disks has room',
+    })
+  }
+}

@@ -1,0 +1,98 @@
+/** The small languages within a Compose file: variables, env files, command lines and durations. */
+import { MIB, refuse } from './foreign-vm.ts'
+
+/** `unset` collects the names that were used without a value or a default. */
+export type Variables = { readonly get: (name: string) => string | undefined; readonly unset: Set<string> }
+
+/** Of defaults within defaults. */
+const DEPTH_MAX = 16
+/** More than a spec holds. Each line of an env file can double the one before. */
+const LENGTH_MAX = MIB / 16
+
+/** `$NAME`, `${NAME}`, `$$`, and `${NAME:-text}` with `-`, `+` or `?`. With the colon an empty variable counts as unset. */
+export function interpolate(text: string, variables: Variables, depth = 0): string {
+  const pattern = /\$(?:\$|([a-z_]\w*)|\{(?:([a-z_]\w*)(\}|:?[-+?]))?)/gi
+  let [result, from] = ['', 0]
+  for (let found = pattern.exec(text); found !== null; found = pattern.exec(text)) {
+    const [whole, bare, name = bare ?? '', operator = '}'] = found
+    if (whole === '${' || depth > DEPTH_MAX) refuse('a ${ begins no variable: write $$ for a dollar sign')
+    result += text.slice(from, found.index)
+    const [value, start] = [variables.get(name), pattern.lastIndex]
+    from = pattern.lastIndex = operator === '}' ? start : endOfBraces(text, start)
+    const other = (): string => interpolate(text.slice(start, from - 1), variables, depth + 1)
+    const isSet = operator.startsWith(':') ? Boolean(value) : value !== undefined
+    if (whole === '$$') result += '$'
+    else if (operator.endsWith('+')) result += isSet ? other() : ''
+    else if (isSet) result += value ?? ''
+    else if (operator.endsWith('-')) result += other()
+    else if (operator.endsWith('?')) refuse(`the variable ${name} needs a value: ${other()}`)
+    else variables.unset.add(name)
+    if (result.length > LENGTH_MAX)
+      refuse(`with its variables a value has more than ${LENGTH_MAX} characters`)
+  }
+  return result + text.slice(from)
+}
+
+function endOfBraces(text: string, start: number): number {
+  for (let [at, open] = [start, 1]; at < text.length; at++) {
+    if (text[at] === '{') open++
+    if (text[at] === '}' && --open === 0) return at + 1
+  }
+  return refuse('a ${ has no }')
+}
+
+const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', $: '$$' }
+
+/** A value in single quotes is taken as it is. Others may use variables, also those of earlier lines. */
+export function readEnvFile(written: string, file: string, outer: Variables): Map<string, string> {
+  const text = `${written.replaceAll(/\r\n?/g, '\n')}\n`
+  const line =
+    /[ \t]*(?:(?:export[ \t]+)?([\w.-]+)[ \t]*(?:[=:](?:[ \t]*'((?:\\'|[^'])*)'[ \t]*|[ \t]*"((?:\\[^]|[^"\\])*)"[ \t]*|(?![ \t]*["'])([^\n]*)))?)?(?:#[^\n]*)?\n/y
+  const values = new Map<string, string>()
+  const variables = { ...outer, get: (name: string) => outer.get(name) ?? values.get(name) }
+  for (let at = 0; at < text.length; at = line.lastIndex) {
+    const [, name, single, double, plain] =
+      line.exec(text) ?? refuse(`line ${text.slice(0, at).split('\n').length} of ${file} is not NAME=value`)
+    if (name === undefined) continue
+    const open =
+      double?.replaceAll(/\\([nrt$"\\])/g, (_, letter: string) => ESCAPES[letter] ?? letter) ??
+      plain?.replace(/[ \t]#.*/, '').trim()
+    const value =
+      single?.replaceAll("\\'", "'") ?? (open === undefined ? outer.get(name) : interpolate(open, variables))
+    if (value !== undefined) values.set(name, value)
+  }
+  return values
+}
+
+/** Splits as a shell does, and expands nothing. */
+export function wordsIn(line: string): string[] {
+  const words: string[] = []
+  let word: string | undefined
+  for (const [piece, single, double, escaped] of `${line} `.matchAll(
+    /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|./gs,
+  )) {
+    if (piece === '"' || piece === "'") refuse('a quote has no end')
+    if (!/^[ \t\r\n]$/.test(piece) && escaped !== '\n')
+      word = (word ?? '') + (single ?? double?.replaceAll(/\\(["\\$`])/g, '$1') ?? escaped ?? piece)
+    else if (word !== undefined) {
+      words.push(word)
+      word = undefined
+    }
+  }
+  return words
+}
+
+export const shellLine = (...words: string[]): string =>
+  words.map((word) => (/^[\w./:@%+,=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')
+
+const SECONDS: Readonly<Record<string, number>> = { us: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3_600 }
+
+/** Of `1m30s`, rounded up. */
+export function secondsIn(text: string): number {
+  let seconds = 0
+  const rest = text.replaceAll(/(\d{1,9}(?:\.\d{1,9})?)(us|ms|s|m|h)/g, (_, count: string, unit: string) => {
+    seconds += Number(count) * (SECONDS[unit] ?? 0)
+    return ''
+  })
+  return rest === '' || text === '0' ? Math.ceil(seconds) : refuse('write a duration such as 1m30s')
+}
