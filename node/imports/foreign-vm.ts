@@ -43,8 +43,6 @@ export type ForeignCard = {
   readonly vlan?: number | undefined
   readonly mac?: string | undefined
   readonly model?: (typeof CARD_MODELS)[number]
-  /** Addresses that hold on a bridge only. */
-  readonly fixed?: Keys
 }
 
 export class ForeignVm {
@@ -198,12 +196,11 @@ const namesOf = ({ link, vlan }: ForeignCard): string[] =>
   vlan === undefined ? [link] : [`${link}.${vlan}`, link]
 
 function linkOf(card: ForeignCard, links: Choices['links'], left: LeftBehind[]): Keys {
-  const { fixed = {}, key, kind, link, vlan } = card
+  const { key, kind, link, vlan } = card
   const name = namesOf(card).find((each) => links.has(each)) ?? link
   const to = links.get(name) ?? (kind === 'bridge' ? { kind, bridge: link } : { kind: 'user' })
-  if (to['kind'] === 'bridge') return { ...fixed, vlan: name === link ? vlan : undefined, ...to }
+  if (to['kind'] === 'bridge') return { vlan: name === link ? vlan : undefined, ...to }
   if (kind === undefined && !links.has(name))
     left.push({ key, why: `its network "${link}": the card is behind NAT, unless --map names another` })
-  if (Object.values(fixed).some(Boolean)) left.push({ key, why: 'its fixed address: set the guest to DHCP' })
   return to
 }

@@ -1,5 +1,4 @@
 /** Translates the configuration of a Proxmox container (pct.conf). All files of its backup become its image. */
-import { NAME_SERVERS_MAX } from '../../protocols/limits.ts'
 import { archIn, bytesIn, DISCONNECTED, ForeignVm, MIB, numberIn } from './foreign-vm.ts'
 import { readConfig, type Settings } from './proxmox-config.ts'
 
@@ -61,28 +60,19 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
   card.skip('type')
   const [bridge, name] = [card.take('bridge'), `eth${vm.cards.length}`]
   if ((card.take('name') ?? name) !== name) vm.leave(`${key}.name`, `the card is ${name}`)
-  // The other values are dhcp, auto and manual.
-  const [address, address6] = ['ip', 'ip6'].map((part) =>
-    card.take(part)?.includes('/') ? card.take(part) : undefined,
-  )
-  const nameServers =
-    (address ?? address6) &&
-    config
-      .take('nameserver')
-      ?.match(/[^\s,;]+/g)
-      ?.slice(0, NAME_SERVERS_MAX)
+  // Proxmox has written them to the guest's files. Its network would fail to start on a card that had them already.
+  card.skip('gw', 'gw6')
+  for (const part of ['ip', 'ip6'])
+    if (card.take(part)?.includes('/'))
+      vm.leave(
+        `${key}.${part}`,
+        `the guest sets ${card.take(part)} by itself; off a bridge, change it to DHCP`,
+      )
   vm.cards.push({
     key,
     link: bridge ?? key,
     kind: bridge ? 'bridge' : undefined,
     mac: card.take('hwaddr'),
     vlan: numberIn(`${key}.tag`, card.take('tag')),
-    fixed: {
-      address,
-      address6,
-      gateway: address && card.take('gw'),
-      gateway6: address6 && card.take('gw6'),
-      nameServers,
-    },
   })
 }

@@ -35,6 +35,7 @@ const withNetwork: Situation = {
   lacks: 'hosts whose networks may be changed; test/drills/network-access.test.ts runs it',
 }
 const withPodman: Situation = { lacks: 'Podman; test/drills/runtimes.test.ts runs it' }
+const withForeign: Situation = { lacks: 'files of other programs; test/drills/imports.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -51,6 +52,9 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm create db --image debian-12 --nic shop --tag db --service orders': withNetwork,
   'godwit driver check /usr/share/godwit/runtimes/podman --setting image=localhost/web': withPodman,
   'godwit vm create cache --runtime podman --memory 256MiB --setting image=localhost/web': withPodman,
+  'godwit vm import vzdump-qemu-101.vma.zst --dry-run': withForeign,
+  'godwit vm import vzdump-qemu-101.vma.zst --map vmbr0=user': withForeign,
+  'godwit import compose.yaml > shop.yaml': withForeign,
   'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
   'godwit wait vm/web --for healthy --timeout 10m': withServer,

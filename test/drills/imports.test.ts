@@ -7,6 +7,7 @@ import type { JobView } from '../../node/rpc/views.ts'
 import { itemOf, must, type Ran, type RunOptions, until } from '../e2e/support.ts'
 import { smallImage } from '../guest/server-image.ts'
 import { busyboxImage, busyboxRoot } from '../lab/container-images.ts'
+import { useOwnGroups } from '../lab/control-groups.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
 import {
   COMPOSE,
@@ -62,6 +63,7 @@ async function holds(t: ExecutionContext, vm: string, files: Record<string, Buff
   must(await run(`vm export ${vm} @out-${vm} --format raw`))
   for (const [name, bytes] of Object.entries(files))
     t.true(readFileSync(file(`out-${vm}/${name}`)).equals(bytes), name)
+  sh(`rm -r out-${vm}`)
   must(await run(`vm delete ${vm} --yes`))
 }
 
@@ -78,6 +80,7 @@ const drill = (title: string, body: (t: ExecutionContext) => Promise<void>): voi
 
 test.before(async (t) => {
   t.timeout(SLOW_MS)
+  useOwnGroups()
   sites = await openSites({ hosts: { town: ['tower', 'crane'], harbour: [], hill: [] }, forms: false })
   mkdirSync(file('work'), { recursive: true })
   const share = String(sh(`sh ${import.meta.dirname}/../guest/ovmf.sh`)).trim()
@@ -117,7 +120,7 @@ drill('UEFI variables and the keys of a TPM come along', async (t) => {
     'tpmstate0-backup': Buffer.concat([tpm], 4 * MIB),
   }
   writeFileSync(file('till'), Buffer.concat(vmaParts(PROXMOX_VM, devices)))
-  await refused(t, '@till', /vmbr0[^]*--map/)
+  await refused(t, '@till --map-bridge vmbr0=lan', /bridge lan[^]*--map/)
   const made = itemOf<object>(await run('vm import @till --map vmbr0=user --map vmbr1=none --json'))
   t.like(made, { name: 'till-shop', leftBehind: [{ key: '[before]' }, { key: 'scsi1' }] })
   await refused(t, '@till', /exists already/)
@@ -211,8 +214,7 @@ for (const signal of ['SIGINT', 'SIGKILL'] as const)
   })
 
 drill('containers: the backup of one boots its init', async (t) => {
-  const init = '#!/bin/sh\necho $$ >/booted; trap exit PWR; sleep 9999 & wait\n'
-  busyboxRoot(file('root'), { files: { 'sbin/init': init } })
+  busyboxRoot(file('root'), { files: { 'etc/inittab': '::sysinit:echo $PPID >/booted\n' } })
   sh('mkdir -p etc/vzdump; cat >etc/vzdump/pct.conf', Buffer.from(PROXMOX_CONTAINER))
   const backup = (rest: string): Buffer => sh(`tar -cP --xattrs ./etc/vzdump/pct.conf -C root . ${rest}`)
   await refused(t, '- --map vmbr0=user', /incomplete/, backup('| head -c 1500000'))

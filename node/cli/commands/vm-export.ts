@@ -77,6 +77,11 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       { flags: '--no-start', summary: 'leave it off' },
       { flags: '--dry-run', summary: 'print the spec, and read no disk' },
       {
+        flags: '--map-bridge <old=new>',
+        summary: 'join another bridge, with the same VLANs: vmbr0=br0',
+        repeat: true,
+      },
+      {
         flags: '--map <old=new>',
         summary: 'put the cards of a bridge, BRIDGE.VLAN or network elsewhere: as for --nic, or none',
         repeat: true,
@@ -97,7 +102,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       },
     ],
     examples: [
-      ['vm import - --map vmbr0=bridge=br0 < vzdump-qemu-101.vma.zst', 'from Proxmox, onto another bridge'],
+      ['vm import - --map-bridge vmbr0=br0 < vzdump-qemu-101.vma.zst', 'from Proxmox, onto another bridge'],
       ['vm import web.xml --disks /var/lib/libvirt/images', 'from libvirt'],
       ['vm import router.ova --dry-run', 'what it would become'],
       ['vm import ./web', 'under its own name'],
@@ -197,9 +202,9 @@ async function importVm(session: Session): Promise<number> {
   const folder = basename(typed) === SPEC_FILE ? dirname(typed) : typed
   if (session.word('source') === '-' || !(await onFile(folder, () => stat(folder))).isDirectory())
     return (await import('../imports/vm-import.ts')).importForeign(session, session.word('source'))
-  for (const flag of ['map', 'disks', 'cpus', 'memory', 'project'])
+  for (const flag of ['map', 'mapBridge', 'disks', 'cpus', 'memory', 'project'])
     if (session.text(flag) ?? session.list(flag)[0])
-      usage(`--${flag} is not for a folder: edit its ${SPEC_FILE}`)
+      usage(`no flag changes the VM of a folder: edit its ${SPEC_FILE}`)
   const spec = await specIn(session, folder)
   const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false

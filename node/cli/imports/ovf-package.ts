@@ -53,7 +53,7 @@ export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Sour
     const name = nameInside(value.name)
     const fault = (why: string): never => refuse(named('.ovf') === undefined ? `${why}, so ${NO_OVA}` : why)
     if (++count > ENTRIES_MAX) fault(`it has more than ${ENTRIES_MAX} files`)
-    if (value.type === '5') return true
+    if (value.type === '5' && value.bytes === 0) return true
     if (!'07S'.includes(value.type)) fault(`${name} is a link or a device`)
     if (files.has(name)) fault(`it has ${name} twice`)
     if (value.bytes > IMAGE_BYTES_MAX) refuse(tooLarge(value.bytes))

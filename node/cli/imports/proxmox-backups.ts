@@ -47,6 +47,7 @@ export async function openContainerBackup(stream: ByteStream, work: WorkFiles): 
   const files = new Map<string, string>()
   for await (const { bytes, name } of membersOf(start, '')) {
     const kind = /^(?:\.\/)?etc\/vzdump\/pct\.(conf|fw)$/.exec(name)?.[1]
+    if (kind === undefined && files.has('conf')) break
     if (kind === undefined) continue
     const content = await start.read(bytes)
     files.set(kind, content.length === bytes ? textIn(content) : refuse('the backup is incomplete'))

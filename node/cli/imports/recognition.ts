@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises'
 import { basename, dirname, join, parse, resolve } from 'node:path'
 import { ByteStream } from '../../../storage/files/byte-stream.ts'
 import { HEAD_BYTES, inspect } from '../../../storage/images/file-kinds.ts'
-import { type ForeignVm, refuse } from '../../imports/foreign-vm.ts'
+import { type ForeignDisk, type ForeignVm, refuse } from '../../imports/foreign-vm.ts'
 import { libvirtVm } from '../../imports/libvirt.ts'
 import { proxmoxContainer } from '../../imports/proxmox-container.ts'
 import { proxmoxVm } from '../../imports/proxmox-vm.ts'
@@ -12,7 +12,7 @@ import { parseXml } from '../../imports/xml.ts'
 import { usage } from '../failures.ts'
 import { openOva, openOvf } from './ovf-package.ts'
 import { openContainerBackup, openVma } from './proxmox-backups.ts'
-import { plainFile, type Source, TEXT_BYTES_MAX, textIn } from './source.ts'
+import { plainFile, type Source, startOf, TEXT_BYTES_MAX, textIn } from './source.ts'
 import type { WorkFiles } from './work-files.ts'
 
 /** `file`: absent for a pipe. `folders`: those of --disks. */
@@ -67,7 +67,18 @@ async function withFiles(vm: ForeignVm, places: Places): Promise<Source> {
   const lacks =
     disk &&
     `${disk.key} is ${disk.file}: put that file beside the description, or name its folder with --disks`
+  for (const [at, each] of vm.disks.entries()) {
+    const path = paths.get(each.file ?? '')
+    if (path !== undefined) vm.disks[at] = { ...each, bytes: (await sizeOf(path, each)) || each.bytes }
+  }
   return { vm, lacks, read: () => Promise.resolve(paths) }
+}
+
+/** For the site's dry run; 0 where only a tool can tell. */
+async function sizeOf(path: string, { format }: ForeignDisk): Promise<number> {
+  if (format === 'raw') return (await stat(path)).size
+  const head = await startOf(path, HEAD_BYTES)
+  return inspect('qcow2', head).kind === 'disk' ? Number(head.readBigUInt64BE(24)) : 0
 }
 
 async function find(named: string, { file, folders }: Places): Promise<string | undefined> {

@@ -82,8 +82,9 @@ function keysOf(session: Session): Choices['keys'] {
 }
 
 function linksOf(session: Session): Choices['links'] {
+  const bridges = session.list('mapBridge').map((text) => text.replace('=', '=bridge='))
   return new Map(
-    session.list('map').map((text) => {
+    [...bridges, ...session.list('map')].map((text) => {
       const [, from = '', to = ''] =
         /^([^=]+)=(.+)$/.exec(text) ??
         usage(`--map ${text}: write OLD=bridge=NAME, OLD=NETWORK, OLD=user or OLD=none`)
@@ -132,6 +133,11 @@ async function rehearse(session: Session, { lacks }: Source, { disks, spec }: Tr
   const { site } = await session.get('status', {}, START_MS)
   if ((await session.get('vm.list', {}, START_MS)).some((vm) => vm.name === spec.name && vm.site === site))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
+  if (spec.runtime) {
+    const { abilities } = await session.get('host.abilities', {}, START_MS)
+    const why = abilities?.runtimes?.find(({ name }) => name === spec.runtime)?.lacks
+    if (why) session.warn([`${session.peer} runs no containers, so another host of its site must: ${why}`])
+  }
   const blank = disks.map(({ bytes }, at) => ({ sizeMiB: mibOf(bytes) || 1, bus: spec.disks[at]?.bus }))
   const asVm = spec.runtime && { runtime: undefined, container: undefined, firmware: undefined }
   await session
@@ -145,7 +151,7 @@ async function rehearse(session: Session, { lacks }: Source, { disks, spec }: Tr
       throw envelope.code === 'NO_HOST'
         ? new Refused({
             ...envelope,
-            next: 'the same with --map OLD=bridge=NEW, --map OLD=user, --memory or --cpus',
+            next: 'the same with --map-bridge OLD=NEW, --map OLD=user, --memory or --cpus',
           })
         : error
     })

@@ -66,9 +66,9 @@ test('a Proxmox container has room for its saved mounts, and replaces no image',
   t.like(spec, {
     runtime: 'container',
     disks: [{ image: 'wiki-disk0-2' }, { sizeMiB: 192 }],
-    nics: [{ address: '192.0.2.9/24', mac: MAC }],
+    nics: [{ bridge: 'vmbr0', mac: MAC }],
   })
-  t.is(keysOf(left), 'mp0 mp1 features')
+  t.is(keysOf(left), 'mp0 mp1 net0.ip features')
 })
 
 test('a libvirt domain', (t) => {
