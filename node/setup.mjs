@@ -46,6 +46,12 @@ const TOOLS = [
         ['swtpm', 'swtpm'],
         ['jq', 'jq'],
         ['podman', 'podman'],
+        ['skopeo', 'skopeo'],
+        ['umoci', 'umoci'],
+        ['mkfs.erofs', 'erofs-utils'],
+        ['sqfs2tar', 'squashfs-tools-ng'],
+        ['busybox', 'busybox-static'],
+        ['setcap', 'libcap2-bin'],
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
       ]

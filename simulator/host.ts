@@ -425,7 +425,7 @@ export class SimHost {
 
   #imageFiles(): ImageFiles {
     return {
-      import: (path, _format, onProgress, done) => {
+      import: (path, _format, onProgress, done, terms) => {
         const image = this.#images.get(path)
         if (image === undefined) {
           this.#world.after(1, () =>
@@ -434,6 +434,7 @@ export class SimHost {
           return { cancel: () => {} }
         }
         const { manifest, frames } = image
+        const kind = terms?.container && { container: { arch: terms.container.arch ?? 'x86-64' } }
         const left = [...frames]
         const next = (): void => {
           const [entry] = left.splice(0, 1)
@@ -441,7 +442,7 @@ export class SimHost {
           onProgress(manifest.bytes, manifest.bytes)
           const dataBytes = frames.size * manifest.chunkBytes
           this.manifests.put(manifest, (put) =>
-            done(put.ok ? ok({ manifest, dataBytes, newBytes: dataBytes }) : put),
+            done(put.ok ? ok({ manifest, dataBytes, newBytes: dataBytes, ...kind }) : put),
           )
         }
         next()

@@ -48,7 +48,7 @@ export type GatewayPorts = {
     format: ImageFormat | 'auto',
     onProgress: (doneBytes: number, totalBytes: number) => void,
     done: Done<ImportedImage>,
-    terms: { readonly label: string; readonly file: string },
+    terms: Pick<FetchTerms, 'container' | 'file'> & { readonly label: string },
   ) => { cancel(): void }
 }
 
@@ -119,7 +119,11 @@ export async function openGateway(
               : await toPromise<ImportedImage>((then) => {
                   const figures = (doneBytes: number, totalBytes: number): void =>
                     onProgress({ phase: 'importing', doneBytes, totalBytes, wireBytes: 0, sources: 0 })
-                  const named = { label: withoutSecrets(source), file: isArchive(source) ? terms.file : '' }
+                  const named = {
+                    label: withoutSecrets(source),
+                    file: isArchive(source) ? terms.file : '',
+                    container: terms.container,
+                  }
                   const importing = ports.importFile(arrived.path, terms.format, figures, then, named)
                   cancelFile = () => importing.cancel()
                 })

@@ -10,6 +10,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import { HEAD_BYTES, inspect, SECTOR_BYTES, withFile } from '../../storage/images/file-kinds.ts'
+import type { ContainerTerms } from '../../storage/images/container-source.ts'
 import type { ImageFormat } from '../../storage/images/image-reader.ts'
 import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS } from './ledger.ts'
@@ -23,6 +24,7 @@ export type IntakeTerms = {
   readonly format: ImageFormat | 'auto'
   /** `sha256:HEX` or `sha512:HEX` of the whole file; empty: unknown. */
   readonly checksum: string
+  readonly container?: ContainerTerms | undefined
 }
 
 export type FetchedFile = {
@@ -75,6 +77,7 @@ export class Intake {
     const printable = withoutSecrets(source)
     await writeFile(join(folder, SOURCE), printable)
     const intake = new Intake(printable, folder, bytes, wanted, calls)
+    if (wanted.container !== undefined) await rm(join(folder, CHUNKS), { force: true })
     if (existsSync(join(folder, CONTENT))) await intake.#openSink('file')
     else if (existsSync(join(folder, CHUNKS))) await intake.#openSink('store')
     return intake
@@ -137,7 +140,7 @@ export class Intake {
     const found = inspect(this.#terms.format, Buffer.from(content.subarray(0, HEAD_BYTES)), this.bytes)
     if (found.kind === 'refused') throw this.#invalid(withFile(found.why, this.#source))
     // Some kinds are known by their end only. The ordinary import finds them, and fills up odd sizes.
-    const isRaw = found.kind === 'disk' && found.format === 'raw'
+    const isRaw = found.kind === 'disk' && found.format === 'raw' && this.#terms.container === undefined
     const isPlain = this.#terms.format === 'raw' || !/\.(vhd|dmg)(\?.*)?$/i.test(this.#source)
     const kind = isRaw && isPlain && this.bytes % SECTOR_BYTES === 0 ? 'store' : 'file'
     if (this.#sink === undefined) await this.#openSink(kind)

@@ -4,6 +4,7 @@
  */
 import type { Done } from '../../protocols/outcome.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
+import type { ContainerTerms } from '../../storage/images/container-source.ts'
 import type { ImageFormat } from '../../storage/images/image-reader.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 
@@ -19,6 +20,7 @@ export type FetchTerms = {
   readonly dht: boolean
   /** `sha256:HEX` or `sha512:HEX` of the file; empty: unknown. */
   readonly checksum: string
+  readonly container?: ContainerTerms | undefined
   /** Limit on what the import receives. */
   readonly bytesPerSecond?: number | undefined
 }

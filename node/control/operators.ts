@@ -11,6 +11,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { isRegistry } from '../../storage/images/container-source.ts'
 import { sourceKind } from '../../migration/torrent/source.ts'
 import { describeFailure, type Failure, failureOf } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -192,7 +193,8 @@ function refusal(
   const { path } = { ...(params as object) } as { path?: unknown }
   if (typeof path !== 'string' || files.get(barePipePath(path)) === id) return undefined
   if (method.startsWith('backup.') && path.startsWith('s3://')) return undefined
-  if (method === 'image.import' && ['magnet', 'url'].includes(sourceKind(path))) return undefined
+  if (method === 'image.import' && (isRegistry(path) || ['magnet', 'url'].includes(sourceKind(path))))
+    return undefined
   return {
     code: 'USAGE',
     why: `${method}: a command from another machine cannot name a file of the peer`,

@@ -12,6 +12,7 @@ import {
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { dictionary, integer, optional, record, type Shape, text } from '../../protocols/shape.ts'
 import { signature } from '../../protocols/signatures.ts'
+import { containerImage } from '../../storage/images/container-settings.ts'
 import type { Revision } from './revision.ts'
 
 export type RevisionFile = { readonly revision: Revision; readonly signature?: string | undefined }
@@ -30,7 +31,10 @@ const shape: Shape<Revision> = record({
   project: name,
   number: revisionNumber,
   template: dictionary((value) => value, KEYS_MAX),
-  images: dictionary(record({ image: imageId, bytes: size, dataBytes: size }), FLEET_IMAGES_MAX),
+  images: dictionary(
+    record({ image: imageId, bytes: size, dataBytes: size, container: optional(containerImage) }),
+    FLEET_IMAGES_MAX,
+  ),
   sites: dictionary(
     record({ values: dictionary(anyText, KEYS_MAX), wave, sealed: optional(anyText) }),
     SITES_MAX,

@@ -52,8 +52,8 @@ const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; sugge
     suggests: 'ovmf',
   },
 }
-/** Packed images. */
-const RECOMMENDS = ['bzip2', 'ethtool', 'lzop', 'xz-utils', 'zstd']
+/** Packed images, and containers. */
+const RECOMMENDS = ['bzip2', 'erofs-utils', 'ethtool', 'lzop', 'skopeo', 'umoci', 'xz-utils', 'zstd']
 
 /**
  * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.
@@ -148,7 +148,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}, ${GUESTS[arch].depends}
 Recommends: ${RECOMMENDS.join(', ')}, ${GUESTS[arch].recommends}
-Suggests: dnsmasq-base, guestfish, jq, kmod, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
+Suggests: dnsmasq-base, guestfish, jq, kmod, nftables, squashfs-tools-ng, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
 Section: admin
 Priority: optional
 Description: ${about().description}

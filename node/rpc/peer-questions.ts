@@ -17,7 +17,7 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from '../history/tiers.ts'
 import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
-import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
+import { imageView, type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 import { BALANCE_QUESTIONS } from './operations/balance.ts'
 import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
 import { SITE_QUESTIONS } from './operations/sites.ts'
@@ -78,6 +78,7 @@ export const foundImage = z.object({
   name: z.string(),
   bytes: z.number(),
   dataBytes: z.number(),
+  container: imageView.shape.container,
 })
 
 export const PEER_QUESTIONS = {

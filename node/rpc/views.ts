@@ -3,6 +3,7 @@
  * Fields never change their meaning within SCHEMA_VERSION.
  */
 import { z } from 'zod'
+import { CONTAINER_ARCHS, DIGEST } from '../../storage/images/container-settings.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { MEASURES } from '../history/tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
@@ -285,6 +286,14 @@ export const imageView = z.object({
   name: z.string(),
   bytes: z.number().describe('size of the disk'),
   dataBytes: z.number().describe('size without zeros'),
+  container: z
+    .object({
+      arch: z.enum(CONTAINER_ARCHS),
+      system: z.boolean().exactOptional().describe('it boots its own init'),
+      digest: z.string().regex(DIGEST).exactOptional().describe('of what it was converted from'),
+    })
+    .exactOptional()
+    .describe('absent for the image of a disk'),
   chunks: z.number(),
   missing: z.number().describe('chunks that this peer lacks'),
   counting: z

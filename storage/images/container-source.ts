@@ -1,6 +1,9 @@
 /** How an operator names the image of a container. Pure, and small: the CLI loads it. */
 import type { ContainerArch } from './container-settings.ts'
 
+/** Some registries take a whole key file as a password. */
+export const REGISTRY_SECRET_MAX = 16_384
+
 export type RegistryLogin = {
   readonly user: string
   readonly password: string

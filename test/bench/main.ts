@@ -10,6 +10,10 @@ import { type Bench, table } from './bench.ts'
 
 /** Loaded on demand, so that a benchmark of memory does not include the code of others. */
 const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<Bench> }>> = {
+  containers: {
+    what: 'bytes of an image and its updates beside a pull of layers; start, memory and synced writes of a container',
+    load: async () => (await import('./containers.ts')).containers,
+  },
   failover: {
     what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,

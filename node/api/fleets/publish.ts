@@ -11,7 +11,7 @@ import { KEEPERS, KEEPERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protoco
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { all, inOrder, until } from '../../base/tasks.ts'
-import type { Revision } from '../../fleets/revision.ts'
+import type { FleetImage, Revision } from '../../fleets/revision.ts'
 import { storeBytes } from '../../points/attachments.ts'
 import type { Answer, CallOf } from '../../rpc/operations.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
@@ -19,6 +19,7 @@ import { meteredSites } from '../../state/mesh-index.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
+import { checkConverted } from '../images/converted.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { connectedOf, uniqueNameOf } from '../lookup.ts'
@@ -75,12 +76,32 @@ export const FLEET_PUBLISHING = {
             why: `that is no revision of fleet ${name} in project ${project} of this mesh`,
           }),
         )
-      withCurrent(context, ['mesh'], () => publish(context, call, revision))
+      withCurrent(context, ['mesh'], () =>
+        checkImages(context, revision, (checked) =>
+          checked.ok ? publish(context, call, revision) : call.done(checked),
+        ),
+      )
     })
   },
 
   'fleet.keep': (context, { params: { file, from }, done }) => keep(context, file, [from], false, done),
 } satisfies Handlers
+
+/** A fleet keeps the images of its revisions, also when no catalog has them any more. */
+function checkImages(context: Context, { fleet, images }: Revision, done: Done<unknown>): void {
+  const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
+  const check = ([name, claim]: [string, FleetImage], next: Done<unknown>): void => {
+    const ask = (): void => checkConverted(context, [{ ...claim, name }], next)
+    const listed = claim.container && earlier.findLast((each) => each.images.includes(claim.image))
+    if (listed === undefined) return ask()
+    context.revisions.read(listed, (read) => {
+      const before = read.ok ? Object.values(read.value.revision.images) : []
+      if (before.some(({ container, image }) => container && image === claim.image)) next(ok(undefined))
+      else ask()
+    })
+  }
+  inOrder(Object.entries(images), check, done)
+}
 
 function publish(context: Context, { params, done }: CallOf<'fleet.publish'>, revision: Revision): void {
   const { agreement, config, ports, rpc } = context

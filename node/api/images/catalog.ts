@@ -27,8 +27,12 @@ export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: 
   const named = Object.hasOwn(images, name) ? images[name] : undefined
   if (named !== undefined)
     return typed === name ? [named] : versionsOf(named).filter((each) => each.name === typed)
-  return allVersions(images).filter(
+  const found = allVersions(images).filter(
     ({ image }) => image === typed || (typed.length >= PREFIX_MIN && image.startsWith(typed)),
+  )
+  // The same bytes may also have been imported as a disk.
+  return found.filter(
+    ({ container, image }) => container || !found.some((each) => each.container && each.image === image),
   )
 }
 
@@ -91,7 +95,7 @@ function viewImages(
   const users = usersOf(agreement.site.state)
   publications.list((published) => {
     const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
-    const views = images.map(({ image, name, bytes, dataBytes }): ImageView => {
+    const views = images.map(({ container, image, name, bytes, dataBytes }): ImageView => {
       // Without a readable manifest the number of chunks is not known.
       const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
       return {
@@ -100,6 +104,7 @@ function viewImages(
         site: config.identity.siteName,
         bytes,
         dataBytes,
+        ...(container && { container }),
         usedBy: [...(users.get(image) ?? [])],
         pinned: retention.pins.has(image),
         kept: (references.get(image) ?? []).map(describeOwner),

@@ -1,13 +1,15 @@
 /**
- * `image import`: stores an image from a file, a disk or a command of this host, a torrent or a web server, and names it
+ * `image import`: stores an image from a file, a disk or a command of this host, a registry, a torrent or a web server, and names it
  * at this site. What an import has stored is deleted when it fails, unless it is a download that can continue.
  */
 import type { Failure } from '../../../protocols/errors.ts'
+import { RUNTIMES } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
+import { isRegistry } from '../../../storage/images/container-source.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import type { Context, Handlers } from '../context.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -18,6 +20,8 @@ import { isFull } from '../../images/quota.ts'
 
 export const IMAGE_IMPORT = {
   'image.import'(context, { params, done }) {
+    const fault = containerFault(context, params)
+    if (fault !== undefined) return done(failed(fault))
     checkName(context, params.name, params.replace, (outcome) => {
       if (!outcome.ok) return done(outcome)
       const job = startImport(context, params)
@@ -25,6 +29,19 @@ export const IMAGE_IMPORT = {
     })
   },
 } satisfies Handlers
+
+function containerFault(
+  { agreement }: Context,
+  { bwlimit, checksum, container, format, path }: Params<'image.import'>,
+): Failure | undefined {
+  if (container === undefined && !isRegistry(path)) return undefined
+  const usage = (why: string): Failure => ({ code: 'USAGE', why })
+  if (format !== 'auto') return usage('--format is for disks, not for containers')
+  if (isRegistry(path) && checksum !== '')
+    return usage('a registry takes no --checksum: end the source with @sha256:HEX')
+  if (isRegistry(path) && bwlimit !== undefined) return usage('a pull from a registry takes no --bwlimit')
+  return agreement.site.lacks(RUNTIMES)
+}
 
 function startImport(context: Context, params: Params<'image.import'>): string {
   const { agreement, jobs, ports, retention } = context
@@ -73,19 +90,29 @@ function startImport(context: Context, params: Params<'image.import'>): string {
   jobs.begin(job, 'image-import', name, () =>
     stop({ code: 'MOVE_CANCELLED', vm: name, why: 'cancelled by the operator' }),
   )
-  const transfer =
-    sourceKind(path) === 'host'
-      ? ports.images.import(
-          path,
-          format,
-          (doneBytes, totalBytes) => {
-            // Of a stream only the part is known that has arrived.
-            space.expects(totalBytes === 0 ? doneBytes : totalBytes)
-            jobs.progress(job, { phase: 'importing', doneBytes, totalBytes })
-          },
-          stored,
-          termsOf(params),
-        )
+  const importHere = (count: (bytes: number) => void, ended: Done<Imported>): { cancel(): void } => {
+    let wireBytes = 0
+    const onPulled = (doneBytes: number, totalBytes: number): void => {
+      count(doneBytes - wireBytes)
+      wireBytes = doneBytes
+      const step = doneBytes < totalBytes ? { name: 'pulling', doneBytes, totalBytes } : null
+      jobs.progress(job, { phase: step?.name ?? 'converting', step, wireBytes })
+    }
+    const onProgress = (doneBytes: number, totalBytes: number): void => {
+      // Of a stream only the part is known that has arrived.
+      space.expects(totalBytes === 0 ? doneBytes : totalBytes)
+      jobs.progress(job, { phase: 'importing', doneBytes, totalBytes })
+    }
+    return ports.images.import(path, format, onProgress, ended, { ...termsOf(params), onPulled })
+  }
+  const transfer = isRegistry(path)
+    ? transferOutside(
+        context,
+        { url: path, purpose: 'images', onWait: jobs.onWait(job), start: importHere },
+        stored,
+      )
+    : sourceKind(path) === 'host'
+      ? importHere(() => {}, stored)
       : importFromOutside(context, params, job, (contentBytes) => space.expects(contentBytes), stored)
   return job
 }
@@ -112,7 +139,7 @@ function cleanUp({ ports, retention }: Context, path: string, failure: Failure, 
 /** From a torrent or a web server, through the gateway. @param onSize Called whenever the size is known better. */
 function importFromOutside(
   context: Context,
-  { path, format, file, peers, dht, checksum, bwlimit }: Params<'image.import'>,
+  { path, format, file, peers, dht, checksum, container, bwlimit }: Params<'image.import'>,
   job: string,
   onSize: (contentBytes: number) => void,
   done: Done<Imported>,
@@ -126,7 +153,7 @@ function importFromOutside(
   const start = (count: (bytes: number) => void, ended: Done<Imported>): { cancel(): void } => {
     let countedBytes = 0
     return ports.gateway.fetch(
-      { source: path, format, file, peers, dht, checksum, bytesPerSecond: bwlimit },
+      { source: path, format, file, peers, dht, checksum, container, bytesPerSecond: bwlimit },
       (figures) => {
         if (figures.totalBytes > 0) onSize(figures.totalBytes)
         count(Math.max(0, figures.wireBytes - countedBytes))

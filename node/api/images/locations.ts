@@ -31,9 +31,13 @@ export const IMAGE_LOCATIONS = {
   'image.search': (context, { params: { name }, done }) =>
     searchImage(context, name, (found) => {
       if (!found.ok) return done(found)
-      const { bytes, dataBytes, image, site } = found.value
+      const { bytes, container, dataBytes, image, site } = found.value
       // An id that no catalog has comes without its size.
-      done(site === '' ? failed({ code: 'NOT_FOUND', what: 'image', name }) : ok({ image, bytes, dataBytes }))
+      done(
+        site === ''
+          ? failed({ code: 'NOT_FOUND', what: 'image', name })
+          : ok({ image, bytes, dataBytes, ...(container && { container }) }),
+      )
     }),
 
   'image.locations'(context, { params, done }) {

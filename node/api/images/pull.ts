@@ -9,8 +9,9 @@
  */
 import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Failure } from '../../../protocols/errors.ts'
+import { RUNTIMES } from '../../../protocols/features.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { type Done, must, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import type { Report } from '../../../migration/swarm/progress.ts'
 import { siteNamed } from '../../state/mesh.ts'
@@ -29,11 +30,20 @@ export const IMAGE_PULL = {
     searchImage(context, name, (outcome) => {
       if (!outcome.ok) return done(outcome)
       const found = outcome.value
+      const off = found.container && context.agreement.site.lacks(RUNTIMES)
+      if (off !== undefined) return done(failed(off))
       const newName = as === '' ? found.name : as
       const start = (): void => {
         const job = newUlid(context.ports.clock.wallMs(), context.ports.dice)
-        const { image, site } = found
-        const order = { image, site, newName, sources, bytesPerSecond: bwlimit }
+        const { container, image, site } = found
+        const order = {
+          image,
+          site,
+          newName,
+          sources,
+          bytesPerSecond: bwlimit,
+          ...(container && { container }),
+        }
         runPull(context, job, order)
         context.jobs.accept(job, order, () => done(ok({ job })))
       }
@@ -61,7 +71,7 @@ export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerI
 }
 
 /** What the record of its job keeps of a pull. */
-export type PullOrder = Pick<FoundImage, 'image' | 'site'> & {
+export type PullOrder = Pick<FoundImage, 'container' | 'image' | 'site'> & {
   readonly newName: string
   readonly sources: readonly PeerId[]
   readonly bytesPerSecond: number | undefined
@@ -70,7 +80,7 @@ export type PullOrder = Pick<FoundImage, 'image' | 'site'> & {
 export function runPull(
   context: Context,
   job: string,
-  { bytesPerSecond, image, newName, site, sources }: PullOrder,
+  { bytesPerSecond, container, image, newName, site, sources }: PullOrder,
 ): void {
   const { agreement, download, jobs } = context
   const use = context.retention.use(image)
@@ -109,11 +119,20 @@ export function runPull(
           end(job, last.ok ? undefined : last.failure, {
             result: { image, ...(newName !== '' && { name: newName }) },
           })
-        if (newName === '' || isOlder(newName) || agreement.site.state.images[newName]?.image === image)
-          return named(ok(undefined))
+        const known = agreement.site.state.images[newName]
+        // An older peer names the image of a container as a disk.
+        const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
+        if (newName === '' || isOlder(newName) || isNamed) return named(ok(undefined))
         const dataBytes = dataBytesOf(manifest)
         agreement.proposeSite(
-          { kind: 'image-name', name: newName, image, bytes: manifest.bytes, dataBytes },
+          {
+            kind: 'image-name',
+            name: newName,
+            image,
+            bytes: manifest.bytes,
+            dataBytes,
+            ...(container && { container }),
+          },
           named,
         )
       },

@@ -5,6 +5,7 @@
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { ContainerImage } from '../../../storage/images/container-settings.ts'
 import { all, firstFound } from '../../base/tasks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { foundImage } from '../../rpc/peer-questions.ts'
@@ -24,6 +25,7 @@ export type FoundImage = {
   /** 0 when not known. */
   readonly bytes: number
   readonly dataBytes: number
+  readonly container?: ContainerImage
 }
 
 /** An operator waits for the answers of other sites. */

@@ -15,6 +15,7 @@ import { isAsSeen, type Queued } from '../../state/queue.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { refusesEntry } from '../closed-guests.ts'
 import type { Context, Handlers } from '../context.ts'
+import { checkConverted } from '../images/converted.ts'
 import { refuse } from '../forwarding.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { findSite } from '../sites/ask-site.ts'
@@ -52,12 +53,19 @@ export const QUEUE_ORDERS = {
     // The site would refuse it, days later.
     if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
       refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
-    agreement.proposeMesh({ kind: 'queue-add', ...entry }, (outcome) => {
+    const added: Done<unknown> = (outcome) => {
       if (!outcome.ok) return done(outcome)
       ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
       // The operator's next command looks for it in this peer's copy.
       withCurrent(context, ['mesh'], () => done(ok(job)))
-    })
+    }
+    const claims = (params.images ?? []).map((each) => ({
+      ...each,
+      name: `${each.site}/${each.name.split('/').at(-1)}`,
+    }))
+    checkConverted(context, claims, (found) =>
+      found.ok ? agreement.proposeMesh({ kind: 'queue-add', ...entry }, added) : done(found),
+    )
   },
 } satisfies Handlers
 

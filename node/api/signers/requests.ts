@@ -79,7 +79,15 @@ export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
       method === 'vm.create' &&
       isHere(context, params.site ?? params.host) &&
       isSame({ ...params, site: undefined, name: params.spec.name }, terms) &&
-      images.every(({ image, name }) => !IMAGE_ID.test(name) || name === image),
+      images.every(({ image, name }) => !IMAGE_ID.test(name) || name === image) &&
+      // No signature covers that an image of another site is safe to mount.
+      images.every(
+        ({ container, image, name }) =>
+          container === undefined ||
+          Object.values(context.agreement.site.state.images).some(
+            (own) => own.name === name || (own.image === image && own.container !== undefined),
+          ),
+      ),
   // An older peer on the way may drop `intact`.
   'vm.set': (context, params) => same(context, 'vm.set', params, 'intact'),
   // It stores the disks, and tells the destination their ids.

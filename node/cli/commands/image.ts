@@ -20,17 +20,17 @@ import { IMAGE_KERNEL } from './image-kernel.ts'
 export const IMAGE_COMMANDS: readonly Command[] = [
   {
     name: 'image import',
-    summary:
-      'Import a disk image from a file, standard input, a device, an NBD export, a torrent or a web server',
+    summary: 'Import a disk or a container from a file, a device, a registry, a torrent or a web server',
     about:
       'Takes raw, qcow2, VMDK, VDI, VHD and VHDX, also compressed, in a tar archive or an OVA. A mounted device and a disk in use by a ' +
-      'guest are refused. To continue an interrupted download, repeat the command.',
+      'guest are refused. To continue an interrupted download, repeat the command. For containers it takes images of registries, ' +
+      'archives of OCI and of docker save, and root file systems as tar or squashfs.',
     arguments: [
       { name: 'name', summary: 'name of the image at this site' },
       {
         name: 'path',
         summary:
-          'file, - for standard input, block device, nbd+unix:///NAME?socket=/PATH, magnet link, .torrent, or URL of an image or a .torrent',
+          'file, - for standard input, block device, nbd+unix:///NAME?socket=/PATH, magnet link, .torrent, URL of an image or a .torrent, docker://HOST/NAME:TAG, oci-archive:FILE[:TAG], or rootfs:FILE',
         file: 'read',
       },
     ],
@@ -56,6 +56,12 @@ export const IMAGE_COMMANDS: readonly Command[] = [
         flags: '--arch <arch>',
         summary: 'of a container: x86-64 or arm64; that of the peer if the image has both',
       },
+      { flags: '--username <user>', summary: 'for a registry, in place of your login with docker or podman' },
+      { flags: '--password-file <file>', summary: 'its password or token', file: 'read' },
+      { flags: '--password-stdin', summary: 'read the password from standard input' },
+      { flags: '--authfile <file>', summary: 'logins as docker and podman store them', file: 'read' },
+      { flags: '--ca <file>', summary: "certificate of the registry's own CA", file: 'read' },
+      { flags: '--insecure', summary: 'allow a registry with plain HTTP, or with any certificate' },
       bwlimitFlag('limit the download: 40Mbit, 5MB'),
       DETACH,
     ],
@@ -67,6 +73,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
         'image import debian-12 ./new.qcow2 --replace',
         'a new version; image list shows the others as debian-12~1',
       ],
+      ['image import app docker://registry.example/app:1.4', 'a container from a registry'],
       ['image import data - < data.vmdk', 'from standard input'],
       ['image import data ./data.raw --detach', 'returning the id of the job at once'],
       ["image import old 'nbd+unix:///?socket=/run/old.sock'", 'from an NBD server'],
@@ -153,7 +160,7 @@ async function importImage(session: Session): Promise<number> {
   if (path.startsWith('/')) return readByPeer(session, path, begin)
   if (/^nbd/i.test(path) && (await remoteOf(session.io)) !== undefined)
     usage('a peer at another machine reaches no NBD export of this one: copy it to a file, and import that')
-  if (!/^https?:/i.test(path)) return begin(path)
+  if (!/^(https?|docker):/i.test(path)) return begin(path)
   return begin(path).catch((error: unknown) => {
     if (lacksProxy(session, error))
       session.note(
@@ -167,8 +174,8 @@ async function importImage(session: Session): Promise<number> {
 const lacksProxy = ({ io }: Session, error: unknown): boolean =>
   Object.entries(io.env).some(([name, value]) => /^(https?|all)_proxy$/i.test(name) && value !== '') &&
   error instanceof Error &&
-  /\b(getaddrinfo|connect) E[A-Z]|it says nothing/.test(error.message) &&
-  !error.message.includes('the proxy')
+  /\b(getaddrinfo|connect) E[A-Z]|it says nothing|dial tcp/.test(error.message) &&
+  !/the proxy|proxyconnect/.test(error.message)
 
 async function exportImage(session: Session): Promise<number> {
   const typed = session.word('path')

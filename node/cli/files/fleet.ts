@@ -218,8 +218,10 @@ async function findImage(
   refuse: (why: string) => never,
 ): Promise<FleetImage> {
   try {
-    const { bytes, dataBytes, image } = await session.get('image.search', { name }, ANSWER_MS)
-    return { image, bytes, dataBytes }
+    const { bytes, container, dataBytes, image } = await session.get('image.search', { name }, ANSWER_MS)
+    // Without the digest, which differs between sites that have the same image.
+    const kind = container && { arch: container.arch, ...(container.system && { system: true }) }
+    return { image, bytes, dataBytes, ...(kind && { container: kind }) }
   } catch (error) {
     const { code } = failureOf(error)
     if (code === 'AMBIGUOUS') return refuse((error as Error).message)

@@ -2,12 +2,12 @@
 import { z } from 'zod'
 import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { CONTAINER_ARCHS } from '../../../storage/images/container-settings.ts'
+import { REGISTRY_SECRET_MAX } from '../../../storage/images/container-source.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
 import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
 import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob, typedName } from './row.ts'
 
-/** Some registries take a whole key file as a password. */
-const secret = z.string().max(16_384)
+const secret = z.string().max(REGISTRY_SECRET_MAX)
 
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
@@ -15,7 +15,12 @@ export const IMAGES = {
   /** What a name means, at whichever site has it. */
   'image.search': {
     params: named,
-    answer: z.object({ image: z.string(), bytes: z.number(), dataBytes: z.number() }),
+    answer: z.object({
+      image: z.string(),
+      bytes: z.number(),
+      dataBytes: z.number(),
+      container: imageView.shape.container,
+    }),
     kind: 'image-found',
     changes: false,
   },

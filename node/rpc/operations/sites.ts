@@ -1,5 +1,6 @@
 /** What a site is asked from anywhere: its capacity, its prices, room for a VM, and the VMs that a drain took away (operations.ts). */
 import { z } from 'zod'
+import { imageView } from '../views.ts'
 import { DISKS_MAX, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { placement } from '../../vm/spec-placement.ts'
 import { IMAGE_ID, named, nothing, type Rows, typedName } from './row.ts'
@@ -92,6 +93,7 @@ export const SITE_QUESTIONS = {
             image: z.string().regex(IMAGE_ID),
             bytes: imageBytes,
             dataBytes: imageBytes,
+            container: imageView.shape.container,
           }),
         )
         .max(DISKS_MAX),
