@@ -2,7 +2,6 @@
  * PostgreSQL in a container, from a registry on loopback, while a client writes rows. It is updated, snapshotted and moved to another site;
  * with `isolation: vm` it moves live and fails over. No acknowledged row may be missing. It needs root and `psql`.
  */
-import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
@@ -14,8 +13,8 @@ import { databaseImage } from '../lab/container-images.ts'
 import type { Machine } from '../lab/machine.ts'
 import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
 import { useOwnGroups } from '../lab/control-groups.ts'
+import { openRegistry } from '../lab/registry.ts'
 
-const REGISTRY = '127.0.0.1:5000'
 /** Several boots under TCG. */
 const TEST_MS = 900_000
 /** Between two rows, and between two attempts to connect. */
@@ -58,6 +57,7 @@ class Writer {
 }
 
 let sites: Sites
+let registry: Awaited<ReturnType<typeof openRegistry>>
 const writer = new Writer()
 const typed = async (line: string): Promise<string> => (await sites.godwit('tower', line)).out.trim()
 const shown = async (): Promise<{ vm: VmView; networks: { address: string }[] }> =>
@@ -68,23 +68,16 @@ async function lostNothing(t: ExecutionContext): Promise<void> {
   t.log(`${writer.acknowledged.length} rows`)
 }
 
-async function fillRegistry(machine: Machine): Promise<void> {
-  const config = join(sites.mesh.folder, 'registry.yaml')
-  const storage = { filesystem: { rootdirectory: join(sites.mesh.folder, 'registry') } }
-  const log = { level: 'fatal', accesslog: { disabled: true } }
-  writeFileSync(config, JSON.stringify({ version: 0.1, log, storage, http: { addr: REGISTRY } }))
-  machine.spawn('docker-registry', 'serve', config)
-  for (const version of [1, 2] as const) {
-    const push = `skopeo copy -q --dest-tls-verify=false ${await databaseImage(version)} docker://${REGISTRY}/postgres:${version}`
-    await until('the registry to take the image', async () => (await machine.sh(push)).code === 0)
-  }
+async function importVersion(version: 1 | 2): Promise<void> {
+  const source = await registry.push(await databaseImage(version), `postgres:${version}`)
+  await typed(`image import pg${version} ${source} --insecure --authfile ${registry.authFile}`)
 }
 
 test.before(async (t) => {
   t.timeout(TEST_MS)
   useOwnGroups()
   sites = await openSites({ hosts: { town: ['tower', 'hall', 'gate'], hill: [] } })
-  await fillRegistry(sites.machine('tower'))
+  registry = await openRegistry(join(sites.mesh.folder, 'registry'), undefined, sites.machine('tower').prefix)
   await typed(`network create shop --subnet ${SUBNET}`)
 })
 test.afterEach.always(async (t) => {
@@ -97,7 +90,7 @@ test.after.always(() => {
 
 test.serial('it runs from the registry', async (t) => {
   t.timeout(TEST_MS)
-  await typed(`image import pg1 docker://${REGISTRY}/postgres:1`)
+  await importVersion(1)
   await typed(
     'run db --image pg1 --host hall --memory 256MiB --volume data:/var/lib/postgresql/data --nic shop',
   )
@@ -107,7 +100,7 @@ test.serial('it runs from the registry', async (t) => {
 
 test.serial('it is updated', async (t) => {
   t.timeout(TEST_MS)
-  await typed(`image import pg2 docker://${REGISTRY}/postgres:2`)
+  await importVersion(2)
   await typed('vm set db --image pg2')
   await typed('vm restart db')
   await lostNothing(t)

@@ -36,7 +36,14 @@ function apply(document: object): Promise<string> {
 
 test.before(async (t) => {
   t.timeout(TEST_MS)
-  sites = await openSites({ hosts: { hill: [] } })
+  sites = await openSites({ hosts: { hill: [] }, forms: false })
+  const tower = sites.machine('tower')
+  await once(
+    tower.spawn(...allowingBridges(sites.mesh), 'mount', '--bind', '/run/.resolver', '/etc/resolv.conf'),
+    'close',
+  )
+  await tower.sh('ip link add lan type bridge; ip address add 192.0.2.1/24 dev lan; ip link set lan up')
+  await sites.mesh.form(...sites.mesh.peers)
   await typed(`image import box ${busyboxImage(file('box.tar'))}`)
   t.regex((await tried(`run app --image box ${SMALL}`)).err, /godwit image kernel/)
   await sites.makeKernel('tower')
@@ -53,10 +60,6 @@ test.serial(
   async (t) => {
     t.timeout(TEST_MS)
     await typed(`network create shop --subnet ${SUBNET}`)
-    await sites
-      .machine('tower')
-      .sh('ip link add lan type bridge; ip address add 192.0.2.1/24 dev lan; ip link set lan up')
-    await once(sites.machine('tower').spawn(...allowingBridges(sites.mesh), 'true'), 'close')
     const sh = (line: string): string =>
       execFileSync('sh', ['-ec', line], { cwd: file(''), encoding: 'utf8', stdio: 'pipe' })
     // One partition, from the first MiB on.

@@ -19,8 +19,15 @@ type Registry = {
 const run = promisify(execFile)
 const PROGRAM = '/usr/bin/docker-registry'
 
-/** @param certificate With its key. Without it the registry speaks plain HTTP. */
-export async function openRegistry(folder: string, certificate?: string): Promise<Registry> {
+/**
+ * @param certificate With its key. Without it the registry speaks plain HTTP.
+ * @param prefix Runs a command on the machine whose loopback it uses.
+ */
+export async function openRegistry(
+  folder: string,
+  certificate?: string,
+  prefix: readonly string[] = [],
+): Promise<Registry> {
   mkdirSync(folder, { recursive: true })
   const [config, users, authFile] = [join(folder, 'config'), join(folder, 'users'), join(folder, 'auth.json')]
   const bcrypt = await run('perl', ['-e', 'print crypt($ARGV[0], q($2b$04$) . "e" x 22)', LOGIN.password])
@@ -38,7 +45,7 @@ export async function openRegistry(folder: string, certificate?: string): Promis
   if (!existsSync(PROGRAM))
     await run('sh', ['-ec', 'apt-get -qq download docker-registry; dpkg -x *.deb .'], { cwd: folder })
   const program = existsSync(PROGRAM) ? PROGRAM : join(folder, PROGRAM)
-  const child = spawn('setpriv', ['--pdeathsig', 'KILL', program, 'serve', config], {
+  const child = spawn('setpriv', ['--pdeathsig', 'KILL', ...prefix, program, 'serve', config], {
     stdio: ['ignore', 'ignore', 'pipe'],
   })
   let port = 0
@@ -54,7 +61,9 @@ export async function openRegistry(folder: string, certificate?: string): Promis
     authFile,
     async push(source, name, ...flags) {
       const target = `docker://127.0.0.1:${port}/${name}`
-      await run('skopeo', [
+      await run('env', [
+        ...prefix,
+        'skopeo',
         'copy',
         '-q',
         '--dest-tls-verify=false',

@@ -4,7 +4,7 @@ import { specOf } from '../../../vm/stored-spec.ts'
 import type { GuestAgent } from '../guest-agent.ts'
 import type { GuestCommand } from '../../guest-port.ts'
 import { type MachineFolder, type MachineRecord, readTail, readRecord } from '../../common/machine-folder.ts'
-import { idle } from '../../common/waits.ts'
+import { waitFor } from '../../common/waits.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
 
 export const hasContainer = ({ spec }: Pick<MachineRecord, 'spec'> = {}): boolean =>
@@ -12,7 +12,6 @@ export const hasContainer = ({ spec }: Pick<MachineRecord, 'spec'> = {}): boolea
 
 /** On a busy host without KVM. */
 const BOOT_MS = 120_000
-const BOOT_POLL_MS = 500
 
 /** The command for the agent, which runs outside the container. Waits for a container that still boots. */
 export async function forAgent(
@@ -22,13 +21,13 @@ export async function forAgent(
   stopping: AbortSignal,
 ): Promise<GuestCommand> {
   if (!hasContainer(await readRecord(folder))) return command
-  const isBooting = async (): Promise<boolean> =>
-    Math.abs(Date.now() - Date.parse((await readRecord(folder))?.startedAt ?? '')) < BOOT_MS &&
-    agent.execute('guest-ping').then(
-      () => false,
+  await waitFor('the boot of the container', BOOT_MS, async () => {
+    if (stopping.aborted || (await readRecord(folder)) === undefined) return true
+    return agent.execute('guest-ping').then(
       () => true,
+      () => false,
     )
-  while (!stopping.aborted && (await isBooting())) await idle(BOOT_POLL_MS, stopping)
+  })
   if (stopping.aborted) throw new GodwitError({ code: 'CANCELLED', what: `waiting for ${command.path}` })
   return { ...command, path: '/sbin/enter', args: [command.path, ...command.args] }
 }

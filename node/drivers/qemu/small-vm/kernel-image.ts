@@ -1,7 +1,7 @@
 /**
  * The image from which a container with `isolation: vm` boots (node/vm/kernel-disc.ts):
  *
- *   4 KiB of JSON, padded with spaces │ the initrd │ the kernel │ zeros up to a whole MiB
+ *   4 KiB of JSON, padded with zeros │ the initrd │ the kernel │ zeros up to a whole MiB
  *
  * It has only Debian's files (debian-kernel.ts). The host adds Godwit's scripts at each start, so these may use nothing that an image of
  * an earlier version lacks.
@@ -33,7 +33,7 @@ export function kernelImageOf({ arch, initrd, kernel }: Kernel): Buffer {
     kernelBytes: kernel.length,
   })
   const bytes = Math.ceil((HEADER_BYTES + initrd.length + kernel.length) / MIB) * MIB
-  return Buffer.concat([Buffer.from(text.padEnd(HEADER_BYTES)), initrd, kernel], bytes)
+  return Buffer.concat([Buffer.from(text.padEnd(HEADER_BYTES, '\0')), initrd, kernel], bytes)
 }
 
 type Readable = { readonly bytes: number; read(position: number, into: Buffer): Promise<unknown> }
@@ -55,7 +55,7 @@ export async function kernelIn(image: Readable): Promise<Opened | undefined> {
   const text = Buffer.alloc(Math.min(HEADER_BYTES, image.bytes))
   await image.read(0, text)
   try {
-    const { arch, initrdBytes, kernelBytes } = header.parse(JSON.parse(text.toString()))
+    const { arch, initrdBytes, kernelBytes } = header.parse(JSON.parse(text.toString().replaceAll('\0', '')))
     if (HEADER_BYTES + initrdBytes + kernelBytes > image.bytes) return undefined
     const initrd = partsOf(image, HEADER_BYTES, initrdBytes)
     return { arch, initrd, kernel: partsOf(image, HEADER_BYTES + initrdBytes, kernelBytes) }
