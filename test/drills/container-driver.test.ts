@@ -1,5 +1,5 @@
 /** The driver of containers with real programs: its contract, what confines a container, its disks, and the death of each of its processes. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import {
   existsSync,
   mkdirSync,
@@ -15,6 +15,7 @@ import { basename, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { textOf } from '../../node/base/files.ts'
 import { answer } from '../../node/drivers/common/waits.ts'
+import { isFrozen } from '../../node/drivers/container/groups.ts'
 import { HOME } from '../../node/drivers/container/runc-config.ts'
 import type { CapturedDisk } from '../../node/drivers/disks.ts'
 import type { ConsoleWire } from '../../node/drivers/guest-port.ts'
@@ -207,6 +208,20 @@ test.serial('parallel writes, reads, deletions and captures damage nothing', asy
   t.is(await host.sh(copy, 'cd /data; for n in ??; do md5sum <$n | cmp - $n.sum && echo; done | wc -c'), '32')
 })
 
+test.serial('a peer that dies during a snapshot leaves nothing frozen', async (t) => {
+  const host = await hostOf(t)
+  const { vm } = await host.start(await host.machine({}))
+  await host.driver().close()
+  const groups = await host.groupsOf(vm)
+  const held = JSON.stringify({ name: 'web', groups, mounts: ['/proc'], isPaused: false })
+  const script = `const { hold } = await import('${import.meta.resolve('../../node/drivers/container/hold.ts')}')
+    await hold(${held}, { moment: {}, signal: new AbortController().signal }, () => new Promise(() => {}))`
+  const peer = spawn(process.execPath, ['--input-type=module', '-e', script])
+  await until('it to be frozen', () => isFrozen(groups)).finally(() => peer.kill('SIGKILL'))
+  await until('it to go on', () => !isFrozen(groups), 5_000)
+  t.pass()
+})
+
 test.serial('the end of a command is explained', async (t) => {
   const host = await hostOf(t)
   await t.throwsAsync(host.start(await host.machine({ container: { command: ['absent'] } })), {
@@ -255,6 +270,15 @@ test.serial(
     }
   },
 )
+
+test.serial('it starts again after the store has dropped its image', async (t) => {
+  const host = await hostOf(t)
+  const machine = await host.machine({})
+  await host.driver().close()
+  host.reopen(await host.emptyStores())
+  await host.start(machine)
+  t.is(await host.sh(machine, 'hostname'), 'web')
+})
 
 test.serial('a second data folder does not start the same container', async (t) => {
   const [host, other] = [await hostOf(t), await hostOf(t)]

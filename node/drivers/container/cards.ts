@@ -37,13 +37,16 @@ const usesDhcp = ({ address, address6 }: Card): boolean => (address ?? address6)
 /** The first card has the default route. */
 const metricOf = ({ index }: Card): number => 100 * (index + 1)
 
-/** By their names in /etc. A system asks DHCP by itself, and then keeps its own resolv.conf. */
-export function etcFiles(name: string, cards: readonly Card[], isSystem: boolean): Record<string, string> {
+/** By their paths. A system asks DHCP by itself, and then keeps its own resolv.conf. */
+export function hostFiles(name: string, cards: readonly Card[], isSystem: boolean): Record<string, string> {
+  const fixed = cards.filter((card) => card.port && !usesDhcp(card)).map(({ index }) => `eth${index}`)
   const own = cards[0]?.address?.split('/')[0] ?? '127.0.1.1'
   return {
-    hostname: `${name}\n`,
-    hosts: `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${name}\n`,
-    ...(!(isSystem && learnsResolvers(cards)) && { 'resolv.conf': resolversOf(cards) }),
+    '/etc/hostname': `${name}\n`,
+    '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${name}\n`,
+    ...(!(isSystem && learnsResolvers(cards)) && { '/etc/resolv.conf': resolversOf(cards) }),
+    // systemd-networkd would drop a fixed address, and ask DHCP.
+    ...(isSystem && fixed.length > 0 && { '/run/systemd/network/00-godwit.network': `[Match]\nName=${fixed.join(' ')}\n[Link]\nUnmanaged=yes\n` }),
   }
 }
 

@@ -5,7 +5,7 @@
 # Invariant: no link that an image or a container has made is followed outside its own file system.
 use strict;
 
-our (%STEP, %SYS, %HELPERS, $FIRST_ID);
+our (%STEP, %SYS, $FIRST_ID);
 
 my ($AT_FDCWD, $O_CLOEXEC, $MS_RDONLY, $MS_NODEV) = (-100, 02000000, 1, 4);
 my $MIB = 1 << 20;

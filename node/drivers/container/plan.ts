@@ -1,12 +1,13 @@
 /** The steps by which supervisor.pl and mounts.pl make a container. Relative paths are in HOME. Pure. */
 import { hash } from 'node:crypto'
+import { basename } from 'node:path'
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { CHANGES_SLOT, IMAGE_SLOT } from '../../vm/runtimes.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import { diskBlock, escaped } from '../qemu/layouts/parts.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
-import { type Card, cardSteps, etcFiles, routerSteps, type Step } from './cards.ts'
+import { type Card, cardSteps, hostFiles, routerSteps, type Step } from './cards.ts'
 import { type Groups, HYBRID } from './groups.ts'
 import { HOME, IDS, runcConfig, volumesOf } from './runc-config.ts'
 
@@ -39,7 +40,7 @@ const SYSTEM_CALLS = {
 
 export function planOf(machine: QemuMachine, { arch, cards, command, folder, groups }: Terms): Step[] {
   const { name, spec, vm } = machine
-  const etc = etcFiles(name, cards, command.system)
+  const etc = hostFiles(name, cards, command.system)
   const markOf = (slot: number): string => folder.file(`formatting${slot}`)
   const calls = Object.entries(SYSTEM_CALLS).flatMap(([call, [x64, arm64]]) => [
     call,
@@ -62,7 +63,7 @@ export function planOf(machine: QemuMachine, { arch, cards, command, folder, gro
     // It starts while the cards are made.
     ['helper', 'storage daemon', ...daemonOf(machine, folder)],
     ['namespaces', IDS.size],
-    ...Object.entries(etc).map((file): Step => ['etc', ...file]),
+    ...Object.entries(etc).map(([path, text]): Step => ['etc', basename(path), text]),
     ...cardSteps(name, cards, command.system),
     ['wait', 'daemon'],
     ['root', markOf(CHANGES_SLOT)],

@@ -1,4 +1,5 @@
 /** The config.json of a container, which says what confines it. docs/operations/container-hosts.md describes the same. Pure. */
+import { basename } from 'node:path'
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { MIB, type SlottedDisk, slotted } from '../../vm/disk-slots.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -35,7 +36,7 @@ export const volumesOf = (spec: VmSpec): (SlottedDisk & { mount: string })[] =>
     .flatMap(({ mount, ...disk }) => (mount === undefined ? [] : { ...disk, mount }))
     .toSorted((a, b) => a.mount.length - b.mount.length)
 
-/** @param etc Files of /etc that the host writes. */
+/** @param etc Paths of the files that the host writes. */
 export function runcConfig(
   { name, spec }: Pick<MachineConfig, 'name' | 'spec'>,
   { argv, env, system, user, workdir }: ContainerProcess,
@@ -64,7 +65,7 @@ export function runcConfig(
       ...kernelMounts(limit),
       ...(system ? systemMounts(groups) : [mount('/sys/fs/cgroup', 'cgroup', `${PLAIN},ro`)]),
       ...volumesOf(spec).map((volume) => bind(volume.mount, `view${volume.slot}`)),
-      ...etc.map((file) => bind(`/etc/${file}`, `etc/${file}`)),
+      ...etc.map((path) => bind(path, `etc/${basename(path)}`)),
     ],
     linux: {
       namespaces: [

@@ -7,17 +7,19 @@
 # It prints `started` once the command runs. Exit status 0: shut down. 137: killed on order. 3: failed; its last line says why.
 use strict;
 
-our (%STEP, %SYS, %HELPERS, $FIRST_ID);
+our (%STEP, %SYS, $FIRST_ID);
 require($0 =~ s/supervisor\.pl$/mounts.pl/r);
 
 # A log that has reached this replaces LOG.1.
 my $LOG_BYTES_MAX = 2 << 20;
 # Linux drops a signal for which process 1 has no handler. A command that has none after this long is killed.
 my $DEAF_SECONDS = 10;
+# Many programs give up their shutdown at a second signal, so none follows sooner.
+my $REPEAT_SECONDS = 60;
 my ($O_RDWR, $O_CREAT, $O_NOCTTY, $O_NONBLOCK, $F_SETFL) = (2, 0100, 0400, 04000, 4);
 my ($CLONE_NEWNS, $CLONE_NEWUSER, $CLONE_NEWNET, $MS_BIND) = (0x20000, 0x10000000, 0x40000000, 4096);
 my @RUNC = qw(runc --root runc --log runc.log);
-my (@kept, @groups, @at_boot, $log_path, $log, $listener, $client, $output, $input, @stdio, $is_system);
+my (%helpers, @kept, @groups, @at_boot, $log_path, $log, $listener, $client, $output, $input, @stdio, $is_system);
 
 sub text { open my $in, '<', $_[0] or return ''; local $/; <$in> }
 sub put { my $out; open($out, '>', $_[0]) && print($out $_[1]) && close($out) or die "$_[0]: $!\n" }
@@ -51,7 +53,7 @@ sub lost { "its $_[0] " . join(': ', ending($?), $? & 127 ? () : last_line("$_[0
 # Until a helper has made this file. The peer bounds the whole start.
 sub wait_for {
   until (-e $_[0]) {
-    waitpid($_, 1) > 0 and die lost(delete $HELPERS{$_}) for keys %HELPERS;
+    waitpid($_, 1) > 0 and die lost(delete $helpers{$_}) for keys %helpers;
     nap(0.002);
   }
 }
@@ -115,7 +117,7 @@ $STEP{config} = sub { put('config.json', $_[0] =~ s/"hostID":-1/"hostID":$FIRST_
 # its own disks would unmount them as it dies, and wait for itself.
 $STEP{helper} = sub {
   my ($name, @command) = @_;
-  $HELPERS{ spawn(sub { sys('unshare', $CLONE_NEWNS); output_to("$name.log") }, @command) } = $name;
+  $helpers{ spawn(sub { sys('unshare', $CLONE_NEWNS); output_to("$name.log") }, @command) } = $name;
 };
 $STEP{wait} = \&wait_for;
 
@@ -212,18 +214,18 @@ sub bits_of { my $bits = ''; vec($bits, fileno $_, 1) = 1 for grep $_, @_; $bits
 # Until process 1 has ended. Returns its status and the last order: `stop`, `kill` or `reset`.
 sub watch {
   my ($init, $orders, $signal) = @_;
-  my ($status, $order, $deaf_at, $keys);
+  my ($status, $order, $ordered_at, $deaf_at, $keys);
   while (1) {
     while ((my $pid = waitpid -1, 1) > 0) {
       $status = $? if $pid == $init;
-      die lost(delete $HELPERS{$pid}) if $HELPERS{$pid};
+      die lost(delete $helpers{$pid}) if $helpers{$pid};
     }
     # After the wait, because the peer kills right after its order.
     sysread $orders, my $words, 4096;
     for (split ' ', $words) {
-      # Many programs take a second signal as the order to give up.
-      next if $order eq 'kill' || $order eq $_;
-      ($order = $_) eq 'stop' ? ($deaf_at = uptime() + $DEAF_SECONDS) : kill 'KILL', $init;
+      next if $order eq 'kill' || $order eq $_ && uptime() < $ordered_at + $REPEAT_SECONDS;
+      ($order, $ordered_at) = ($_, uptime());
+      $order eq 'stop' ? ($deaf_at = $ordered_at + $DEAF_SECONDS) : kill 'KILL', $init;
     }
     return ($status, $order) if defined $status;
     # One that has just started gets its handler soon.
@@ -252,8 +254,8 @@ $STEP{supervise} = sub {
     put('started', $init);
     syswrite STDOUT, "started\n";
     my ($status, $order) = do { local $SIG{CHLD} = sub { }; watch($init, $orders, $signal + 0) };
-    # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
     return 137 if $order eq 'kill';
+    # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
     return 0 if $order eq 'stop' || $status == 0 || $is_system && $status == 2;
     if ($order ne 'reset' && !($is_system && $status == 1)) {
       die 'its command ' . ending($status) . (oom_kills() ? ": $out_of_memory" : '') . "\n";
@@ -270,8 +272,8 @@ sub clean_up {
   1 while -e 'orders' && relay_output();
   unmount_all();
   # The storage daemon stores its bitmaps now.
-  kill 'TERM', keys %HELPERS;
-  waitpid $_, 0 for keys %HELPERS;
+  kill 'TERM', keys %helpers;
+  waitpid $_, 0 for keys %helpers;
 }
 
 # The keeper's shell has left these ignored, which the container would inherit.

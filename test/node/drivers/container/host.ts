@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { textOf } from '../../../../node/base/files.ts'
+import { machineFolder, readRecord } from '../../../../node/drivers/common/machine-folder.ts'
 import { type ContainerDriver, containerDriver } from '../../../../node/drivers/container/driver.ts'
 import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
 import type { CommandResult } from '../../../../node/drivers/guest-port.ts'
@@ -39,8 +40,8 @@ export async function openHost(folder: string, tree: string) {
     runningGuest: (vm) => driver.runningGuest(vm),
   })
   const events: MachineEvent[] = []
-  const open = (): ContainerDriver => {
-    const opened = containerDriver({ disks }, { folder, stores })
+  const open = (seen = stores): ContainerDriver => {
+    const opened = containerDriver({ disks }, { folder, stores: seen })
     opened.guests.onEvent((event) => events.push(event))
     return opened
   }
@@ -57,7 +58,9 @@ export async function openHost(folder: string, tree: string) {
     ],
     kill,
     driver: () => driver,
-    reopen: () => (driver = open()),
+    reopen: (seen = stores) => (driver = open(seen)),
+emptyStores: async () => ({ chunks, manifests: must(await openManifestStore(join(folder, 'empty'))) }),
+groupsOf: async (vm: string) => (await readRecord(machineFolder(join(folder, 'containers'), vm)))?.groups ?? [],
     /** With a volume at each of `mounts`. */
     async machine(spec: object, mounts: readonly object[] = [], state?: DiskState): Promise<QemuMachine> {
       const [vm, writable] = [freshVms()(1), [{}, ...mounts].map((each) => ({ sizeMiB: 256, ...each }))]
