@@ -46,6 +46,8 @@ const TOOLS = [
         ['swtpm', 'swtpm'],
         ['jq', 'jq'],
         ['podman', 'podman'],
+        ['runc', 'runc'],
+        ['slirp4netns', 'slirp4netns'],
         ['skopeo', 'skopeo'],
         ['umoci', 'umoci'],
         ['mkfs.erofs', 'erofs-utils'],

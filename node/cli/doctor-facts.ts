@@ -13,6 +13,7 @@ import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../network/bridges.ts'
 import { reasonsForRoot } from '../drivers/qemu/launch.ts'
 import { probe, whyTooOld } from '../drivers/qemu/probe.ts'
+import { whyNoContainers } from '../drivers/container/needs.ts'
 import { hasGuestfish } from '../drivers/qemu/guestfish.ts'
 import { COPY_TOOLS, GUEST_TOOLS, missingTools, runTool } from '../drivers/common/tools.ts'
 import { takes } from '../vm/forwards.ts'
@@ -56,6 +57,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     uefi: mainArch() === 'arm64' ? hardware.includes('arm64-uefi') : uefi,
     isArm64: mainArch() === 'arm64',
     lacksTpm: !hardware.includes('tpm'),
+    whyNoContainers: whyNoContainers(),
     hasGuestfish: hasGuestfish(),
     accelerator,
     whyRoot: canTry

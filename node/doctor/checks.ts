@@ -30,6 +30,8 @@ export type Facts = {
   readonly uefi: boolean
   readonly isArm64?: boolean
   readonly lacksTpm?: boolean
+  /** With the remedy. */
+  readonly whyNoContainers?: string | undefined
   readonly hasGuestfish: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
@@ -184,6 +186,12 @@ export const CHECKS: readonly Check[] = [
         ),
       ]
     },
+  },
+  {
+    name: 'containers',
+    looksAt: 'whether this host has the programs, devices and control groups that containers need',
+    // No warning: many hosts run only VMs.
+    judge: ({ whyNoContainers: why }) => [why === undefined ? ok('runc can run containers') : skipped(why)],
   },
   {
     name: 'runtimes',

@@ -53,7 +53,20 @@ const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; sugge
   },
 }
 /** Packed images, and containers. */
-const RECOMMENDS = ['bzip2', 'erofs-utils', 'ethtool', 'lzop', 'skopeo', 'umoci', 'xz-utils', 'zstd']
+const RECOMMENDS = [
+  'busybox | busybox-static',
+  'bzip2',
+  'e2fsprogs',
+  'erofs-utils',
+  'ethtool',
+  'lzop',
+  'runc',
+  'skopeo',
+  'slirp4netns',
+  'umoci',
+  'xz-utils',
+  'zstd',
+]
 
 /**
  * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.

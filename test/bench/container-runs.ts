@@ -10,28 +10,38 @@ import { itemOf, machinesIn, Mesh, must, type Ran } from '../e2e/support.ts'
 import { useOwnGroups } from '../lab/control-groups.ts'
 import { type Row, row } from './bench.ts'
 
+export const RUN_CASES = ['start', 'memory', 'volume']
+
 const COMMAND = ['-c', 'trap "exit 0" TERM; echo started; sleep 100000 & wait']
 const SLOW_MS = 300_000
 /** As a database writes its log: blocks of 4 KiB over a file that exists. The second dd prints its seconds last. */
-const WRITES = 'for how in conv=fsync "conv=notrunc oflag=dsync"; do LC_ALL=C dd if=/dev/urandom of=log bs=4k count=1000 $how 2>&1; done'
+const WRITES =
+  'for how in conv=fsync "conv=notrunc oflag=dsync"; do LC_ALL=C dd if=/dev/urandom of=log bs=4k count=1000 $how 2>&1; done'
 
 const exec = promisify(execFile)
 
 /** @param source For `image import`: an image with GNU dd. */
-export async function runRows(source: string, rounds = 7): Promise<Row[]> {
+export async function runRows(source: string, rounds: number): Promise<Row[]> {
   useOwnGroups()
   const mesh = new Mesh()
   try {
     const peer = await mesh.peer('crane', 'harbour', { driver: 'tcg', memoryMiB: 2_048 })
     await mesh.form(peer)
-    const godwit = async (line: string, ...more: string[]): Promise<Ran> => must(await mesh.godwit(peer, [...line.split(' '), ...more], { limitMs: SLOW_MS }))
-    const run = (name: string): Promise<Ran> => godwit(`run ${name} --image app --memory 256MiB --volume ${name}:/data --entrypoint sh -o json --`, ...COMMAND)
+    const godwit = async (line: string, ...more: string[]): Promise<Ran> =>
+      must(await mesh.godwit(peer, [...line.split(' '), ...more], { limitMs: SLOW_MS }))
     await godwit('image import app', source)
-    const log = join(peer.folder, 'containers', itemOf<{ id: string }>(await run('app')).id, 'serial.log')
+    const made = await godwit(
+      'run app --image app --memory 256MiB --volume data:/data --entrypoint sh -o json --',
+      ...COMMAND,
+    )
+    const log = join(peer.folder, 'containers', itemOf<{ id: string }>(made).id, 'serial.log')
     const start = await medianOf(rounds, async () => {
       await godwit('vm stop app')
       const before = textOf(log)
-      const [seconds] = await Promise.all([secondsOf(waitFor('its first line', SLOW_MS, async () => textOf(log) !== before)), godwit('vm start app')])
+      const [seconds] = await Promise.all([
+        secondsOf(waitFor('its first line', SLOW_MS, async () => textOf(log) !== before)),
+        godwit('vm start app'),
+      ])
       return seconds
     })
     const keeper = Number((await machinesIn(peer.folder))[0]?.keeper.pid)
@@ -41,13 +51,34 @@ export async function runRows(source: string, rounds = 7): Promise<Row[]> {
       const own = await godwit('vm exec app -- sh -ec', `cd /data; ${WRITES}`)
       return secondsOfDd(await onLoopFile(mesh.folder)) / secondsOfDd(own.out)
     })
-    const [time, memory] = [{ metric: 'to the first command', unit: 's', better: 'lower' }, { metric: 'memory beyond its program', unit: 'MiB', better: 'lower' }] as const
+    const [time, memory] = [
+      { metric: 'to the first command', unit: 's', better: 'lower' },
+      { metric: 'beyond its program', unit: 'MiB', better: 'lower' },
+    ] as const
     return [
       row({ case: 'start', ...time, value: start, must: 1, aim: 0.4 }),
-      row({ case: 'start by Podman, without a card', ...time, value: await podmanStart(join(mesh.folder, 'podman'), rounds) }),
-      row({ case: 'the only container, with its share of code', ...memory, value: aloneMiB, must: 20, aim: 10 }),
-      row({ case: 'each container, without shared code', ...memory, value: furtherMiB }),
-      row({ case: 'volume', metric: 'synced writes over those of a raw loop file', value: writes, unit: 'x', must: 0.35, aim: 0.7, better: 'higher' }),
+      row({
+        case: 'start by Podman, without a card',
+        ...time,
+        value: await podmanStart(join(mesh.folder, 'podman'), rounds),
+      }),
+      row({
+        case: 'memory of the only container, with its share of code',
+        ...memory,
+        value: aloneMiB,
+        must: 20,
+        aim: 10,
+      }),
+      row({ case: 'memory of each container, without shared code', ...memory, value: furtherMiB }),
+      row({
+        case: 'volume',
+        metric: 'synced writes over those of a raw loop file',
+        value: writes,
+        unit: 'x',
+        must: 0.35,
+        aim: 0.7,
+        better: 'higher',
+      }),
     ]
   } finally {
     await mesh.close()
@@ -58,7 +89,10 @@ export async function runRows(source: string, rounds = 7): Promise<Row[]> {
 function helpersMiB(pid: number, kiB: RegExp): number {
   if (textOf(`/proc/${pid}/uid_map`) !== textOf('/proc/self/uid_map')) return 0
   const children: string[] = textOf(`/proc/${pid}/task/${pid}/children`).match(/\d+/g) ?? []
-  return children.reduce((sum, child) => sum + helpersMiB(Number(child), kiB), Number(kiB.exec(textOf(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0) / 1_024)
+  return children.reduce(
+    (sum, child) => sum + helpersMiB(Number(child), kiB),
+    Number(kiB.exec(textOf(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0) / 1_024,
+  )
 }
 
 async function onLoopFile(cwd: string): Promise<string> {
@@ -71,7 +105,9 @@ const secondsOfDd = (said: string): number => Number(said.match(/[\d.]+(?= s,)/g
 /** Of a container that exists, as Godwit's does. */
 async function podmanStart(folder: string, rounds: number): Promise<number> {
   mkdirSync(folder)
-  const host = spawn('bash', [join(import.meta.dirname, '../lab/runtime-host.sh'), 'podman', folder], { stdio: ['pipe', 'pipe', 'ignore'] })
+  const host = spawn('bash', [join(import.meta.dirname, '../lab/runtime-host.sh'), 'podman', folder], {
+    stdio: ['pipe', 'pipe', 'ignore'],
+  })
   const [inside, ended] = [join(folder, 'inside'), once(host, 'close')]
   try {
     await Promise.race([once(host.stdout, 'data'), ended])

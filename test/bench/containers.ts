@@ -5,6 +5,7 @@ import { Mesh, must, type Peer } from '../e2e/support.ts'
 import { built } from '../guest/server-image.ts'
 import { type Lab, openLab } from '../lab/lab.ts'
 import { type Bench, lower, type Options, type Row } from './bench.ts'
+import { RUN_CASES, runRows } from './container-runs.ts'
 
 /** The tags of test/guest/container-updates.sh, in the order of their pulls. */
 const VERSIONS = [
@@ -36,7 +37,11 @@ export const containers: Bench = async (options) => {
       await mesh.close(() => lab.close())
     }
   }
-  const note = `bytes: IP packets both ways between two real peers, ${LINK.rateMbit} Mbit/s and ${LINK.rttMs} ms, over the gzip layers that the second lacks`
+  if (RUN_CASES.some((name) => name.startsWith(options.only ?? ''))) {
+    options.print('starts, memory and synced writes')
+    rows.push(...(await runRows(`oci-archive:${archive}:first`, options.quick ? 3 : 7)))
+  }
+  const note = `bytes: IP packets both ways between two real peers, ${LINK.rateMbit} Mbit/s and ${LINK.rttMs} ms, over the gzip layers that the second lacks; start: median from typing the command, with a card of kind user`
   return { rows, note }
 }
 

@@ -46,7 +46,10 @@ export function hostFiles(name: string, cards: readonly Card[], isSystem: boolea
     '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${name}\n`,
     ...(!(isSystem && learnsResolvers(cards)) && { '/etc/resolv.conf': resolversOf(cards) }),
     // systemd-networkd would drop a fixed address, and ask DHCP.
-    ...(isSystem && fixed.length > 0 && { '/run/systemd/network/00-godwit.network': `[Match]\nName=${fixed.join(' ')}\n[Link]\nUnmanaged=yes\n` }),
+    ...(isSystem &&
+      fixed.length > 0 && {
+        '/run/systemd/network/00-godwit.network': `[Match]\nName=${fixed.join(' ')}\n[Link]\nUnmanaged=yes\n`,
+      }),
   }
 }
 

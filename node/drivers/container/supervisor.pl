@@ -50,9 +50,9 @@ sub status_of { unlink 'said'; waitpid spawn(sub { output_to('said') }, @_), 0; 
 sub run { status_of(@_) == 0 or die "$_[0] " . ending($?) . ': ' . join(' ', split ' ', text('said')) . "\n" }
 sub lost { "its $_[0] " . join(': ', ending($?), $? & 127 ? () : last_line("$_[0].log")) . "\n" }
 
-# Until a helper has made this file. The peer bounds the whole start.
+# Until a helper has written this file, or made this socket. The peer bounds the whole start.
 sub wait_for {
-  until (-e $_[0]) {
+  until (-s $_[0] || -S _) {
     waitpid($_, 1) > 0 and die lost(delete $helpers{$_}) for keys %helpers;
     nap(0.002);
   }

@@ -1,14 +1,34 @@
 import test from 'ava'
-import { type Card, cardSteps, hostFiles, networkCard, userCard } from '../../../../node/drivers/container/cards.ts'
+import {
+  type Card,
+  cardSteps,
+  hostFiles,
+  networkCard,
+  userCard,
+} from '../../../../node/drivers/container/cards.ts'
 
 const mac = '52:54:00:00:00:01'
 const user = userCard({ kind: 'user', index: 0, mac })
-const veth = { name: 'tap1', end: 'end1', namespace: '/router', address: '10.77.0.5/16', gateway: '10.77.0.1' }
+const veth = {
+  name: 'tap1',
+  end: 'end1',
+  namespace: '/router',
+  address: '10.77.0.5/16',
+  gateway: '10.77.0.1',
+}
 const routed = networkCard({ kind: 'network', index: 1, mac }, veth)
-const bridged: Card = { kind: 'bridge', bridge: 'br0', index: 0, mac, mtu: 1_500, port: { name: 'gwc1', untagged: 1 } }
+const bridged: Card = {
+  kind: 'bridge',
+  bridge: 'br0',
+  index: 0,
+  mac,
+  mtu: 1_500,
+  port: { name: 'gwc1', untagged: 1 },
+}
 
 test('a router answers all names, and a system keeps the resolvers of its own DHCP client', (t) => {
-  const resolvers = (cards: Card[], isSystem = false): unknown => hostFiles('web', cards, isSystem)['/etc/resolv.conf']
+  const resolvers = (cards: Card[], isSystem = false): unknown =>
+    hostFiles('web', cards, isSystem)['/etc/resolv.conf']
   t.is(resolvers([user]), 'nameserver 10.0.2.3\n')
   t.is(resolvers([user, routed]), 'search internal\nnameserver 10.77.0.1\n')
   t.is(resolvers([bridged]), '')
@@ -17,5 +37,9 @@ test('a router answers all names, and a system keeps the resolvers of its own DH
 
 test('a port is in its VLAN alone before it goes up', (t) => {
   const lines = cardSteps('web', [{ ...bridged, vlan: 7 }], false).map((step) => step.join(' '))
-  t.deepEqual(lines.slice(1, 4), ['run bridge vlan del dev gwc1 vid 1', 'run bridge vlan add dev gwc1 vid 7 pvid untagged', 'run ip link set gwc1 up'])
+  t.deepEqual(lines.slice(1, 4), [
+    'run bridge vlan del dev gwc1 vid 1',
+    'run bridge vlan add dev gwc1 vid 7 pvid untagged',
+    'run ip link set gwc1 up',
+  ])
 })

@@ -59,8 +59,9 @@ export async function openHost(folder: string, tree: string) {
     kill,
     driver: () => driver,
     reopen: (seen = stores) => (driver = open(seen)),
-emptyStores: async () => ({ chunks, manifests: must(await openManifestStore(join(folder, 'empty'))) }),
-groupsOf: async (vm: string) => (await readRecord(machineFolder(join(folder, 'containers'), vm)))?.groups ?? [],
+    emptyStores: async () => ({ chunks, manifests: must(await openManifestStore(join(folder, 'empty'))) }),
+    groupsOf: async (vm: string) =>
+      (await readRecord(machineFolder(join(folder, 'containers'), vm)))?.groups ?? [],
     /** With a volume at each of `mounts`. */
     async machine(spec: object, mounts: readonly object[] = [], state?: DiskState): Promise<QemuMachine> {
       const [vm, writable] = [freshVms()(1), [{}, ...mounts].map((each) => ({ sizeMiB: 256, ...each }))]
