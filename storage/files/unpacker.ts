@@ -32,6 +32,8 @@ export function unpack(by: Packing, from: Parts, path: string): Unpacked {
     stdio: 'pipe',
     env: { ...process.env, LC_ALL: 'C' },
   })
+  // Node drops the output of a process that ends while nothing listens.
+  child.stdout.on('readable', () => {})
   let stderr = ''
   child.stderr.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-STDERR_MAX)))
   let inputFault: unknown
@@ -64,6 +66,9 @@ export function unpack(by: Packing, from: Parts, path: string): Unpacked {
       for await (const part of child.stdout) yield part as Buffer
       await ended
     })(),
-    close: () => void child.kill('SIGKILL'),
+    close() {
+      child.kill('SIGKILL')
+      child.stdout.destroy()
+    },
   }
 }
