@@ -58,6 +58,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     isArm64: mainArch() === 'arm64',
     lacksTpm: !hardware.includes('tpm'),
     whyNoContainers: whyNoContainers(),
+    missingConverters: missingTools(['skopeo', 'umoci', 'mkfs.erofs']).map((each) => each.package),
     hasGuestfish: hasGuestfish(),
     accelerator,
     whyRoot: canTry

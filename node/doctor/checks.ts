@@ -32,6 +32,8 @@ export type Facts = {
   readonly lacksTpm?: boolean
   /** With the remedy. */
   readonly whyNoContainers?: string | undefined
+  /** Packages. */
+  readonly missingConverters?: readonly string[]
   readonly hasGuestfish: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
@@ -152,6 +154,7 @@ export const CHECKS: readonly Check[] = [
       hasGuestfish,
       isArm64,
       lacksTpm,
+      missingConverters = [],
       missingForCopies,
       missingTools,
       qemu,
@@ -170,9 +173,11 @@ export const CHECKS: readonly Check[] = [
         return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
       // No warning: most hosts never need them.
       const tpm = lacksTpm === true ? '; VMs with a TPM need the package swtpm' : ''
+      const images =
+        missingConverters.length > 0 ? `; importing containers needs ${listed(missingConverters)}` : ''
       const files = hasGuestfish ? '' : '; `godwit vm files` needs the package guestfish'
       return [
-        ok(qemu + files + tpm),
+        ok(qemu + files + tpm + images),
         ...(uefi
           ? []
           : [

@@ -37,6 +37,9 @@ const TEXT_BYTES_MAX = 1024 * 1024
 /** Extents of a sparse file: 40 MB of memory. */
 const EXTENTS_MAX = 1_000_000
 const TOO_MANY = `has a sparse file of more than ${EXTENTS_MAX} pieces`
+const OF_ONE_FILE = /^(path$|linkpath$|size$|GNU\.sparse\.)/
+/** Programs differ in which one they take. */
+const AMBIGUOUS = 'gives a file two names or sizes'
 
 /** Before it asks for the next member, the caller may read the bytes of the current one from `input`. */
 export async function* membersOf(input: TarInput, path: string): AsyncGenerator<Member> {
@@ -65,12 +68,21 @@ export async function* entriesOf(
     if ('xgLK'.includes(header.type)) {
       if (bytes > TEXT_BYTES_MAX) throw damaged('has a header of more than 1 MiB')
       const content = (await input.read(padded)).subarray(0, bytes)
+      if (
+        header.type === 'g' &&
+        parseAttributes(content)
+          .keys()
+          .some((key) => OF_ONE_FILE.test(key))
+      )
+        throw damaged(AMBIGUOUS)
       if (header.type === 'x') attributes = parseAttributes(content)
       if (header.type === 'L') longName = content.toString('utf8').replace(/\0.*$/s, '')
       if (header.type === 'K') longLink = content.toString('utf8').replace(/\0.*$/s, '')
       continue
     }
     const name = attributes.get('GNU.sparse.name') ?? attributes.get('path') ?? (longName || header.name)
+    const link = attributes.get('linkpath') ?? (longLink || header.link)
+    if ((longName || name) !== name || (longLink || link) !== link) throw damaged(AMBIGUOUS)
     const end = input.position + padded
     let found: Pick<Member, 'bytes' | 'map'> = { bytes }
     if (header.sparse !== undefined) {
@@ -95,7 +107,7 @@ export async function* entriesOf(
     const start = input.position
     // GNU's own map lies between the header and the bytes, and is not part of their size.
     const next = header.sparse === undefined ? end : start + padded
-    yield { ...header, name, link: attributes.get('linkpath') ?? (longLink || header.link), start, ...found }
+    yield { ...header, name, link, start, ...found }
     await input.skip(next - input.position)
     attributes = new Map()
     longName = longLink = ''

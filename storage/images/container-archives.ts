@@ -12,8 +12,8 @@ export const stepsOf = (path: string): string[] =>
 
 const OF_AN_IMAGE = /^(oci-layout|blobs\/sha256|[0-9a-f]{64}(\.tar|\.json)?|sha256:[0-9a-f]{64}|rootfs)(\/|$)/
 const OF_A_SYSTEM = /^(s?bin|boot|dev|etc|lib|lib64|proc|run|sys|usr|var)(\/|$)/
-/** Boot code and firmware have names like those of disks. */
-const NOT_A_DISK = /^(boot|etc|lib|rootfs|usr)\//
+/** Boot code, firmware and caches have names like those of disks. */
+const NOT_A_DISK = /^(boot|etc|lib|rootfs|usr|var\/cache)\//
 
 /** @param first The first entries of an archive */
 export function holdsContainer(

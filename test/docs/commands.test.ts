@@ -42,6 +42,9 @@ const withFiles: Situation = {
 
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
+  'godwit image import app docker://registry.example/app:1.4': {
+    lacks: 'a registry; test/drills/container-images.test.ts has one',
+  },
   'godwit vm set web --device printer': { lacks: 'a USB device; test/drills/devices.test.ts has one' },
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
   'godwit vm create till --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot':

@@ -5,7 +5,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import test from 'ava'
-import type { ImageView } from '../../node/rpc/views.ts'
+import type { ImageView, StatusView } from '../../node/rpc/views.ts'
 import { decodeSettings, SETTINGS_BYTES } from '../../storage/images/container-settings.ts'
 import { logOf, Mesh, must, names, type Peer, type Ran, type RunOptions, until } from '../e2e/support.ts'
 import { busyboxImage, busyboxRoot } from '../lab/container-images.ts'
@@ -125,6 +125,28 @@ test.serial('only the converter marks an image, and the mark travels', async (t)
     images,
   })
   t.regex(JSON.stringify(queued), /no site that answers has .* as the image of a container/)
+
+  const { mesh: meshId } = await mesh.ask<StatusView>(crane, 'status')
+  const revision = {
+    mesh: meshId,
+    fleet: 'app',
+    project: 'default',
+    number: 1,
+    template: {},
+    sites: {},
+    pruned: {},
+    waves: 0,
+  }
+  const part = btoa(JSON.stringify({ revision: { ...revision, images: { [name]: images[0] } } }))
+  const file = await mesh.ask(crane, 'fleet.upload', { after: [], part })
+  const published = await mesh.try(crane, 'fleet.publish', {
+    file,
+    name: 'app',
+    project: 'default',
+    newest: 0,
+    stable: 0,
+  })
+  t.regex(JSON.stringify(published), /no site that answers has .* as the image of a container/)
 })
 
 test.serial('root file systems of LXC and Incus are system containers', async (t) => {
@@ -212,6 +234,8 @@ const BAD: readonly (readonly [string, RegExp, true?])[] = [
   ['head -c 500000 ../app.tar >bad.tar', /cut short/],
   ['gzip <../root.tar | head -c -4 >bad.tar', /cut short/],
   ['head -c 500000 ../root.squashfs >bad.tar', /sqfs2tar/],
+  ['mknod a b 240 0; truncate -s 200k x; tar -c a x | tar2sqfs -q bad.tar', /is a device/],
+  ['tar --format=posix --pax-option=path=../x -cf bad.tar x', /two names/],
   ['ln -s $PWD rootfs; tar -cf bad.tar rootfs', /neither the image/],
   [
     'tar -xf ../app.tar; mv blobs etc; ln -s $PWD/etc/blobs; tar -cf bad.tar index.json blobs',
@@ -249,7 +273,7 @@ test.serial('a cancel and kill -9 leave neither a program nor a file', async (t)
       [0o700],
     )
     await end(out.trim())
-    await until('all to be gone', () => open.size + scratch().length === 0, 3_000)
+    await until('all to be gone', () => open.size + scratch().length === 0)
   }
 })
 

@@ -55,7 +55,7 @@ async function typedLogin(session: Session): Promise<ContainerTerms['login']> {
   ]
   if (user === undefined && file === undefined) return undefined
   if (user === undefined || file === undefined)
-    usage('a login needs --username, and --password-file or --password-stdin')
+    return usage('a login needs --username, and --password-file or --password-stdin')
   if (file === '-' && io.stdinTty)
     usage('a terminal would show the password: send it through a pipe, or use --password-file')
   const bytes = file === '-' ? await io.readAll(REGISTRY_SECRET_MAX) : readBytes(io, file)

@@ -58,6 +58,8 @@ export async function convert(
     const { digest, root, run } = await (typeof source === 'string'
       ? pull(work, source, terms, onPulled)
       : unpackArchive(work, source, terms))
+    // A link would lead the next steps to the files of this host.
+    if (!(await lstat(work.path(root))).isDirectory()) throw refusal('its root is no folder')
     const settings = encoded({ godwitContainer: 1, ...run, ...(await accountsIn(work.path(root))) })
     await settle(Buffer.from(work.path(root)), begunMs, work.signal)
     await work.run(['find', root, '-exec', 'perl', '-e', SORT_ATTRIBUTES, '{}', '+'])

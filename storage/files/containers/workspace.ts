@@ -5,6 +5,7 @@
 import { spawn } from 'node:child_process'
 import { chmod, mkdtemp, statfs } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { addAbortSignal } from 'node:stream'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { CONTAINER_TOOL_MS, DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
 import { printable } from '../../images/container-archives.ts'
@@ -23,7 +24,7 @@ const TOOLS = {
 } as const
 type Words = readonly [keyof typeof TOOLS, ...string[]]
 
-export type ToolTerms = {
+type ToolTerms = {
   readonly env?: NodeJS.ProcessEnv
   /** The program finds this open file at PASSED_FILE. */
   readonly fd?: number
@@ -115,10 +116,13 @@ export class Workspace {
     })
     let stderr = ''
     child.stderr?.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-STDERR_MAX)))
-    child.on('error', ({ message }) => {
-      stderr = message
-      child.stdout?.destroy()
-    })
+    child.on('error', ({ message }) => (stderr = message))
+    // Output that is not read would keep it from closing.
+    if (child.stdout)
+      addAbortSignal(
+        signal,
+        child.stdout.on('error', () => {}),
+      )
     const ended = new Promise<number | null>((done) => child.on('close', done))
     this.#running.add(ended)
     try {
