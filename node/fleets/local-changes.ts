@@ -14,6 +14,7 @@ import { type VmSpec, vmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
 import { merge } from '../vm/changed-spec.ts'
+import { whyNotChanged } from '../vm/hardware.ts'
 
 /** `null`: the key is absent. `was`: what the files had when the change was made. */
 export type LocalChange = {
@@ -104,6 +105,8 @@ export function merged(
       why: `the changes of ${own.name} do not fit the files: ${issue?.path.join('.')}: ${issue?.message}`,
     })
   }
+  const why = whyNotChanged(own, parsed.data)
+  if (why !== undefined) return failed({ code: 'USAGE', why })
   return ok({
     spec: parsed.data,
     base: { ...next, disks: mergedDisks(base, base, next, replace) },

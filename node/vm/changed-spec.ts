@@ -10,7 +10,7 @@ import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout
 import { SPEC_ALIASES } from './spec-size.ts'
 import { type VmSpec, vmSpec } from './spec.ts'
 import { isEmpty } from './placement-rules.ts'
-import { keyOfLayoutTwo } from './hardware.ts'
+import { whyNotChanged } from './hardware.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
@@ -70,11 +70,8 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
     // A spec of a new VM may name a level without a layout; here that is layout 1.
     if (machine === undefined && CPU_LEVELS.has(rest.cpuModel))
       return failed({ code: 'USAGE', why: `cpuModel: ${needsLayout(rest.cpuModel)}` })
-    const key = machine === undefined ? keyOfLayoutTwo(rest) : undefined
-    if (key !== undefined)
-      return failed({ code: 'USAGE', why: `${key} needs machine layout 2: add --machine latest` })
-    if (rest.arch !== spec.arch && rest.runtime === undefined)
-      return failed({ code: 'USAGE', why: 'arch of an existing VM cannot be changed: create another VM' })
+    const why = whyNotChanged(spec, parsed.value)
+    if (why !== undefined) return failed({ code: 'USAGE', why })
     // Layout 1 is stored as no key.
     return ok(machine === undefined || machine === 1 ? rest : { ...rest, machine })
   }

@@ -65,6 +65,14 @@ export const keyOfLayoutTwo = (spec: Written): string | undefined =>
         .map((path) => String(path.at(-1)))
         .find((key) => key !== 'uuid')
 
+/** What an existing VM cannot get. Its spec names no layout if that is the first. */
+export function whyNotChanged(before: VmSpec, after: VmSpec): string | undefined {
+  if (after.arch !== before.arch && after.runtime === undefined)
+    return 'arch of an existing VM cannot be changed: create another VM'
+  const key = after.machine === undefined ? keyOfLayoutTwo(after) : undefined
+  return key && `${key} needs machine layout 2: add --machine latest`
+}
+
 type Refuse = (path: Path, message: string) => void
 
 /** Checks that involve more than one key. */
