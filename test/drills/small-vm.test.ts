@@ -160,8 +160,9 @@ test.serial('it keeps its kernel until it is given a newer one, also through a b
   await typed(`vm backup app --to ${file('backups')} --plain`)
   await typed('vm stop app')
   await typed('vm delete app --yes')
+  await typed(`backup restore ${file('backups')} app --plain --no-start`, 'quay')
   await sites.lab.down('town')
-  await typed(`backup restore ${file('backups')} app --plain --yes`, 'quay')
+  await typed('vm start app', 'quay')
   await until(
     'it to run at a site that is cut off',
     async () => (await sites.inGuest('app', 'cat /note', 'quay')).out === 'kept\n',

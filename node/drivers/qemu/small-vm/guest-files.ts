@@ -18,6 +18,7 @@ export const guestFiles = (
   blank: readonly number[],
 ): Record<string, string> => ({
   'config.json': JSON.stringify(configOf(spec, process)),
+  'process.json': JSON.stringify(termsOf(process)),
   settings: settingsOf(spec, process, blank),
   hostname: `${spec.name}\n`,
   'resolv.conf': '',
@@ -70,10 +71,8 @@ function settingsOf(
 }
 
 /** The VM isolates and limits it, so it has no user namespace and no seccomp, and the VM's network. */
-function configOf(spec: VmSpec, { argv, env, system, user, workdir }: ContainerProcess): object {
-  const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
-    .split(' ')
-    .map((name) => `CAP_${name}`)
+function configOf(spec: VmSpec, process: ContainerProcess): object {
+  const { argv, system } = process
   const mount = (destination: string, type: string, options: string, source = type): object => ({
     destination,
     type,
@@ -85,14 +84,7 @@ function configOf(spec: VmSpec, { argv, env, system, user, workdir }: ContainerP
     ociVersion: '1.0.2',
     hostname: spec.name,
     root: { path: 'root' },
-    process: {
-      args: argv,
-      env,
-      cwd: workdir,
-      user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
-      capabilities: { bounding, effective: bounding, permitted: bounding },
-      rlimits: [{ type: 'RLIMIT_NOFILE', soft: OPEN_FILES, hard: OPEN_FILES }],
-    },
+    process: { args: argv, ...termsOf(process) },
     mounts: [
       mount('/proc', 'proc', 'nosuid,nodev,noexec'),
       mount('/dev', 'tmpfs', 'nosuid,mode=755'),
@@ -115,5 +107,19 @@ function configOf(spec: VmSpec, { argv, env, system, user, workdir }: ContainerP
       ...(system && spec.nics.every(isLeftToSystem) ? [] : [etc('resolv.conf')]),
     ],
     linux: { namespaces: ['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })) },
+  }
+}
+
+/** Of its command, and of those of `vm exec`. */
+function termsOf({ env, system, user, workdir }: ContainerProcess): object {
+  const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
+    .split(' ')
+    .map((name) => `CAP_${name}`)
+  return {
+    env,
+    cwd: workdir,
+    user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
+    capabilities: { bounding, effective: bounding, permitted: bounding },
+    rlimits: [{ type: 'RLIMIT_NOFILE', soft: OPEN_FILES, hard: OPEN_FILES }],
   }
 }

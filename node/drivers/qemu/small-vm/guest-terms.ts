@@ -29,7 +29,7 @@ export async function forAgent(
     )
   })
   if (stopping.aborted) throw new GodwitError({ code: 'CANCELLED', what: `waiting for ${command.path}` })
-  return { ...command, path: '/sbin/enter', args: [command.path, ...command.args] }
+  return { ...command, path: '/sbin/enter', args: [JSON.stringify([command.path, ...command.args])] }
 }
 
 /** Of the last line that init.sh writes. */

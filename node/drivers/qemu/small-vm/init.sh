@@ -225,12 +225,13 @@ stop() {
   kill -KILL "$pid"
 }
 
-# Its status is 127 if crun cannot start the program.
+# enter JSON-LIST: runs it as the container's own command is run. The status is 127 if crun cannot start the program.
 enter() {
   echo 0 >/proc/self/oom_score_adj
-  /bin/crun exec --pid-file /run/exec.$$ app "$@"
+  { printf '{"args":%s,' "$1"; tail -c +2 /container/process.json; } >/run/process.$$
+  /bin/crun exec --process /run/process.$$ --pid-file /run/exec.$$ app
   status=$?
-  rm /run/exec.$$ 2>/dev/null || status=127
+  rm /run/process.$$ /run/exec.$$ 2>/dev/null || status=127
   exit $status
 }
 
@@ -239,5 +240,5 @@ case ${0##*/}.$1 in
   init.*) leave_first_root ;;
   lease.*) lease "$1" ;;
   shutdown.*) stop ;;
-  enter.*) enter "$@" ;;
+  enter.*) enter "$1" ;;
 esac
