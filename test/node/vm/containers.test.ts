@@ -21,7 +21,7 @@ class Sites extends Mesh {
     for (const host of this.cluster.hosts)
       host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [], arch: 'x86_64' }
     for (const [name, file] of Object.entries({ one: 'base', two: 'next', bad: 'broken' }))
-      this.ask('aa-1', 'image.import', { name, path: `${file}.raw`, container: {} })
+      this.value('aa-1', 'image.import', { name, path: `${file}.raw`, format: 'auto', container: {} })
     this.ask('aa-1', 'image.import', { name: 'kernel-x86-64', path: 'base.raw', format: 'raw' })
     this.run(12_000)
   }
