@@ -1,7 +1,7 @@
 /** The example driver programs with real Podman and Incus: `driver check`, and their workloads in a mesh of real peers. Needs root. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -112,7 +112,7 @@ drill('workloads of Podman in a mesh', async (t) => {
   t.notRegex(await ok('status'), /vm protect/)
   await refused('doctor', /podman: describe: the program .* does not exist/)
   await ok('vm set web --memory 96MiB')
-  t.is((await vmNamed(mesh, heron, 'web'))?.copy, undefined)
+  t.regex((await vmNamed(mesh, heron, 'web'))?.copy?.why ?? '', /none of its disks/)
   await ok('site protect --rpo off')
   for (const line of [
     ...[
@@ -149,7 +149,8 @@ drill('workloads of Podman in a mesh', async (t) => {
   tool(`start ${web}`)
   await until('it is shut down again', () => pidOf(web) === 0)
   await ok('vm start web')
-  t.is(tool(`stats --no-stream --format {{.MemLimit}} ${web}`), String(96 * 1024 ** 2))
+  const limit = existsSync('/sys/fs/cgroup/memory') ? 'memory/memory.limit_in_bytes' : 'memory.max'
+  t.is(tool(`exec ${web} busybox cat /sys/fs/cgroup/${limit}`), String(96 * 1024 ** 2))
   const pid = pidOf(web)
 
   writeFileSync(hang, '')

@@ -176,10 +176,10 @@ function usageOf({ machine, report, vm }: Workload): MachineUsage[] {
   ]
 }
 
-const unsupported = withDone((..._: unknown[]) =>
+const unsupported = withDone((..._args: unknown[]) =>
   Promise.reject(new GodwitError({ code: 'UNSUPPORTED', what: 'that with a driver program' })),
 )
-const nothing = withDone(async (..._: unknown[]) => undefined)
+const nothing = withDone(async (..._args: unknown[]) => undefined)
 
 /** A spec without disks always has all of them. */
 const NO_DISKS: Omit<Disks, 'remove'> = {

@@ -72,7 +72,14 @@ export class Workload {
     const why = this.#ending ?? (before === undefined || report.state === 'crashed' ? 'crashed' : 'shutdown')
     this.machine = this.#ending = undefined
     const noted = this.#noteAlive(false)
-    this.#ports.emit({ kind: 'exited', vm, epoch: this.note.epoch, why })
+    const detail = `runtime ${this.#ports.runtime}: ${report.why || report.state}`
+    this.#ports.emit({
+      kind: 'exited',
+      vm,
+      epoch: this.note.epoch,
+      why,
+      ...(why === 'crashed' && { detail }),
+    })
     return noted
   }
 

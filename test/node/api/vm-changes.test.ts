@@ -113,7 +113,7 @@ test('what no host could run, and what a VM keeps, is refused with its key', (t)
   create(mesh, 'web')
   t.regex(said(set(mesh, 'web', { cpus: 0 })), /USAGE.*cpus: must be at least 1/)
   t.regex(said(set(mesh, 'web', { memory: '1PB' })), /USAGE.*memory: a size is/)
-  t.regex(said(set(mesh, 'web', { disks: [] })), /USAGE.*disks: must have at least 1/)
+  t.regex(said(set(mesh, 'web', { disks: [] })), /USAGE.*disks: a VM needs at least one disk/)
   t.regex(
     said(set(mesh, 'web', { failover: 'automatic' })),
     /USAGE.*automatic failover needs a synchronous copy/,
