@@ -1,6 +1,8 @@
 /** What a revision may not do to the disks that an earlier one has given a site: all that would lose the data of a disk without `replace`. */
 import type { Mistake } from '../config/yaml.ts'
 import type { Terms } from './revision.ts'
+import { diskIn, slotted } from '../vm/disk-slots.ts'
+import { isContainer } from '../vm/runtimes.ts'
 
 type Disks = Pick<Terms, 'replace' | 'spec'>
 
@@ -12,8 +14,8 @@ export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
       path: ['vm', 'isolation'],
       why: 'has to stay vm: a host does not mount what another kernel has written',
     }
-  for (const [slot, old] of before.spec.disks.entries()) {
-    const disk = after.spec.disks[slot]
+  for (const { slot, ...old } of slotted(before.spec)) {
+    const disk = diskIn(after.spec, slot)
     if (disk === undefined)
       return {
         path: ['vm', 'disks'],
@@ -22,6 +24,8 @@ export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
     const refuse = (key: string, why: string): Mistake => ({ path: ['vm', 'disks', slot, key], why })
     if ((disk.media ?? 'disk') !== (old.media ?? 'disk'))
       return refuse('media', 'cannot be changed: a new disk goes to the end of the list')
+    // Its kernel.
+    if (isContainer(after.spec) && disk.media === 'cdrom') continue
     if (disk.volume !== old.volume)
       return refuse('volume', 'cannot be changed: a new volume goes to the end of the list')
     if (before.replace.includes(slot) && after.replace.includes(slot)) continue

@@ -34,6 +34,12 @@ function apply(document: object): Promise<string> {
   return typed(`apply -f ${file('app.yaml')}`)
 }
 
+async function importNewerKernel(): Promise<void> {
+  await typed(`image export kernel-x86-64 ${file('kernel')} --yes`)
+  appendFileSync(file('kernel'), Buffer.alloc(1024 ** 2, 1))
+  await typed(`image import kernel-x86-64 ${file('kernel')} --replace`)
+}
+
 test.before(async (t) => {
   t.timeout(TEST_MS)
   sites = await openSites({ hosts: { hill: [] }, forms: false })
@@ -148,9 +154,7 @@ test.serial('it keeps its kernel until it is given a newer one, also through a b
   t.timeout(TEST_MS)
   await typed(`run app --image box ${SMALL}`)
   await inApp('echo kept >/note')
-  await typed(`image export kernel-x86-64 ${file('kernel')}`)
-  appendFileSync(file('kernel'), Buffer.alloc(1024 ** 2, 1))
-  await typed(`image import kernel-x86-64 ${file('kernel')} --replace`)
+  await importNewerKernel()
   const renewed = async (): Promise<boolean> =>
     (await typed('vm set app --cdrom kernel-x86-64 -o json')).includes('"disks"')
   t.deepEqual([await renewed(), await renewed()], [true, false])
@@ -186,15 +190,46 @@ test.serial('a system container boots, reboots and shuts down', async (t) => {
   t.regex(await typed('vm logs app'), /System Halt.*the container was stopped/s)
 })
 
-test.serial('a fleet brings the kernel to a site that has none, and can add a disk', async (t) => {
+test.serial('one for arm64 runs, and is stopped although it has no handler for the signal', async (t) => {
   t.timeout(TEST_MS)
-  writeFileSync(file('shops.csv'), 'name\nharbour\n')
-  const revise = async (...more: object[]): Promise<void> => {
-    const vm = { runtime: 'container', isolation: 'vm', memory: '192MiB', disks: [{ image: 'box' }, ...more] }
-    await apply({ fleet: 'app', sites: 'shops.csv', vm, update: { checks: ['true'], bake: '1s' } })
-    await until('the rollout', async () => !(await typed('fleet history app')).includes('candidate'))
-  }
-  await revise()
-  await revise({ size: '16MiB', mount: '/more' })
-  t.regex(await inApp('df /more'), /\/more$/)
+  await sites.makeKernel('tower', '--arch', 'arm64')
+  await typed(`image export kernel-arm64 ${file('arm')}`)
+  const change = (cwd: string): void =>
+    void execFileSync('sh', ['-c', `tail -c +4097 ${file('arm')} | busybox cpio -iu bin/busybox 2>&1`], {
+      cwd,
+    })
+  await typed(
+    `image import arm ${busyboxImage(file('arm.tar'), { change, config: ['--architecture=arm64'] })} --arch arm64`,
+  )
+  await typed(`run app --image arm ${SMALL} -- sleep 1000000`)
+  t.is(await inApp('uname -m'), 'aarch64')
+  await typed('vm stop app')
+  t.is(await typed('vm logs app'), 'godwit: the container was stopped\n')
 })
+
+test.serial(
+  'a fleet brings the kernel to a site that has none, and then a newer one and a disk',
+  async (t) => {
+    t.timeout(TEST_MS)
+    writeFileSync(file('shops.csv'), 'name\nharbour\n')
+    const revise = async (...more: object[]): Promise<void> => {
+      const vm = {
+        runtime: 'container',
+        isolation: 'vm',
+        memory: '192MiB',
+        disks: [{ image: 'box' }, ...more],
+      }
+      await apply({ fleet: 'app', sites: 'shops.csv', vm, update: { checks: ['true'], bake: '1s' } })
+      await until('the rollout', async () => !(await typed('fleet history app')).includes('candidate'))
+    }
+    await revise()
+    await importNewerKernel()
+    await revise({ size: '16MiB', mount: '/more' })
+    t.regex(await inApp('df /more'), /\/more$/)
+    t.true(
+      (await typed('vm show app')).includes(
+        (await typed('image show kernel-x86-64 -o json')).match(/[0-9a-f]{64}/)?.[0] ?? '?',
+      ),
+    )
+  },
+)

@@ -131,9 +131,11 @@ export class Sites {
   }
 
   /** Gives the site of a host the kernel of small VMs. The command runs outside the lab, where it reaches Debian's packages. */
-  async makeKernel(host: string): Promise<void> {
+  async makeKernel(host: string, ...flags: string[]): Promise<void> {
     must(
-      await this.mesh.godwit({ ...this.peer(host), prefix: [] }, ['image', 'kernel'], { limitMs: SLOW_MS }),
+      await this.mesh.godwit({ ...this.peer(host), prefix: [] }, ['image', 'kernel', ...flags], {
+        limitMs: SLOW_MS,
+      }),
     )
   }
 
