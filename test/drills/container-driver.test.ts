@@ -214,9 +214,14 @@ test.serial('a peer that dies during a snapshot leaves nothing frozen', async (t
   await host.driver().close()
   const groups = await host.groupsOf(vm)
   const held = JSON.stringify({ name: 'web', groups, mounts: ['/proc'], isPaused: false })
-  const script = `const { hold } = await import('${import.meta.resolve('../../node/drivers/container/hold.ts')}')
+  const script = `const { hold } = await import(process.argv[1])
     await hold(${held}, { moment: {}, signal: new AbortController().signal }, () => new Promise(() => {}))`
-  const peer = spawn(process.execPath, ['--input-type=module', '-e', script])
+  const peer = spawn(process.execPath, [
+    '--input-type=module',
+    '-e',
+    script,
+    import.meta.resolve('../../node/drivers/container/hold.ts'),
+  ])
   await until('it to be frozen', () => isFrozen(groups)).finally(() => peer.kill('SIGKILL'))
   await until('it to go on', () => !isFrozen(groups), 5_000)
   t.pass()
