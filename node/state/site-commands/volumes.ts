@@ -38,7 +38,7 @@ export const VOLUME_COMMANDS = {
       if (isTaken(state, name)) return failed({ code: 'NAME_TAKEN', what: 'volume', name })
       const spec = JSON.stringify({ cpus: 0, memoryMiB: 0, disks: [{ sizeMiB }], ...inProject(project) })
       const refused = whyNoMore(state, name) ?? overQuota(state, { id: '', name, spec }, level)
-      return refused ? failed(refused) : ok(void setRecord(state, name, volume))
+      return refused ? failed(refused) : recorded(state, name, volume)
     },
   }),
 
@@ -53,7 +53,7 @@ export const VOLUME_COMMANDS = {
       if (vm && !isLeaving(vm, name)) return failed(refusal(name, 'held', vm.name))
       if (vm?.move) return busy(vm)
       if (vm) vm.spec = renamedIn(vm, name, undefined)
-      return ok(void setRecord(state, name, undefined))
+      return recorded(state, name, undefined)
     },
   }),
 
@@ -81,7 +81,7 @@ export const VOLUME_COMMANDS = {
       const data = stored?.content && { content: stored.content, dataBytes: stored.dataBytes, host }
       if (known?.lostWith?.vm === command.vm && known.host === host) {
         const { host: _host, lostWith: _lost, ...found } = known
-        return ok(void setRecord(state, name, { ...found, ...data }))
+        return recorded(state, name, { ...found, ...data })
       }
       const disk = volumeIn(vm, name)
       if (!disk || vm?.host !== host || !hasEpoch(vm, command.epoch) || !isLeaving(vm, name))
@@ -101,7 +101,7 @@ export const VOLUME_COMMANDS = {
     apply(state, { from, host, image, name }) {
       const known = recordNamed(state, name)
       if (known?.content?.image !== image || known.host !== from) return changed(name)
-      return ok(void setRecord(state, name, { ...known, host }))
+      return recorded(state, name, { ...known, host })
     },
   }),
 
@@ -114,9 +114,14 @@ export const VOLUME_COMMANDS = {
       const isUsed = (each: string): boolean => isTaken(state, each)
       const name = isUsed(volume.name) ? otherName(volume.name, 'found', isUsed) : volume.name
       const refused = whyNoMore(state, name)
-      return refused ? failed(refused) : ok(void setRecord(state, name, { ...volume, name, host }))
+      return refused ? failed(refused) : recorded(state, name, { ...volume, name, host })
     },
   }),
+}
+
+function recorded(...change: Parameters<typeof setRecord>): Outcome<undefined> {
+  setRecord(...change)
+  return ok(undefined)
 }
 
 const changed = (volume: string): Outcome<never> => failed(refusal(volume, 'changed'))
