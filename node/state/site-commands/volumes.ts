@@ -66,7 +66,7 @@ export const VOLUME_COMMANDS = {
       const vm = state.vms[command.vm]
       const isSame =
         vm && hasEpoch(vm, command.epoch) && recordNamed(state, name)?.content?.image === command.image
-      return isSame && volumeIn(vm, name) ? ok(void setRecord(state, name, undefined)) : changed(name)
+      return isSame && volumeIn(vm, name) ? recorded(state, name, undefined) : changed(name)
     },
   }),
 
