@@ -137,16 +137,14 @@ test.serial('only the converter marks an image, and the mark travels', async (t)
     pruned: {},
     waves: 0,
   }
-  const part = btoa(JSON.stringify({ revision: { ...revision, images: { [name]: images[0] } } }))
-  const file = await mesh.ask(crane, 'fleet.upload', { after: [], part })
-  const published = await mesh.try(crane, 'fleet.publish', {
-    file,
-    name: 'app',
-    project: 'default',
-    newest: 0,
-    stable: 0,
-  })
-  t.regex(JSON.stringify(published), /no site that answers has .* as the image of a container/)
+  const publish = async (image: unknown): Promise<string> => {
+    const part = btoa(JSON.stringify({ revision: { ...revision, images: { app: image } } }))
+    const fleet = { name: 'app', project: 'default' }
+    const file = await mesh.ask(crane, 'fleet.upload', { ...fleet, after: [], part })
+    return JSON.stringify(await mesh.try(crane, 'fleet.publish', { ...fleet, file, newest: 0, stable: 0 }))
+  }
+  t.regex(await publish(images[0]), /no site that answers has .* as the image of a container/)
+  t.regex(await publish({ ...app, image: app.id }), /isPublished/)
 })
 
 test.serial('root file systems of LXC and Incus are system containers', async (t) => {
