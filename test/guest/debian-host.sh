@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds a Debian that can be a host of Godwit: its stock kernel, systemd, udev, QEMU and runc. RESULT becomes a folder with `linux`,
-# `initrd` and `root.raw`, which test/lab/emulated-host.ts boots. As root; takes two minutes.
+# `initrd` and `root.raw`, which test/lab/emulated-host.ts boots. As root; takes a minute.
 #
 #   debian-host.sh FOLDER RESULT
 set -eu
@@ -10,7 +10,7 @@ root=$work/root first=$work/first out=$result.$$
 
 cd "$work"
 unshare --mount mmdebstrap --quiet --variant=essential --dpkgopt=force-unsafe-io \
-  --include=systemd-sysv,udev,kmod,busybox-static,qemu-system-x86,qemu-utils,qemu-guest-agent,iproute2,procps,e2fsprogs,fuse3,runc,skopeo,umoci,erofs-utils \
+  --include=systemd-sysv,udev,kmod,busybox-static,qemu-system-x86,qemu-utils,qemu-guest-agent,iproute2,procps,e2fsprogs,runc,slirp4netns,skopeo,umoci,erofs-utils \
   bookworm "$root" "$(apt-get indextargets --format '$(REPO_URI)' | head -n 1)"
 
 # The kernel is only unpacked: its package would spend a minute on an initrd.
