@@ -15,7 +15,8 @@ const LIMITS = {
     process: 'the memory of a container is saved only with `isolation: vm`',
   },
   devices: {
-    process: 'a container gets USB and PCI devices only with `isolation: vm`',
+    process:
+      'a container gets USB devices only with `isolation: vm`; a PCI device needs a VM with its driver',
     program: 'Godwit gives USB and PCI devices only to guests of QEMU',
   },
   'automatic failover': {

@@ -28,20 +28,25 @@ test('it starts, and writes to its root and its volume', async (t) => {
 
 test('a program that takes too much memory is killed, and two busy ones share one CPU', async (t) => {
   t.timeout(TEST_MS)
-  t.regex(await inside('for size in 8M 64M; do dd if=/dev/zero of=/dev/null bs=$size count=1; echo $size:$?; done'), /8M:0.*64M:137/s)
+  t.regex(
+    await inside('for size in 8M 64M; do dd if=/dev/zero of=/dev/null bs=$size count=1; echo $size:$?; done'),
+    /8M:0.*64M:137/s,
+  )
   t.regex(await host.do(`cat ${GROUP}/memory.events`), /oom_kill [1-9]/)
-  const usedSeconds = async (): Promise<number> => Number(/usage_usec (\d+)/.exec(await host.do(`cat ${GROUP}/cpu.stat`))?.[1]) / 1e6
+  const usedSeconds = async (): Promise<number> =>
+    Number(/usage_usec (\d+)/.exec(await host.do(`cat ${GROUP}/cpu.stat`))?.[1]) / 1e6
   const before = await usedSeconds()
-  await inside('for n in 1 2; do timeout 20 md5sum /dev/zero & done; wait')
+  await inside('for n in 1 2; do timeout 4 md5sum /dev/zero & done; wait')
   const used = (await usedSeconds()) - before
-  t.log(`${used.toFixed(1)} s of CPU in 20 s`)
-  t.true(used > 10 && used < 30)
+  t.log(`${used.toFixed(1)} s of CPU in 4 s`)
+  t.true(used > 2 && used < 6)
   t.regex(await host.do(`cat ${GROUP}/cpu.stat`), /nr_throttled [1-9]/)
 })
 
 test('it keeps its process and its limits when systemd reloads and restarts the peer', async (t) => {
   t.timeout(TEST_MS)
-  const facts = (): Promise<string> => host.do(`cd ${GROUP}; sort -n cgroup.procs | head -n 1; cat cpu.max memory.max`)
+  const facts = (): Promise<string> =>
+    host.do(`cd ${GROUP}; sort -n cgroup.procs | head -n 1; cat cpu.max memory.max`)
   const before = await facts()
   await host.do('systemctl daemon-reload; systemctl restart godwit')
   t.is(await inside('cat /file /var/lib/app/file'), 'kept\nkept')

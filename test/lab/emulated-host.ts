@@ -18,11 +18,12 @@ const PROJECT = join(import.meta.dirname, '../..')
 /** Where the launcher keeps what it has compiled. */
 const COMPILED = 'node_modules/.cache/godwit'
 /** Everything takes twenty times as long there. */
-const STEP_MS = 400_000
-/** Each question costs the machine some of its one CPU. */
-const POLL_MS = 500
+const STEP_MS = 900_000
+/** Each question costs the machine a tenth of a second. */
+const POLL_MS = 2_000
 /** The timer check fails on a busy host. */
 const KERNEL = 'console=ttyS0 quiet rw intel_iommu=on mitigations=off no_timer_check cryptomgr.notests'
+const UNUSED = ['getty.target', 'timers.target', 'e2scrub_reap.service'].map((unit) => `systemd.mask=${unit}`)
 const PATH = 'PATH=/opt/godwit/node_modules/.bin:/usr/local/bin:/usr/sbin:/usr/bin'
 
 type Ran = { readonly code: number; readonly out: string }
@@ -45,7 +46,9 @@ export class EmulatedHost {
       '-nodefaults -display none -machine q35,accel=tcg -cpu Nehalem -m 2048 -device intel-iommu,intremap=on'.split(
         ' ',
       ),
-      ['-kernel', `${system}/linux`, '-initrd', `${system}/initrd`, '-append', KERNEL],
+      // While it works, its clock counts instructions. So no time limit of the peer depends on the load of this machine.
+      ['-icount', 'shift=0'],
+      ['-kernel', `${system}/linux`, '-initrd', `${system}/initrd`, '-append', [KERNEL, ...UNUSED].join(' ')],
       ['-drive', `file=${system}/root.raw,format=raw,if=virtio,snapshot=on`],
       ...shares.map(([tag, path]) => [
         '-virtfs',
@@ -74,6 +77,8 @@ export class EmulatedHost {
       mount -t 9p -o ro,cache=loose,msize=512000 project /opt/godwit
       mount -t 9p -o ro,msize=512000 folder /mnt
       mount -t tmpfs compiled /opt/godwit/${COMPILED}
+      # It would take a minute, and only saves memory.
+      touch /run/empty; mount --bind /run/empty /opt/godwit/node/precompile.ts
       ln -s /opt/godwit/node/godwit.js /usr/local/bin/godwit
       cp /opt/godwit/node/godwit.service /etc/systemd/system/
       echo '${DROP_IN}' >/etc/systemd/system/godwit.service.d/node.conf`)

@@ -20,6 +20,7 @@ export const IMAGE_KERNEL: Command = {
       choices: ['x86-64', 'arm64'],
       otherwise: 'x86-64',
     },
+    { flags: '--usb', summary: "take Debian's larger kernel, for containers with USB devices" },
   ],
   examples: [
     ['image kernel', 'the first one, or a newer one'],
@@ -38,8 +39,8 @@ async function makeKernel(session: Session): Promise<number> {
   // Without a peer the download would be in vain.
   await session.get('image.list', {})
   await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-kernel-'))
-  session.note("downloading Debian's packages, about 40 MB")
-  const kernel = await debianKernel(arch, folder.path)
+  session.note(`downloading Debian's packages, about ${session.has('usb') ? 90 : 40} MB`)
+  const kernel = await debianKernel(arch, folder.path, session.has('usb'))
   session.note(`Linux ${kernel.release}`)
   const file = join(folder.path, name)
   await writeFile(file, kernelImageOf(kernel))

@@ -27,6 +27,8 @@ const PROGRAMS = {
 /** What init.sh loads together: at each boot, or for a volume with that file system. One that is built in has no file. */
 const MODULES = {
   boot: [
+    'crc32c_generic',
+    'ext4',
     'virtio_pci',
     'virtio_blk',
     'virtio_net',
@@ -41,6 +43,9 @@ const MODULES = {
   vfat: ['vfat', 'nls_cp437', 'nls_ascii', 'nls_utf8'],
 }
 
+/** Printers, modems, and the common serial adapters. The cloud kernel has no USB. */
+const USB_MODULES = ['xhci-pci', 'usblp', 'cdc-acm', 'ch341', 'cp210x', 'ftdi_sio', 'pl2303']
+
 /** 60 MB over a link of 512 kbit/s. */
 const STEP_MS = 20 * 60_000
 /** The largest module has 5 MiB. */
@@ -50,13 +55,14 @@ type Files = Map<string, Uint8Array | string>
 /** Paths by file name. */
 type Unpacked = ReadonlyMap<string, string>
 
-/** @param folder Empty. It gets about 300 MB. */
+/** @param folder Empty. It gets about 300 MB, or twice that with USB. */
 export async function debianKernel(
   arch: keyof typeof PLATFORMS,
   folder: string,
+  hasUsb = false,
 ): Promise<Kernel & { readonly release: string }> {
   const { debian, loader } = PLATFORMS[arch]
-  await download(debian, folder)
+  await download(debian, folder, `linux-image-${hasUsb ? '' : 'cloud-'}${debian}`)
   const unpacked = await unpack(folder)
   const read = (name: string): Promise<Buffer> =>
     readFile(unpacked.get(name) ?? refuse(`Debian's packages have no ${name}`))
@@ -72,13 +78,13 @@ export async function debianKernel(
       if (unpacked.has(library) && !files.has(`lib/${library}`)) await add('lib', library)
   }
   for (const name of Object.values(PROGRAMS).flat()) await add('bin', name)
-  for (const [group, names] of Object.entries(MODULES))
+  for (const [group, names] of Object.entries({ ...MODULES, ...(hasUsb && { usb: USB_MODULES }) }))
     files.set(`modules/${group}`, [...new Set(await addModules(names, unpacked, files))].join('\n'))
   const kernel = unpacked.keys().find((name) => name.startsWith('vmlinuz-')) ?? 'vmlinuz'
   return { arch, release: kernel.replace('vmlinuz-', ''), initrd: cpioOf(files), kernel: await read(kernel) }
 }
 
-async function download(arch: string, folder: string): Promise<void> {
+async function download(arch: string, folder: string, newest: string): Promise<void> {
   await mkdir(join(folder, 'lists/partial'), { recursive: true })
   await writeFile(join(folder, 'status'), '')
   const settings = [
@@ -96,7 +102,6 @@ async function download(arch: string, folder: string): Promise<void> {
     () => '',
     (error: Error) => ` (${error.message})`,
   )
-  const newest = `linux-image-cloud-${arch}`
   const [kernel] =
     /(?<=Depends: )linux-image-\S+/.exec(await apt('apt-cache', 'depends', newest).catch(() => '')) ??
     refuse(

@@ -2,6 +2,7 @@
 import type { ContainerProcess } from '../../../vm/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
+import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 
 /** Docker's, without MKNOD: a device file would lead to the disks. */
 const CAPABILITIES =
@@ -10,6 +11,17 @@ const OF_SYSTEMS =
   'DAC_READ_SEARCH IPC_LOCK IPC_OWNER LEASE LINUX_IMMUTABLE NET_ADMIN SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
 /** The kernel's own limit of 4,096 is too low for servers. */
 const OPEN_FILES = 524_288
+
+/** By their fixed major numbers, so that they serve a device that is plugged in later. */
+const USB_NODES = Object.entries({ 'usb/lp': 180, ttyACM: 166, ttyUSB: 188 }).flatMap(([name, major]) =>
+  Array.from({ length: VM_DEVICES_MAX }, (_, minor) => ({
+    path: `/dev/${name}${minor}`,
+    type: 'c',
+    major,
+    minor,
+    fileMode: 0o666,
+  })),
+)
 
 /** @param blank Slots of the disks that have only zeros. */
 export const guestFiles = (
@@ -61,6 +73,7 @@ function settingsOf(
   const values = {
     hostname: spec.name,
     system: system ? 'yes' : '',
+    devices: spec.devices ? 'yes' : '',
     signal: stopSignal,
     blank: blank.join(' '),
   }
@@ -102,11 +115,15 @@ function configOf(spec: VmSpec, process: ContainerProcess): object {
       ...mountsOf(spec).map(({ mode, path, slot }) =>
         mount(path, 'bind', `bind,${mode}`, `/container/disk${slot}`),
       ),
+      ...(spec.devices ? [mount('/dev/bus/usb', 'bind', 'bind', '/dev/bus/usb')] : []),
       etc('hostname'),
       ...(system ? [] : [etc('hosts')]),
       ...(system && spec.nics.every(isLeftToSystem) ? [] : [etc('resolv.conf')]),
     ],
-    linux: { namespaces: ['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })) },
+    linux: {
+      ...(spec.devices && { devices: USB_NODES }),
+      namespaces: ['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })),
+    },
   }
 }
 

@@ -33,6 +33,7 @@ boot() {
   [ "$system" ] || stty -F /dev/console -opost -echo -ixon
   ln -s "/dev/$(cat /sys/class/tty/console/active)" /container/console
   load boot
+  [ -z "$devices" ] || load_usb
   ip link set lo up
   echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start
   echo 0 2147483647 >/proc/sys/net/ipv4/ping_group_range
@@ -87,6 +88,12 @@ serve_agent() {
 load() {
   for module in $(cat "/modules/$1"); do insmod "/modules/$module"; done
 } 2>/dev/null
+
+load_usb() {
+  [ -e /modules/usb ] || fail 'its kernel has no USB: make one with `godwit image kernel --usb`, and give it that with `vm set --cdrom`'
+  load usb
+  mkdir -p /dev/bus/usb
+}
 
 mount_root() {
   find_disk 0
