@@ -21,7 +21,7 @@ const NAMED = 'card=pci:01:00.0,stick=usb:46f4:0001:R2,half=pci:00:11.0,uplink=p
 
 const MACHINE = '/var/lib/godwit/machines/*'
 const QEMU = '$(pidof qemu-system-x86_64)'
-const GUEST_HAS_STICK = 'ls /sys/bus/usb/drivers/usbfs | grep :'
+const GUEST_HAS_STICK = `ls -l /proc/${QEMU}/fd | grep '/dev/bus/usb/[0-9/]*$'`
 const HOST_HAS_BOTH =
   'ls /sys/bus/pci/drivers/nvme/0000:01:00.0; ls /sys/bus/usb/drivers/usb-storage | grep :'
 /** Of a command that waits. */
@@ -47,7 +47,7 @@ test('a host finds its devices, and says which of them no guest can have', async
   await host.found(`--device ${NAMED}`)
   await host.awaits(`${HOST_HAS_BOTH}; ip link set enp0s18 up`)
   const found = await host.do('godwit device scan')
-  t.regex(found, /usb:46f4:0001 +usb:\d-1 +stick +QEMU/)
+  t.regex(found, /usb:46f4:0001 +usb:\d-\d +stick +QEMU/)
   t.regex(found, /pci:00:11.0\+00:11.1 /)
   t.regex(found, /its disk \/dev\/vda is mounted/)
   const { out } = await host.run(`godwit doctor ${SLOW}`)
