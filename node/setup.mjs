@@ -56,6 +56,7 @@ const TOOLS = [
         ['setcap', 'libcap2-bin'],
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
+        ['mmdebstrap', 'mmdebstrap'],
       ]
     : []),
 ]

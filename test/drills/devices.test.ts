@@ -60,6 +60,7 @@ test('a confined QEMU gets exactly its devices', async (t) => {
   await host.do(`godwit image import guest /mnt/guest.raw ${SLOW}`)
   await host.do(`godwit vm create till --image guest --memory 32MiB --device card --device stick ${SLOW}`)
   t.deepEqual(await readByGuest(), ['from pci', 'from usb'])
+  t.regex(await host.do('godwit device list'), /card .* present +till.*\nhalf .* unavailable/)
   t.regex(await host.do(`cat /proc/${QEMU}/status`), /Uid:\t\d{10}.*VmLck:\s+\d{5} kB.*CapEff:\t0+\n/s)
   t.is(
     await host.do(`ls -l /proc/${QEMU}/fd | grep -c /dev/bus/usb; find /dev/bus /dev/vfio ! -user root`),

@@ -34,7 +34,7 @@ function showDevices({ agreement, config: { identity }, observation, ports }: Co
         address,
         state: has === undefined ? 'unknown' : fault ? 'unavailable' : 'present',
         why: fault?.why ?? '',
-        vm: holder?.name ?? null,
+        holder: holder?.name ?? null,
         releasing: holder?.releasing?.includes(name) ?? false,
       }
     })

@@ -11,9 +11,9 @@ export const DEVICES: Readonly<Record<string, View>> = {
       value: (v: DeviceView) => v[key],
     })),
     {
-      key: 'vm',
-      value: (v) => v.vm,
-      text: ({ releasing, vm }) => (releasing ? `${vm}, until it stops` : (vm ?? '-')),
+      key: 'holder',
+      value: (v) => v.holder,
+      text: ({ releasing, holder }) => (releasing ? `${holder}, until it stops` : (holder ?? '-')),
     },
     { key: 'why', value: (v) => v.why },
   ]),

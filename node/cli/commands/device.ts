@@ -1,5 +1,6 @@
 /** Commands for the USB and PCI devices of hosts. */
 import type { Command } from '../command.ts'
+import { watch } from '../watch.ts'
 
 const PARTIAL = 7
 
@@ -12,15 +13,20 @@ export const DEVICE_COMMANDS: readonly Command[] = [
     lists: true,
     timeout: '2m',
     async run(session) {
-      const answered = await session.ask('device.list', {})
-      const { devices, silent } = answered.value
-      const warnings =
-        silent.length === 0
-          ? []
-          : [`without these sites, which are silent or run an older godwit: ${silent.join(', ')}`]
-      await session.show('device', { ...answered, value: devices, warnings })
-      if (devices.length === 0) session.note('`godwit device scan` on a host shows what it could name')
-      return silent.length === 0 ? 0 : PARTIAL
+      const read = async () => {
+        const answered = await session.ask('device.list', {})
+        const { devices, silent } = answered.value
+        const warnings =
+          silent.length === 0
+            ? []
+            : [`without these sites, which are silent or run an older godwit: ${silent.join(', ')}`]
+        return { ...answered, value: devices, warnings }
+      }
+      if (session.has('watch')) return watch(session, read, 'device')
+      const listed = await read()
+      await session.show('device', listed)
+      if (listed.value.length === 0) session.note('`godwit device scan` on a host shows what it could name')
+      return listed.warnings.length === 0 ? 0 : PARTIAL
     },
   },
   {

@@ -536,6 +536,21 @@ const REPLIES: Replies = {
   'peer.remove': { peer: 'heron', peerId: farPeer.id, orphans: ['web', 'db'], leaderless: [] },
   'token.create-operator': { token: 'gwop1.SECRET', id: tokenView.id, expiresAt: tokenView.expiresAt },
   'signer.list': [{ site: 'harbour', fingerprint: 'SHA256:abc', key: 'ssh-ed25519 AAAA', missingOn: [] }],
+  'device.list': {
+    silent: [],
+    devices: [
+      {
+        name: 'printer',
+        site: 'harbour',
+        host: 'crane',
+        address: 'usb:1-2',
+        state: 'present',
+        why: '',
+        holder: null,
+        releasing: false,
+      },
+    ],
+  },
   'volume.list': {
     silent: [],
     volumes: [
