@@ -41,12 +41,6 @@ export const IMAGES: Readonly<Record<string, View>> = {
     yesNo('pinned', (v) => v.pinned),
     { key: 'used-by', value: (v) => list(v.usedBy) },
     seen,
-    {
-      key: 'kind',
-      value: ({ container }) =>
-        container === undefined ? 'disk' : container.system === true ? 'system' : 'container',
-    },
-    { key: 'arch', value: (v) => v.container?.arch ?? '' },
     count('chunks', (v) => v.chunks, WIDE),
     count('missing', (v) => v.missing, WIDE),
     { key: 'site', wide: true, value: (v) => v.site },
@@ -56,6 +50,12 @@ export const IMAGES: Readonly<Record<string, View>> = {
       wide: true,
       value: (v) => list(v.published.map(({ address, infoHash }) => `${infoHash}@${address}`)),
     },
+    {
+      key: 'kind',
+      value: ({ container }) =>
+        container === undefined ? 'disk' : container.system === true ? 'system' : 'container',
+    },
+    { key: 'arch', value: (v) => v.container?.arch ?? '' },
     { key: 'digest', wide: true, value: (v) => v.container?.digest ?? '' },
   ]),
   'image-location': view<LocationView>('peer', [
