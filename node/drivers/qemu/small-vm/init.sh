@@ -27,6 +27,8 @@ boot() {
   mount -t devtmpfs dev /dev
   mount -t cgroup2 cgroup /sys/fs/cgroup
   ln -s /proc/mounts /etc/mtab
+  # Without it the agent refuses to set the clock after a pause.
+  ln -s /bin/busybox /sbin/hwclock
   exec </dev/null >/dev/console 2>&1
   . /container/settings
   # The log gets the bytes that the program writes.
