@@ -7,8 +7,9 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import type { ImageFormat } from '../../storage/images/image-reader.ts'
 import { checkValue } from '../config/yaml.ts'
-import type { BUSES, CARD_MODELS } from '../vm/hardware.ts'
-import { type NewSpec, newSpec } from '../vm/spec.ts'
+import type { BUSES, CARD_MODELS } from '../vm/spec-options.ts'
+import { newSpec } from '../vm/spec-checks.ts'
+import type { NewSpec } from '../vm/spec.ts'
 
 export const MIB = 1024 ** 2
 

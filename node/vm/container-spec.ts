@@ -3,7 +3,7 @@ import { type SlottedDisk, slotted } from './disk-slots.ts'
 import { isSynchronous } from './protection.ts'
 import { limitOf } from './runtime-limits.ts'
 import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isSmallVm } from './runtimes.ts'
-import type { Written } from './spec.ts'
+import type { NewSpec } from './spec.ts'
 import { isDisc } from './kernel-disc.ts'
 
 type Refuse = (path: (string | number)[], message: string) => void
@@ -20,11 +20,11 @@ const OF_VMS = ['boot', 'watchdog'] as const
 /** The runtime mounts these by itself. */
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
-export const lacksChangesDisk = ([, second]: Written['disks']): boolean =>
+export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>
   second === undefined || (second.mount ?? second.volume) !== undefined || second.media === 'cdrom'
 
 /** Adds the disk for its changes, which an operator writes only to give it a size. */
-export function withChangesDisk(spec: Written): Written {
+export function withChangesDisk(spec: NewSpec): NewSpec {
   return isContainer(spec) &&
     lacksChangesDisk(spec.disks) &&
     spec.disks.every(({ slot }) => slot === undefined)
@@ -32,7 +32,7 @@ export function withChangesDisk(spec: Written): Written {
     : spec
 }
 
-export function checkRuntime(spec: Written, refuse: Refuse): void {
+export function checkRuntime(spec: NewSpec, refuse: Refuse): void {
   const noDevices = spec.devices && limitOf(spec, 'devices')
   if (noDevices) refuse(['devices'], noDevices)
   const noCopy = limitOf(spec, 'synchronous copy')
@@ -47,7 +47,7 @@ export function checkRuntime(spec: Written, refuse: Refuse): void {
       if (disk[key] !== undefined) refuse(['disks', index, key], 'a VM mounts its disks by itself')
 }
 
-function checkContainer(spec: Written, refuse: Refuse): void {
+function checkContainer(spec: NewSpec, refuse: Refuse): void {
   for (const key of OF_VMS) if (spec[key]) refuse([key], 'only a VM has it, and this is a container')
   if (spec.firmware !== 'bios') refuse(['firmware'], 'a container has no firmware')
   if (isSmallVm(spec) && spec.memoryMiB < SMALL_VM_MIB_MIN)

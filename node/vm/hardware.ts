@@ -3,9 +3,7 @@
  * the CLI may load it.
  */
 import type { VmSpec } from './spec.ts'
-
-export const BUSES = ['virtio', 'scsi', 'sata'] as const
-export const CARD_MODELS = ['virtio', 'e1000e'] as const
+import type { BUSES, CARD_MODELS } from './spec-options.ts'
 
 export type Arch = NonNullable<VmSpec['arch']>
 type Disk = VmSpec['disks'][number]

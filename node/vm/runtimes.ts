@@ -8,7 +8,6 @@
  *   a disc    with `isolation: vm`, its kernel (kernel-disc.ts)
  *   others    ext4, each at its `mount`
  */
-import type { VmSpec } from './spec.ts'
 
 export const QEMU = 'qemu'
 export const CONTAINER = 'container'
@@ -16,7 +15,7 @@ export const CONTAINER = 'container'
 export const IMAGE_SLOT = 0
 export const CHANGES_SLOT = 1
 
-export type Run = Pick<VmSpec, 'isolation' | 'runtime'>
+export type Run = { readonly isolation?: string | undefined; readonly runtime?: string | undefined }
 
 export const isContainer = ({ runtime }: Run): boolean => runtime === CONTAINER
 

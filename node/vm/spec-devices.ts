@@ -11,7 +11,7 @@ import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { pathInside } from './spec-container.ts'
-import { BUSES, CARD_MODELS } from './hardware.ts'
+import { BUSES, CARD_MODELS } from './spec-options.ts'
 
 export const plainName = z
   .string()

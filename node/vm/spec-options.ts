@@ -101,3 +101,6 @@ export type ValueOf<Option> = Option extends { readonly choices: readonly (infer
     : Option extends { readonly isSwitch: true }
       ? boolean
       : string
+
+export const BUSES = ['virtio', 'scsi', 'sata'] as const
+export const CARD_MODELS = ['virtio', 'e1000e'] as const

@@ -8,7 +8,7 @@
  * start a VM that has it (stored-spec.ts), so a site takes it only from a feature level on (spec-levels.ts).
  *
  * A list or a map is a row of `storedSpec` below instead, with a default or `optional()`, and has flags of its own
- * (node/cli/commands/vm-flags.ts). Checks that involve other keys go into `crossCheck`. A change counts from the guest's next start, unless
+ * (node/cli/commands/vm-flags.ts). Checks that involve other keys go into spec-checks.ts. A change counts from the guest's next start, unless
  * changed-spec.ts lists the key.
  * Never change the default of a released key: stored specs may omit it.
  */
@@ -23,22 +23,16 @@ import {
   USER_DATA_LENGTH_MAX,
   VM_DEVICES_MAX,
 } from '../../protocols/limits.ts'
-import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
-import { hostPort } from './forwards.ts'
-import { checkDisk, checkNic, disk, nic, plainName } from './spec-devices.ts'
+import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL } from './cpu-levels.ts'
+import { disk, nic, plainName } from './spec-devices.ts'
 import { SPEC_OPTIONS, type SpecOption, type ValueOf, wordsOf } from './spec-options.ts'
-import { withSizeAlias } from './spec-size.ts'
 import { protection } from './spec-protection.ts'
 import { health } from './spec-health.ts'
-import { whyUnreachable } from './health.ts'
-import { ownContradiction } from './placement-rules.ts'
 import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../protocols/networks.ts'
 import { QEMU } from './runtimes.ts'
 import { container } from './spec-container.ts'
-import { checkHardware, withImpliedFirmware } from './hardware.ts'
-import { checkRuntime, withChangesDisk } from './container-spec.ts'
-import { checkProgram, settings } from './program-spec.ts'
+import { settings } from './program-spec.ts'
 
 export const vmName = plainName
 
@@ -194,82 +188,8 @@ export const storedSpec = z.strictObject({
     ),
 })
 
-const crossChecks = (spec: Written, context: z.RefinementCtx): void =>
-  crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
+export type VmSpec = z.infer<typeof storedSpec>
 
-/** Reads specs from operators. */
-export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks), withImpliedFirmware)
-
-export type VmSpec = z.infer<typeof vmSpec>
-
+/** Without `machine` or `cpuModel` a new VM gets what the hosts of its site have (new-machine.ts). */
 export const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
-export type Written = z.infer<typeof unplaced>
-
-/** Reads the spec of a new VM. Without `machine` or `cpuModel` it gets what the hosts of its site have (new-machine.ts). */
-export const newSpec = withSizeAlias(
-  'memory',
-  unplaced.overwrite(withChangesDisk).superRefine(crossChecks),
-  withImpliedFirmware,
-)
-
-export type NewSpec = z.infer<typeof newSpec>
-
-/** Drives that the SATA controller of q35 has. */
-const DISCS_MAX = 6
-
-type Refuse = (path: (string | number)[], message: string) => void
-
-/** Checks that involve more than one key. The operator sees the first refusal. */
-function crossCheck(spec: Written, refuse: Refuse): void {
-  checkProgram(spec, refuse)
-  checkRuntime(spec, refuse)
-  for (const [index, each] of spec.disks.entries())
-    checkDisk(each, (path, message) => refuse(['disks', index, ...path], message))
-  for (const [index, { volume }] of spec.disks.entries())
-    if (volume !== undefined && spec.disks.findIndex((each) => each.volume === volume) < index)
-      refuse(['disks', index, 'volume'], `${volume} is listed twice`)
-  const slots = spec.disks.map(({ slot }) => slot)
-  const twice = slots.findIndex((slot, index) => slot !== undefined && slots.indexOf(slot) < index)
-  if (twice >= 0) refuse(['disks', twice, 'slot'], 'another disk has this slot')
-  if (spec.machine === 1 && slots.some((slot, index) => (slot ?? index) !== index))
-    refuse(['machine'], 'a disk in another slot than its position needs machine layout 2')
-  const discs = spec.disks.filter(({ media }) => media === 'cdrom')
-  const needs = discs.length > 0 ? 'a cdrom' : spec.boot === undefined ? undefined : 'boot'
-  if (spec.machine === 1 && needs !== undefined) refuse(['machine'], `${needs} needs machine layout 2`)
-  if (CPU_LEVELS.has(spec.cpuModel ?? '') && (spec.machine ?? Infinity) < LEVELS_SINCE_LAYOUT)
-    refuse(['cpuModel'], needsLayout(spec.cpuModel ?? ''))
-  if (discs.length > DISCS_MAX) refuse(['disks'], `a VM has at most ${DISCS_MAX} of media cdrom`)
-  checkHardware(spec, refuse)
-  const forwards = new Set<string>()
-  for (const [index, each] of spec.nics.entries()) {
-    for (const [place, text] of (each.forwards ?? []).entries()) {
-      const port = hostPort(text)
-      if (forwards.has(port)) refuse(['nics', index, 'forwards', place], `${port} is forwarded already`)
-      forwards.add(port)
-    }
-    const at = ['nics', index]
-    checkNic(each, (path, message) => refuse([...at, ...path], message))
-    if (each.network !== undefined && spec.nics.findIndex(({ network }) => network === each.network) < index)
-      refuse([...at, 'network'], `another card is on ${each.network} already`)
-    const first = spec.nics.findIndex(({ mac }) => mac !== undefined && mac === each.mac)
-    if (first >= 0 && first < index) refuse([...at, 'mac'], `nics[${first}] has this MAC address already`)
-  }
-  for (const [index, check] of (spec.health?.checks ?? []).entries()) {
-    const why = whyUnreachable(check, spec.nics)
-    if (why !== undefined) refuse(['health', 'checks', index], why)
-  }
-  for (const [index, other] of spec.dependsOn.entries()) {
-    if (other === spec.name) refuse(['dependsOn', index], 'a VM cannot depend on itself')
-    if (spec.dependsOn.indexOf(other) < index) refuse(['dependsOn', index], `${other} is listed twice`)
-  }
-  for (const key of ['userData', 'metaData', 'networkConfig'] as const) {
-    // The NoCloud seed is UTF-8, which cannot encode half of a surrogate pair: the guest would read another character.
-    if (spec.cloudInit?.[key]?.isWellFormed() === false)
-      refuse(['cloudInit', key], 'holds half of a character: \\uD800 to \\uDFFF come in pairs')
-  }
-  const contradiction = ownContradiction(spec)
-  if (contradiction !== undefined) refuse(['placement', contradiction.key], contradiction.why)
-  if (spec.failover === 'automatic' && spec.policy === 'pinned') {
-    refuse(['failover'], 'automatic failover would take the VM from its host, which policy pinned forbids')
-  }
-}
+export type NewSpec = z.infer<typeof unplaced>

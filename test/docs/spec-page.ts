@@ -1,5 +1,5 @@
 /** docs/VM-SPEC.md from the schema of VM specs. */
-import { vmSpec } from '../../node/vm/spec.ts'
+import { vmSpec } from '../../node/vm/spec-checks.ts'
 import { inline } from './source.ts'
 
 /** What of JSON Schema our schemas are made of. */

@@ -18,6 +18,8 @@ import { captureSoon, describePoint, fetchPoint, runJob } from '../points/point-
 import { checkedDisks } from './creation.ts'
 import { latestLayout } from './host-abilities.ts'
 import { reachableHosts } from './reachable-hosts.ts'
+import { sharesKernel } from '../../vm/runtimes.ts'
+import { withKernel } from '../../vm/kernel-disc.ts'
 
 /** As long as the command waits for the export of a disk. */
 const POINT_KEEP_MS = 24 * 3_600_000
@@ -73,7 +75,12 @@ export const VM_EXPORT = {
     const { agreement, config, ports, retention, rpc } = context
     const off = agreement.site.lacks(POINTS)
     if (off !== undefined) return done(failed(off))
-    const written = withoutDiskHistory(params.spec)
+    if (sharesKernel(params.spec)) {
+      const why =
+        'a host does not mount imported disks, so an exported container comes back only as a small VM'
+      return done(failed({ code: 'USAGE', why, next: 'add `isolation: vm` to the spec in its folder' }))
+    }
+    const written = withKernel(withoutDiskHistory(params.spec))
     const disks = checkedDisks(context, written).map(({ image, bytes }) => ({ image, bytes }))
     const spec = writeSpec(withMachine(written, reachableHosts(context), latestLayout(context)))
     storeBytes(ports, checkedVariables(params.variables), (stored) => {

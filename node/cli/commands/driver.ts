@@ -30,7 +30,7 @@ async function check(session: Session): Promise<number> {
   const [{ checkProgram }, { programAt }, { vmSpec }] = await Promise.all([
     import('../../drivers/program/check.ts'),
     import('../../drivers/program/calls.ts'),
-    import('../../vm/spec.ts'),
+    import('../../vm/spec-checks.ts'),
   ])
   const { data: spec, error } = vmSpec.safeParse({
     name: 'check',

@@ -5,7 +5,7 @@ import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
-import { BUSES } from '../../vm/hardware.ts'
+import { BUSES } from '../../vm/spec-options.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 
 /** `vm create` has it too. */

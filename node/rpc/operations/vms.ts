@@ -1,7 +1,7 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
 import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
-import { newSpec, vmSpec } from '../../vm/spec.ts'
+import { newSpec, vmSpec } from '../../vm/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../config/interface-name.ts'
 import {

@@ -5,7 +5,7 @@ import { choose, NO_IOMMU, UNPLUGGED } from '../../../node/drivers/qemu/devices/
 import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { applySite } from '../../../node/state/site-machine.ts'
 import { changeSpec } from '../../../node/vm/changed-spec.ts'
-import { vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'

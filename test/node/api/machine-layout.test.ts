@@ -6,7 +6,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../../node/placement/filters.ts'
 import { withMachine } from '../../../node/placement/new-machine.ts'
-import { newSpec } from '../../../node/vm/spec.ts'
+import { newSpec } from '../../../node/vm/spec-checks.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { Mesh } from '../mesh.ts'
 

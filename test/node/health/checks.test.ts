@@ -6,7 +6,7 @@ import { connectServer } from '../../../node/drivers/common/guest-server.ts'
 import { isCheck, nameOfCheck } from '../../../node/vm/check-text.ts'
 import { copiedSpec } from '../../../node/vm/copied-spec.ts'
 import { levelOfSpec } from '../../../node/vm/spec-levels.ts'
-import { vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import { PAIRS } from '../../../protocols/features.ts'
 
 const WEB = { name: 'web', disks: [{ image: 'base' }], nics: [{ kind: 'user', forwards: ['8080:80'] }] }

@@ -2,7 +2,8 @@ import test from 'ava'
 import { kernelImageOf, kernelIn } from '../../../node/drivers/qemu/small-vm/kernel-image.ts'
 import { compareSpecs } from '../../../node/vm/applied-spec.ts'
 import { keepingKernel, withKernel } from '../../../node/vm/kernel-disc.ts'
-import { type VmSpec, vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import type { VmSpec } from '../../../node/vm/spec.ts'
 
 const [IMAGE, CHANGES, DATA] = [{ image: 'app' }, { sizeMiB: 64 }, { sizeMiB: 16, mount: '/data' }]
 const KERNEL = { image: 'kernel-x86-64', media: 'cdrom' }

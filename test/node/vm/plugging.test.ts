@@ -2,7 +2,7 @@
 import test from 'ava'
 import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
 import { plugsFor } from '../../../node/vm/plugging.ts'
-import { vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
 
 const [system, disc, other] = ['a', 'b', 'c'].map((digit) => ({ image: digit.repeat(64), bytes: MIB }))
 const first = { slot: 0, image: 'system' }

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { stringify } from 'yaml'
 import { parseSpec } from '../../../node/vm/spec-text.ts'
-import { vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { fc, testProp } from '../../properties.ts'

@@ -2,7 +2,8 @@
 import test from 'ava'
 import { z } from 'zod'
 import { omitDefaults } from '../../../node/vm/defaults.ts'
-import { storedSpec, vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import { storedSpec } from '../../../node/vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../../node/vm/stored-spec.ts'
 
 const written = {

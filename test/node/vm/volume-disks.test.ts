@@ -4,7 +4,8 @@ import { volumeOf } from '../../../node/cli/commands/volume-flag.ts'
 import { changeDisks } from '../../../node/vm/changed-disks.ts'
 import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
 import { withMarks } from '../../../node/vm/mountable.ts'
-import { type VmSpec, vmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import type { VmSpec } from '../../../node/vm/spec.ts'
 import { type FreeVolume, withOwnVolumes } from '../../../node/vm/volume-disks.ts'
 
 const content = { image: 'a'.repeat(64), bytes: 8 * MIB }
