@@ -41,7 +41,7 @@ function stage(t: ExecutionContext) {
     type: async (peer: Peer, line: string) => must(await run(peer, line)).out,
     refusal: (peer: Peer, line: string) => run(peer, line).then(({ code, err }) => (code === 0 ? '' : err)),
     /** It sees the firmware in a mount namespace of its own. */
-    host(name: string, site: string, { firmware = 'ovmf', path = process.env['PATH'], env = '' } = {}) {
+    host: (name: string, site: string, { firmware = 'ovmf', path = process.env['PATH'], env = '' } = {}) => {
       const share = execFileSync(join(import.meta.dirname, '../guest/ovmf.sh'), [firmware], {
         encoding: 'utf8',
       }).trim()
