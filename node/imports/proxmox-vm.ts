@@ -18,13 +18,15 @@ export function proxmoxVm(text: string, devices?: Devices): ForeignVm {
   const cpu = config.parts('cpu', 'cputype').take('cputype')?.toLowerCase()
   const arch = archIn(config.take('arch'))
   const isWindows = config.take('ostype')?.startsWith('w') === true && arch === undefined
+  const bios = config.take('bios') ?? 'seabios'
+  if (bios !== 'seabios' && bios !== 'ovmf') refuse(`bios is "${bios}", and neither seabios nor ovmf`)
   vm.name = config.take('name') ?? /\b(vm-\d+)-disk/.exec(text)?.[1] ?? ''
   vm.keys = {
     arch,
     cpus: number('vcpus') ?? cpus,
     cpuModel: cpu === undefined || CPU_LEVELS.has(cpu) ? cpu : vm.leave('cpu', OWN_CPU),
     memoryMiB: numberIn('memory', config.parts('memory', 'current').take('current')) ?? 512,
-    firmware: config.take('bios') === 'ovmf' || arch ? 'uefi' : 'bios',
+    firmware: bios === 'ovmf' || arch ? 'uefi' : 'bios',
     os: isWindows ? 'windows' : undefined,
     uuid: config.parts('smbios1').take('uuid'),
     watchdog: config.take('watchdog') === undefined ? undefined : true,

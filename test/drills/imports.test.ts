@@ -193,9 +193,13 @@ drill('a full disk leaves nothing', async (t) => {
   t.is((await sites.machine('crane').sh(`ls -A ${file('small')}`)).out, '')
 })
 
-for (const signal of ['SIGINT', 'SIGKILL'] as const)
-  drill(`${signal} between two disks leaves nothing`, async (t) => {
-    const [before, name] = [await everything(), signal.toLowerCase()]
+for (const [victim, signal] of [
+  ['command', 'SIGINT'],
+  ['command', 'SIGKILL'],
+  ['peer', 'SIGKILL'],
+] as const)
+  drill(`${signal} for the ${victim} between two disks leaves nothing`, async (t) => {
+    const [before, name] = [await everything(), `${victim}-${signal.toLowerCase()}`]
     const disks = Array.from({ length: 12 }, (_, at) => `virtio${at}`)
     const input = Buffer.concat(
       vmaParts(disks.map((key) => `${key}: a\n`).join(''), Object.fromEntries(disks.map((key) => [key, A]))),
@@ -203,7 +207,8 @@ for (const signal of ['SIGINT', 'SIGKILL'] as const)
     let command: ChildProcess | undefined
     const ended = run(`vm import - ${name}`, { input, onStart: (child) => (command = child) }).catch(() => {})
     await until('its second image', async () => (await everything()).includes(`${name}-disk1`), SLOW_MS)
-    command?.kill(signal)
+    if (victim === 'command') command?.kill(signal)
+    else await sites.mesh.end(sites.peer('crane'), signal).then(() => sites.mesh.up(sites.peer('crane')))
     await ended
     const isIdle = async (): Promise<boolean> =>
       (await sites.mesh.ask<JobView[]>(sites.peer('crane'), 'job.list')).every(

@@ -7,6 +7,7 @@
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
 import { START_MS } from '../commands/job.ts'
+import { envelopeOf, Refused } from '../failures.ts'
 import { follow } from '../job-wait.ts'
 import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
@@ -43,23 +44,41 @@ export class NewImages {
       const { job } = await this.#session.get('image.import', { ...terms, name, path }, START_MS)
       this.#job = job
       this.#guard.write(`job cancel ${job}\nimage rm ${name} --yes\n`)
-      const end = await follow(this.#session, job, { needsCommand: true })
-      this.#job = undefined
-      if ('exit' in end) return end.exit
+      // A job that fails with its peer may have named its image.
       this.#names.push(name)
-      return 0
+      try {
+        const end = await follow(this.#session, job, { needsCommand: true })
+        this.#job = undefined
+        return 'exit' in end ? end.exit : 0
+      } catch (error) {
+        const envelope = envelopeOf(error, '')
+        // That image is another command's.
+        if (envelope.code === 'NAME_TAKEN') this.#names.pop()
+        throw envelope.next.includes(name)
+          ? new Refused({ ...envelope, next: 'the same command again' })
+          : error
+      }
     })
   }
 
   async end(isCreated: boolean): Promise<void> {
-    const session = this.#session
     // After a timeout it still runs.
     if (this.#job !== undefined)
-      await session.get('job.cancel', { name: this.#job }, START_MS).catch(() => {})
-    for (const name of isCreated ? [] : this.#names)
-      await session
-        .get('image.remove', { name }, START_MS)
-        .catch(() => session.warn([`an image is left: godwit image rm ${name}`]))
+      await this.#session.get('job.cancel', { name: this.#job }, START_MS).catch(() => {})
+    // Twice: a peer that has just restarted may lack a leader, or the newest name.
+    if (!isCreated) await this.#remove()
+    const left = isCreated ? [] : await this.#remove()
+    if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])
     await new Promise((done) => this.#guard.end('dismissed\n', () => done(undefined)))
+  }
+
+  /** @returns The names that it could not remove. */
+  async #remove(): Promise<string[]> {
+    const ends = await Promise.allSettled(
+      this.#names.map((name) => this.#session.get('image.remove', { name }, START_MS)),
+    )
+    return this.#names.filter(
+      (_, at) => ends[at]?.status === 'rejected' && envelopeOf(ends[at].reason, '').code !== 'NOT_FOUND',
+    )
   }
 }

@@ -23,5 +23,5 @@ export function withName(error: unknown, name: string): unknown {
   const message = envelope.message
     .replace(NO_NAME, () => `${name} cannot be imported: `)
     .replace('cut short', 'incomplete')
-  return new Refused({ ...envelope, message })
+  return new Refused({ ...envelope, message, details: { ...envelope.details, path: name } })
 }

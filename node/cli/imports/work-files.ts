@@ -1,5 +1,5 @@
 /** The temporary files of an import. They have no names, so they are gone when the command ends, however it does. */
-import { type FileHandle, open, readlink, statfs, unlink } from 'node:fs/promises'
+import { type FileHandle, open, readlink, realpath, statfs, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DISK_RESERVE_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { ByteStream, type Parts } from '../../../storage/files/byte-stream.ts'
@@ -25,7 +25,7 @@ export class WorkFiles {
   }
 
   async create(): Promise<WorkFile> {
-    const name = join(this.#folder, `godwit-import-${crypto.randomUUID()}`)
+    const name = join(await realpath(this.#folder), `godwit-import-${crypto.randomUUID()}`)
     const handle = await open(name, 'wx+', 0o600)
     await unlink(name)
     // Not process.pid: /proc may be that of an outer namespace.

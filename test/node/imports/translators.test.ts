@@ -50,6 +50,7 @@ test('a Proxmox VM keeps its hardware, and the rest is named without its values'
   t.like(spec.nics, [{ bridge: 'vmbr0', vlan: 20, mac: MAC, model: 'virtio' }, { model: 'e1000e' }])
   t.is(keysOf(left), '[before] scsi1 net1 cipassword hostpci0 net0.firewall')
   t.notRegex(JSON.stringify(left), /hunter2/)
+  t.throws(() => proxmoxVm('bios: uefi'), { message: /neither seabios nor ovmf/ })
 })
 
 test('a bridge is mapped with its VLANs, or one VLAN of it', (t) => {
