@@ -24,7 +24,7 @@ const CARRIED_CONFIG = /^(firmware|uuid|bootOptions\.efiSecureBootEnabled|(tools
 const ITEMS_MAX = 1_024
 
 /** A file of the package. One in chunks is stored as NAME.000000000 and so on. */
-export type Reference = { readonly bytes: number; readonly isChunked: boolean; readonly isPacked: boolean }
+type Reference = { readonly bytes: number; readonly isChunked: boolean; readonly isPacked: boolean }
 
 export type Ovf = { readonly vm: ForeignVm; readonly references: ReadonlyMap<string, Reference> }
 

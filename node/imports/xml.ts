@@ -1,4 +1,5 @@
 /** Reads XML into a tree whose names have no prefixes. A DOCTYPE is refused, so no entity is ever defined. */
+// oxlint-disable unicorn/prefer-add-event-listener -- the parser of sax is no EventTarget
 import sax from 'sax'
 import { lowerFirst } from '../base/text.ts'
 import { refuse } from './foreign-vm.ts'

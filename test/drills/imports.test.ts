@@ -85,7 +85,10 @@ test.before(async (t) => {
   mkdirSync(file('work'), { recursive: true })
   const share = String(sh(`sh ${import.meta.dirname}/../guest/ovmf.sh`)).trim()
   for (const { name } of sites.mesh.peers)
-    must(await sites.machine(name).sh(`mount -t overlay -o lowerdir=${share}:/usr/share share /usr/share`))
+    t.like(
+      await sites.machine(name).sh(`mount -t overlay -o lowerdir=${share}:/usr/share share /usr/share`),
+      { code: 0 },
+    )
   sh(`cat >a; cp ${share}/OVMF/OVMF_VARS_4M.ms.fd variables`, A)
   await sites.mesh.form(...sites.mesh.peers)
 })
@@ -184,10 +187,11 @@ drill('an OVA and an OVF come out byte for byte, unless they are damaged or host
 })
 
 drill('a full disk leaves nothing', async (t) => {
-  must(
+  t.like(
     await sites
       .machine('crane')
       .sh(`mkdir ${file('small')}; mount -t tmpfs -o size=2m small ${file('small')}`),
+    { code: 0 },
   )
   await refused(t, '- --work-dir @small', /is full[^]*--work-dir/, VMA)
   t.is((await sites.machine('crane').sh(`ls -A ${file('small')}`)).out, '')

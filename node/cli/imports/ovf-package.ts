@@ -140,12 +140,13 @@ async function checkSums(
 /** Some programs write a name as in a URL. */
 async function piecesOf(name: string, isChunked: boolean, find: Find): Promise<string[]> {
   const pieces: string[] = []
-  do {
+  for (;;) {
     const piece = isChunked ? `${name}.${String(pieces.length).padStart(9, '0')}` : name
     const path = (await find(piece)) ?? (await find(nameInside(unescape(piece))))
     if (path === undefined) break
     pieces.push(path)
-  } while (isChunked)
+    if (!isChunked) break
+  }
   return pieces
 }
 
