@@ -8,13 +8,16 @@ import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
 import { START_MS } from '../commands/job.ts'
 import { envelopeOf, Refused } from '../failures.ts'
-import { follow } from '../job-wait.ts'
+import { follow, LOOK_MS } from '../job-wait.ts'
 import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 
 /** Its lines hold only names of images and ids of jobs. */
 const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
 echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
+
+/** For a peer that was killed to come back. */
+const RESTART_MS = 60_000
 
 export class NewImages {
   readonly #session: Session
@@ -65,11 +68,17 @@ export class NewImages {
     // After a timeout it still runs.
     if (this.#job !== undefined)
       await this.#session.get('job.cancel', { name: this.#job }, START_MS).catch(() => {})
-    // Twice: a peer that has just restarted may lack a leader, or the newest name.
-    if (!isCreated) await this.#remove()
-    const left = isCreated ? [] : await this.#remove()
-    if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])
+    if (!isCreated) await this.#removeAll()
     await new Promise((done) => this.#guard.end('dismissed\n', () => done(undefined)))
+  }
+
+  async #removeAll(): Promise<void> {
+    const { io } = this.#session
+    const endMs = io.nowMs() + RESTART_MS
+    while ((await this.#remove()).length > 0 && io.nowMs() < endMs) await io.sleep(LOOK_MS)
+    // Once more: a peer that has just restarted may have lacked the newest name.
+    const left = await this.#remove()
+    if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])
   }
 
   /** @returns The names that it could not remove. */
