@@ -213,7 +213,8 @@ for (const [victim, signal] of [
     await until('its second image', async () => (await everything()).includes(`${name}-disk1`), SLOW_MS)
     if (victim === 'command') command?.kill(signal)
     else await sites.mesh.end(sites.peer('crane'), signal).then(() => sites.mesh.up(sites.peer('crane')))
-    await ended
+    // If the last job was done, the import goes on once its peer is back.
+    if ((await ended)?.code === 0 && victim === 'peer') return holds(t, name, { 'disk2.raw': A })
     const isIdle = async (): Promise<boolean> =>
       (await sites.mesh.ask<JobView[]>(sites.peer('crane'), 'job.list')).every(
         ({ state }) => state !== 'running',
