@@ -1,8 +1,10 @@
-#!/usr/bin/env node
+#!/usr/bin/env -S node --
 /**
  * The launcher. Godwit is TypeScript that Node runs by stripping types, from 24.12 on; `npm ci` brings such a Node
  * (node-linux-*), and this file hands over to it when the one that was typed is older. Packages (node/packaging/) contain
  * it, too. Plain JavaScript for Node 20, without packages.
+ *
+ * Node is always started with `--`. Without it Node takes the `--env-file` of `godwit run` for its own, and obeys that file's NODE_OPTIONS.
  *
  * `godwit sim mesh` and the like run a scenario of the simulator, which nothing in node/ may import: that is why they are told
  * apart here. `godwit sim run` and the like are commands as all others.
@@ -26,7 +28,7 @@ const SCENARIO =
  * code for functions that run now and then; those of a transfer are compiled by the optimising tiers all the same.
  * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
-const LEAN = ['--max-semi-space-size=2', '--no-sparkplug']
+const LEAN = ['--max-semi-space-size=2', '--no-sparkplug', '--no-maglev', '--heap-growing-percent=10']
 /** glibc gives each thread a heap of its own, and none uses what another has freed. A single one saves 7 to 15 MiB. */
 const ARENAS = 'MALLOC_ARENA_MAX'
 const isPeer = args.includes('up')
@@ -51,7 +53,14 @@ if (here.includes('/node_modules/') && existsSync(compiled)) {
 } else if (!recent(process.versions.node)) {
   handOver(bundledNode())
 } else if (isPeer && !(ARENAS in process.env && LEAN.every((flag) => process.execArgv.includes(flag)))) {
-  const argv = [process.execPath, ...process.execArgv, ...wanted, fileURLToPath(import.meta.url), ...args]
+  const argv = [
+    process.execPath,
+    ...process.execArgv,
+    ...wanted,
+    '--',
+    fileURLToPath(import.meta.url),
+    ...args,
+  ]
   process.execve(process.execPath, argv, env())
 } else {
   // Not for QEMU, whose threads allocate at the same time.
@@ -123,7 +132,7 @@ function bundledNode() {
 /** Runs the same command under `node` and ends as it ends. */
 function handOver(node) {
   const { spawn } = require('node:child_process')
-  const child = spawn(node, [...wanted, fileURLToPath(import.meta.url), ...args], {
+  const child = spawn(node, [...wanted, '--', fileURLToPath(import.meta.url), ...args], {
     stdio: 'inherit',
     env: env(),
   })

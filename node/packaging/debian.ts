@@ -100,7 +100,7 @@ function fill(root: string, arch: Arch): void {
   copy(join(node, 'LICENSE'), join(home, 'bin/LICENSE'), 0o644)
 
   const command = join(home, 'node/godwit.js')
-  writeFileSync(command, readFileSync(command, 'utf8').replace(/^#!.*/, `#!/${CURRENT}/bin/node`))
+  writeFileSync(command, readFileSync(command, 'utf8').replace(/^#!.*/, `#!/${CURRENT}/bin/node --`))
   chmodSync(command, 0o755)
   link(`/${CURRENT}/node/godwit.js`, join(root, 'usr/bin/godwit'))
   copy(join(DEBIAN, 'versions.sh'), join(home, 'versions.sh'), 0o755)
