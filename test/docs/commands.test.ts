@@ -223,7 +223,7 @@ async function perform({ page, text }: PageCommand): Promise<string | undefined>
   // Their fleet would be in the way of later pages. test/drills/files.test.ts runs them in a mesh of its own.
   if (/operations\/(files|fleets|rollouts|fleet-sites)\.md$/.test(page)) return undefined
   // They need a container and Debian's packages. test/drills/small-vm.test.ts and containers.test.ts run them.
-  if (page.endsWith('small-vms.md')) return undefined
+  if (/(containers|small-vms)\.md$/.test(page)) return undefined
   const command = withoutComment(text)
   const service = SERVICE.exec(command)?.groups
   if (service !== undefined) {
