@@ -12,7 +12,7 @@ import type { VmSpec } from '../vm/spec.ts'
  */
 export function forkedSpec(
   vm: VmId,
-  { devices: _, ...spec }: VmSpec,
+  { devices: _devices, ...spec }: VmSpec,
   name: string,
   names: readonly string[],
 ): VmSpec {

@@ -31,11 +31,11 @@ export const STEPS = {
   // ext4 frees the blocks of a terabyte in minutes.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
   // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, which name the cause.
-  'guests.start': ['the start of its QEMU', 'creates', 60_000],
+  'guests.start': ['the start of its guest', 'creates', 60_000],
   // On top of the time that the guest gets to shut down.
   'guests.powerOff': ['the shutdown of its guest', 'stops', 30_000],
   // The kernel takes seconds to free the memory of a large guest.
-  'guests.kill': ['the end of its QEMU', 'stops', 60_000],
+  'guests.kill': ['the end of its guest', 'stops', 60_000],
   // One command of QMP each, which waits for the guest's writes in progress. Less than the 30 s that `vm pause` waits.
   'guests.wake': ['the waking of its guest', 'creates', 25_000],
   'guests.pause': ['the pause of its guest', 'stops', 25_000],

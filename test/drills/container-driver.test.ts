@@ -232,11 +232,12 @@ test.serial('the end of a command is explained', async (t) => {
   await t.throwsAsync(host.start(await host.machine({ container: { command: ['absent'] } })), {
     message: /cannot start: exec: "absent": executable file not found/,
   })
+  await t.throwsAsync(host.start(await host.machine(running('exit 3'))), { message: /ended with status 3/ })
   for (const [line, end] of [
     ['true', /^shutdown$/],
-    ['exit 137', /^crashed its command ended with status 137$/],
+    ['sleep 2; exit 137', /^crashed its command ended with status 137$/],
     [
-      'exec dd if=/dev/zero of=/dev/null bs=200M count=1',
+      'sleep 2; exec dd if=/dev/zero of=/dev/null bs=200M count=1',
       /^crashed .*signal 9: it has run out of memory, with a limit of 64 MiB/,
     ],
   ] as const) {

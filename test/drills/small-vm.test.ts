@@ -70,7 +70,7 @@ test.serial(
       execFileSync('sh', ['-ec', line], { cwd: file(''), encoding: 'utf8', stdio: 'pipe' })
     // One partition, from the first MiB on.
     const table = Buffer.alloc(512)
-    table.write('83000000' + '00080000' + '00400000', 450, 'hex')
+    table.write(['83000000', '00080000', '00400000'].join(''), 450, 'hex')
     table.write('55aa', 510, 'hex')
     writeFileSync(file('old.raw'), table)
     sh(

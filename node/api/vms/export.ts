@@ -78,7 +78,7 @@ export const VM_EXPORT = {
     if (sharesKernel(params.spec)) {
       const why =
         'a host does not mount imported disks, so an exported container comes back only as a small VM'
-      return done(failed({ code: 'USAGE', why, next: 'add `isolation: vm` to the spec in its folder' }))
+      return done(failed({ code: 'USAGE', why }))
     }
     const written = withKernel(withoutDiskHistory(params.spec))
     const disks = checkedDisks(context, written).map(({ image, bytes }) => ({ image, bytes }))
@@ -155,6 +155,7 @@ function contentsOf(
 
 function checkedVariables(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'base64')
+  if (bytes.length === 0) return bytes
   try {
     zstdDecompressSync(bytes, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
     return bytes

@@ -92,8 +92,9 @@ function plugsOf(
       why: `${name} cannot get this while it runs: ${why}`,
       next: `without --now, then godwit vm restart ${name}`,
     })
+  if ('keys' in plugs && plugs.keys.length === 0) return plugs
+  if (ports.drivers.of(vm).plug === undefined)
+    return cannot('its runtime changes nothing before the next start')
   if ('why' in plugs) return cannot(plugs.why)
-  if (plugs.keys.length === 0) return plugs
-  if (ports.drivers.of(vm).plug === undefined) return cannot('its driver plugs nothing in')
   return vms.runs(vm) ? plugs : cannot('it is paused or asleep, and would not notice')
 }

@@ -57,6 +57,8 @@ async function specOf(session: Session): Promise<object> {
     usage('--image takes an image of the mesh', `godwit image import ${name} ${image}`)
   const size = session.text('diskSize')
   const cards = session.list('nic').join() === 'none' ? [] : (nicsOf(session) ?? [{ kind: 'user' } as const])
+  if (cards.length === 0 && session.list('forward').length > 0)
+    usage('--forward needs a card: leave out --nic none')
   return {
     ...(await commonKeys(session, withForwards(cards, session.list('forward')))),
     name,

@@ -28,6 +28,7 @@ import { JOB_TIMEOUT, START_MS } from './job.ts'
 import { withSlots } from './vm-disk-flags.ts'
 import { MACHINE_FLAGS } from './vm-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
+import { isContainer, sharesKernel } from '../../vm/runtimes.ts'
 
 const SPEC_FILE = 'vm.yaml'
 const VARIABLES_FILE = 'uefi-variables.fd'
@@ -205,12 +206,15 @@ async function importVm(session: Session): Promise<number> {
   for (const flag of ['map', 'mapBridge', 'disks', 'cpus', 'memory', 'project'])
     if (session.text(flag) ?? session.list(flag)[0])
       usage(`no flag changes the VM of a folder: edit its ${SPEC_FILE}`)
-  const spec = await specIn(session, folder)
+  const written = await specIn(session, folder)
+  const spec = sharesKernel(written) ? { ...written, isolation: 'vm' as const } : written
+  if (spec !== written) session.note(`${spec.name} gets isolation vm: a host does not mount imported disks`)
   const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false
   // All that can be refused is, before hours of reading.
   const files = await Promise.all(spec.disks.map(({ image }) => diskFile(folder, image)))
-  await session.get('vm.create', { spec: withoutImages(spec), start, dryRun: true })
+  // A container has no spec without its image.
+  if (!isContainer(spec)) await session.get('vm.create', { spec: withoutImages(spec), start, dryRun: true })
   const { site } = await session.get('status')
   if ((await session.get('vm.list')).some((vm) => vm.name === spec.name && vm.site === site))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
@@ -239,9 +243,9 @@ async function importVm(session: Session): Promise<number> {
     if (exit !== 0) return exit
   }
   const terms = { spec: { ...spec, disks }, start }
-  const answered = await (variables === undefined
+  const answered = await (variables === undefined && !isContainer(spec)
     ? session.ask('vm.create', terms, START_MS)
-    : session.ask('vm.import', { ...terms, variables }, START_MS))
+    : session.ask('vm.import', { ...terms, variables: variables ?? '' }, START_MS))
   if (start) await untilRunning(session, answered.value.id, spec.name, session.io.nowMs() + session.timeoutMs)
   await session.show('vm-placement', answered)
   return 0

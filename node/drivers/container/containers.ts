@@ -25,7 +25,7 @@ import type { Machine, MachineEvent, MachineUsage } from '../guests.ts'
 import { LOCK_SECONDS, READY_MS } from '../qemu/guest-start.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
 import { Container } from './container.ts'
-import { clearAway, type Host, startContainer } from './start.ts'
+import { clearAway, FAILED, type Host, startContainer } from './start.ts'
 
 type Terms = Host & {
   readonly folder: string
@@ -160,9 +160,6 @@ export class Containers {
 }
 
 type End = Pick<Extract<MachineEvent, { kind: 'exited' }>, 'detail' | 'why'>
-
-/** The status of supervisor.pl after a failure. */
-const FAILED = 3
 
 /** @param status There is none when the keeper was killed, or could not write it. */
 function endOf(status: number | undefined, lines: readonly string[], fault: string | undefined): End {

@@ -34,7 +34,11 @@ export async function settingsOf(
       },
     )
     const end = Buffer.alloc(SETTINGS_BYTES)
-    await content.read(content.bytes - SETTINGS_BYTES, end).finally(() => content.close())
+    try {
+      await content.read(content.bytes - SETTINGS_BYTES, end)
+    } finally {
+      await content.close()
+    }
     return decodeSettings(end) ?? Promise.reject(refusal)
   })
 }

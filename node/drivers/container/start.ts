@@ -30,6 +30,7 @@ import {
   type MachineRecord,
   newestEpoch,
   type Processes,
+  readExit,
   revokePermit,
   writeRecord,
 } from '../common/machine-folder.ts'
@@ -48,6 +49,10 @@ import { checkRoom } from './room.ts'
 
 /** e2fsck and resize2fs take minutes for a large volume, and should not be interrupted. */
 const START_MS = 1_800_000
+/** A command that fails this soon fails its start, so that the operator hears of a missing variable or a wrong argument. */
+const TRIAL_MS = 500
+/** The status of a supervisor that has failed. Its last line says why. */
+export const FAILED = 3
 /** Killed processes may have to free much memory. */
 const END_MS = 30_000
 /** What the host unmounts later must not stay mounted here. */
@@ -101,7 +106,8 @@ export async function startContainer(
     const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'unshare', args })
     const runs = (): boolean => existsSync(join(homeOf(processes), 'started'))
     const isOver = await poll(START_MS, async () => runs() || !(await isAlive(processes.guest)))
-    if (runs() || (await messages(folder)).includes('started')) return { record, processes }
+    const hasRun = runs() || (await messages(folder)).includes('started')
+    if (hasRun && !(await failsAtOnce(folder))) return { record, processes }
     await signalProcess(processes.guest, 'SIGKILL')
     throw await startFailure(
       folder,
@@ -112,6 +118,11 @@ export async function startContainer(
     if (await revokePermit(folder, LOCK_SECONDS)) await clearAway(folder, record)
     throw error
   }
+}
+
+async function failsAtOnce(folder: MachineFolder): Promise<boolean> {
+  await poll(TRIAL_MS, async () => (await readExit(folder)) !== undefined)
+  return (await readExit(folder)) === FAILED
 }
 
 async function checkStart({ disks, epoch, name, spec }: QemuMachine, folder: MachineFolder): Promise<void> {

@@ -22,7 +22,7 @@ import { programsOf } from '../common/tools.ts'
 import { mainProgram, SYSTEMS } from './architectures.ts'
 import { tpmStarter } from './tpm.ts'
 import { archOf } from '../../vm/hardware.ts'
-import type { Passed } from './devices/on-demand.ts'
+import type { Passed } from './devices/terms.ts'
 
 const VHOST = '/dev/vhost-net'
 /** The number of the system call, by Node's name of the architecture. */

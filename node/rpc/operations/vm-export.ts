@@ -39,7 +39,7 @@ export const VM_EXPORT = {
       variables: z
         .base64()
         .max(2 * UEFI_VARIABLES_BYTES_MAX)
-        .describe('compressed with zstd'),
+        .describe('compressed with zstd; empty for none'),
     }),
     answer: VMS['vm.create'].answer,
     kind: 'vm-placement',

@@ -37,7 +37,7 @@ function shops(peers: number, ...withPrinter: string[]) {
       why(mesh.answer('aa-1', method, OPERATIONS[method].params.parse(params) as object)),
     holders: () =>
       mesh.value<Answer<'device.list'>>('bb-1', 'device.list', {}).devices.map(({ holder }) => holder),
-    does(method: Method, params: object): void {
+    does: (method: Method, params: object): void => {
       mesh.value('aa-1', method, OPERATIONS[method].params.parse(params) as object)
       mesh.run(6_000)
     },

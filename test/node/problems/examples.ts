@@ -73,7 +73,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     vmWith({ health: { state: 'unhealthy', why: 'command 1: exit status 1', restarts: 1 } }),
   ),
   'slow-vm': known(
-    vmWith({ state: 'starting', slow: true, why: 'the start of its QEMU has taken more than 30 s' }),
+    vmWith({ state: 'starting', slow: true, why: 'the start of its guest has taken more than 30 s' }),
   ),
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),

@@ -91,11 +91,11 @@ test('a start that hangs is a problem at every site, fails in time, and leaves n
   const problems = (at: string): ProblemView[] => mesh.value(at, 'problems', {})
   for (const at of ['aa-1', 'aa-2'])
     t.like(problems(at), [
-      { title: 'web at aa stays starting', text: 'The start of its QEMU has taken more than 30 s.' },
+      { title: 'web at aa stays starting', text: 'The start of its guest has taken more than 30 s.' },
     ])
   t.like(problems('bb-1'), [{ kind: 'slow-vm', next: ['godwit', 'vm', 'show', 'aa/web'] }])
   mesh.run(11_000)
-  t.regex(JSON.stringify(started), /HYPERVISOR.*the start of its QEMU hangs/)
+  t.regex(JSON.stringify(started), /HYPERVISOR.*the start of its guest hangs/)
 
   const stopped = mesh.ask('aa-1', 'vm.stop', { name: 'web', kill: true })
   mesh.run(70_000)

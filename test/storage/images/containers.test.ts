@@ -20,10 +20,11 @@ function faultOf(archive: string): string | undefined {
   const check = new EntryCheck()
   for (const word of archive.split(' ')) {
     const [name = '', sign = ' ', link = ''] = word.split(/([=>#])/)
-    const why =
-      word === '|'
-        ? void check.beginLayer()
-        : check.fault({ name, link, device: link, type: String(' =>#'.indexOf(sign)), bytes: 0 })
+    if (word === '|') {
+      check.beginLayer()
+      continue
+    }
+    const why = check.fault({ name, link, device: link, type: String(' =>#'.indexOf(sign)), bytes: 0 })
     if (why !== undefined) return why
   }
   return undefined

@@ -9,7 +9,7 @@ import { z } from 'zod'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import type { Qmp } from '../qmp.ts'
 import type { PciFunction, UsbDevice } from './choice.ts'
-import type { Passed } from './on-demand.ts'
+import type { Passed } from './terms.ts'
 
 /** Above those of the layouts' ports. */
 const FIRST_CHASSIS = 128

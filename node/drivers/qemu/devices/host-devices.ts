@@ -23,7 +23,7 @@ import { idle, turns } from '../../common/waits.ts'
 import { returnPci, returnUsb, takePci, VFIO } from './binding.ts'
 import { type Choice, choose, type Hardware, isPci, namesOfUsb, type PciFunction } from './choice.ts'
 import { passedFor, pluggedAt, plugUsb } from './guest-side.ts'
-import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './on-demand.ts'
+import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
 import { driverOf, namesIn, readPci, readUsb, textOf, whyNeeded } from './sysfs.ts'
 
 /** A printer takes about as long to start. */

@@ -1,29 +1,10 @@
 /** The named devices of this host as the hypervisor uses them. A host that has none does not load their code (host-devices.ts). */
 import { existsSync } from 'node:fs'
 import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
-import type { NamedDevices } from '../../../config/device-address.ts'
-import type { MachineFolder, MachineRecord } from '../../common/machine-folder.ts'
+import type { MachineFolder } from '../../common/machine-folder.ts'
 import type { QemuMachine } from '../machine.ts'
-import type { Qmp } from '../qmp.ts'
+import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
 import type { HostDevices } from './host-devices.ts'
-
-export const CLAIM_FILE = 'devices.json'
-
-/** Arguments of QEMU, what runs before it as root, and the files in /dev that it opens. */
-export type Passed = Readonly<Record<'args' | 'launcher' | 'nodes', readonly string[]>>
-
-export type Running = {
-  readonly folder: MachineFolder
-  readonly record: MachineRecord
-  readonly process: { readonly qmp: Qmp | undefined }
-}
-
-export type DeviceOptions = {
-  readonly named: NamedDevices
-  /** Contains the machine folders. */
-  readonly root: string
-  readonly note: (text: string) => void
-}
 
 export function devicesOnDemand(options: DeviceOptions) {
   let devices: HostDevices | undefined

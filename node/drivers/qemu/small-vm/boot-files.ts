@@ -78,7 +78,11 @@ const readerOf =
     const inUse = () => qemuFailure(name, `another process writes to disk ${slot}`)
     const terms = { args: [], contexts: [ALLOCATION], place: folder.path, inUse }
     const disk = await openOverlay({ path, bytes, socket: served?.socket }, terms)
-    return use(disk).finally(() => disk.close())
+    try {
+      return await use(disk)
+    } finally {
+      await disk.close()
+    }
   }
 
 async function settingsIn(image: NbdExport): Promise<ContainerSettings | undefined> {
