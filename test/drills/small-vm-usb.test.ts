@@ -1,6 +1,7 @@
 /** The inside of a container's small VM with an emulated USB device. devices.test.ts has the host's side. It needs Debian's packages. */
 import { execFileSync } from 'node:child_process'
-import { mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
@@ -18,7 +19,7 @@ const PRINT =
 
 test('a container without root writes to a serial printer', async (t) => {
   t.timeout(TEST_MS)
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'godwit-usb-'))
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-usb-'))
   const file = (name: string): string => join(folder.path, name)
   const { initrd, kernel } = await debianKernel('x86-64', folder.path, true)
   const spec = vmSpec.parse({

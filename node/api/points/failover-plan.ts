@@ -72,7 +72,9 @@ export const FAILOVER_PLAN = {
       }
       chooseHost(context, request, hosts, given, (placed) => {
         if (placed.ok) return done(ok({ host: placed.host }))
-        const next = `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
+        const next = request.devices
+          ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
+          : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
         done(
           failed(
             sleeperFor(context, request, hosts, given) ?? {
