@@ -19,6 +19,8 @@ import { openRegistry } from '../lab/registry.ts'
 const TEST_MS = 900_000
 /** Between two rows, and between two attempts to connect. */
 const PAUSE_MS = { row: 50, connection: 1_000 }
+/** Without it a client whose server has died before it answered waits for two hours. */
+const KEEPALIVE = 'keepalives_idle=5 keepalives_interval=5 keepalives_count=100'
 
 /** Inserts numbered rows, and connects again when it must. */
 class Writer {
@@ -29,7 +31,7 @@ class Writer {
 
   async run({ prefix }: Machine, address: string): Promise<void> {
     for (let number = 1; !this.#isClosed; number++) {
-      const client = (this.#client = new Client(prefix, address))
+      const client = (this.#client = new Client(prefix, address, KEEPALIVE))
       this.connections++
       await client.ask('create table if not exists sales (number int primary key); select 1')
       while ((await client.ask(`insert into sales values (${number}) returning number`)) !== undefined) {

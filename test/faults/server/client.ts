@@ -15,8 +15,8 @@ export class Client {
   #longestMs = 0
   #turn: Promise<unknown> = Promise.resolve()
 
-  /** @param prefix Runs a command in the client's network. */
-  constructor(prefix: readonly string[], address: string) {
+  /** @param prefix Runs a command in the client's network. @param settings Of the connection, as psql takes them. */
+  constructor(prefix: readonly string[], address: string, ...settings: string[]) {
     const [program, ...args] = [
       ...prefix,
       'psql',
@@ -27,6 +27,7 @@ export class Client {
       address,
       '-U',
       'postgres',
+      ...settings,
     ]
     this.#psql = spawn(program, args, { env: { ...process.env, PGCONNECT_TIMEOUT: '20' } })
     let said = ''
