@@ -22,7 +22,7 @@ import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, type FleetKeys, fleetKeys, msOf, outcomeOf } from './template.ts'
 import { withKernel } from '../vm/kernel-disc.ts'
 import { DISKS_MAX } from '../../protocols/limits.ts'
-import { withMarks, withImageArch, isSystemContainer, type Origins } from '../vm/mountable.ts'
+import { withMarks, withImageKeys } from '../vm/mountable.ts'
 import { isContainer, isOfProgram, IMAGE_SLOT, CHANGES_SLOT } from '../vm/runtimes.ts'
 import { lacksChangesDisk } from '../vm/container-spec.ts'
 
@@ -48,7 +48,7 @@ export function termsOf(
   if (missing !== undefined) return failed({ code: 'NOT_FOUND', what: 'image', name: missing })
   const imageOf = (name: string): FleetImage => revision.images[name] as FleetImage
   const origins = { containerIn: (name: string) => imageOf(name).container }
-  const marked = withMarks(withImageArch(named, origins), origins)
+  const marked = withMarks(withImageKeys(named, origins), origins)
   if (!marked.ok) return marked
   const disks = marked.value.disks.map((disk) =>
     disk.image === undefined ? disk : { ...disk, image: imageOf(disk.image).image },
@@ -66,7 +66,7 @@ export function termsOf(
     userDataDigest,
     spec: sealedSpec(spec, row.sealed),
     images: imageNamesIn(named).map(imageOf),
-    replace: systemSlots(vm.disks, named, origins),
+    replace: systemSlots(vm.disks, spec),
     locked: locked.map((key) => (key === 'memory' ? 'memoryMiB' : key)),
     count: {
       min: count.min,
@@ -83,11 +83,11 @@ export function termsOf(
 }
 
 /** A container's changes go with its image. Those of a system container are its data, unless the template says otherwise. */
-function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec, origins: Origins): number[] {
+function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec): number[] {
   const slots = written.flatMap(({ replace }, slot) => (replace === true ? [slot] : []))
   if (!isContainer(spec)) return slots
   const added = lacksChangesDisk(written) ? 1 : 0
-  const isReplaced = written[0]?.replace ?? !isSystemContainer(spec, origins)
+  const isReplaced = written[0]?.replace ?? spec.container?.system !== true
   return [
     ...(isReplaced ? [IMAGE_SLOT, CHANGES_SLOT] : []),
     ...slots.map((slot) => slot + added).filter((slot) => slot > CHANGES_SLOT),

@@ -48,7 +48,10 @@ export function compareSpecs(
   site: string | undefined,
   overwrites: boolean,
 ): { keys: Differing[]; applied: Applied } {
-  const live = { ...shown, machine: shown.machine ?? 1 }
+  // The site takes `system` from the image.
+  const { system: _system, ...others } = shown.container ?? {}
+  const container = shown.container && file.container?.system === undefined ? others : shown.container
+  const live = { ...shown, container, machine: shown.machine ?? 1 }
   const applied = appliedOf(file, site)
   const keys = KEYS.flatMap((key): Differing[] => {
     const [present, wanted] = [short(live[key]), short(file[key])]

@@ -66,6 +66,8 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
     const { machine, ...rest } = parsed.value
     const fixed = FIXED.find((key) => !isDeepStrictEqual(rest[key], spec[key]))
     if (fixed !== undefined) return unchangeable(fixed)
+    // It came from the image, so a list of the other keys does not take it away.
+    if (spec.container?.system) rest.container = { ...rest.container, system: rest.container?.system ?? true }
     // Without the key the VM can move to a site of an older version again.
     if (isEmpty(rest.placement)) delete rest.placement
     // A spec of a new VM may name a level without a layout; here that is layout 1.

@@ -76,7 +76,7 @@ function whyNotDisk(
       ? 'the first disk of a container has only `image`; the second, for its changes, may have a size'
       : undefined
   if (slot === CHANGES_SLOT)
-    return (image ?? mount ?? volume ?? readOnly) === undefined
+    return (mount ?? volume ?? readOnly) === undefined
       ? undefined
       : 'the second disk of a container takes its changes, and has only a size'
   if (mount === undefined)

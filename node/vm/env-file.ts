@@ -27,7 +27,8 @@ export function filledLines(
   text: string,
   fill: (line: string) => string,
 ): { text: string } | { why: string } {
-  const lines = linesOf(text).map((line) => fill(line))
+  // A secret from a file usually ends with one.
+  const lines = linesOf(text).map((line) => fill(line).replace(/\r?\n$/, ''))
   const at = lines.findIndex((line) => /[\r\n\0]/.test(line))
   return at < 0
     ? { text: lines.join('\n') }

@@ -64,6 +64,11 @@ function whyNotImage(
   origins: Origins,
 ): { why: string; next: string } | undefined {
   const { image, slot } = disk
+  if (disk.media === 'cdrom' && sharesKernel(spec))
+    return {
+      why: 'only a small VM has a disc, its kernel, and it stays a small VM: a host does not mount what another kernel has written',
+      next: `godwit vm show ${spec.name}`,
+    }
   if (image === undefined || slot !== IMAGE_SLOT || earlier(disk, origins) !== undefined) return undefined
   const [found, { arch = 'x86-64', name }] = [origins.containerIn(image), spec]
   if (!isContainer(spec))
@@ -75,24 +80,27 @@ function whyNotImage(
       why: `${image} is the image of a disk, not of a container`,
       next: `godwit vm create ${name} --image ${image}`,
     }
-  if (origins.before !== undefined && isSystemContainer(spec, origins))
+  if (origins.before?.container?.system === true)
     return {
       why: 'a system container keeps its data among its files, so it cannot get another image',
       next: `update it from inside: godwit vm exec ${name}`,
+    }
+  if (found.system && spec.container?.system === undefined)
+    return {
+      why: `${image} is a whole system, and ${name} runs one command`,
+      next: `godwit run NAME --image ${image}`,
     }
   return found.arch === arch
     ? undefined
     : { why: `image ${image} is for ${found.arch}, and ${name} for ${arch}`, next: 'godwit image list' }
 }
 
-export function isSystemContainer({ container, disks: [first] }: NewSpec, origins: Origins): boolean {
-  return container?.system ?? origins.containerIn(first?.image ?? '')?.system === true
-}
-
-/** A new container that names no architecture has that of its image. */
-export function withImageArch<S extends NewSpec>(spec: S, origins: Origins): S {
-  const image = isContainer(spec) && spec.arch === undefined ? spec.disks[0]?.image : undefined
-  return image !== undefined && origins.containerIn(image)?.arch === 'arm64'
-    ? { ...spec, arch: 'arm64' }
-    : spec
+/** A new container has the architecture and the kind of its image, unless it names them. The catalog may lose the image later. */
+export function withImageKeys<S extends NewSpec>(spec: S, origins: Origins): S {
+  const found = isContainer(spec) ? origins.containerIn(spec.disks[0]?.image ?? '') : undefined
+  return {
+    ...spec,
+    ...(found?.arch === 'arm64' && { arch: found.arch }),
+    ...(found?.system && { container: { system: true, ...spec.container } }),
+  }
 }

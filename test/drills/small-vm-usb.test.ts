@@ -19,7 +19,8 @@ const PRINT =
 
 test('a container without root writes to a serial printer', async (t) => {
   t.timeout(TEST_MS)
-  await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-usb-'))
+  const folder = await mkdtempDisposable(join(tmpdir(), 'godwit-usb-'))
+  t.teardown(() => folder.remove())
   const file = (name: string): string => join(folder.path, name)
   const { initrd, kernel } = await debianKernel('x86-64', folder.path, true)
   const spec = vmSpec.parse({

@@ -38,9 +38,11 @@ import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
-import { type Origins, withImageArch, withMarks } from '../../vm/mountable.ts'
+import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
 import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
 import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
+import { allVersions } from '../../images/versions.ts'
+import { nameTaken } from '../../state/site-commands/checks.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -116,11 +118,12 @@ export function createNew(
     foreign.find((each) => each.name === name) ?? imageNamed(state.images, name)
   const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
   const origins = { ...originsIn(state.images, foreign), volume }
-  const spec = must(withMarks(withKernel(withImageArch(plain, origins)), origins))
+  const spec = must(withMarks(withKernel(withImageKeys(plain, origins)), origins))
   const required = host === undefined ? {} : { required: hostOfSite(context, host) }
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
   const refused =
+    (spec.disks.some((disk) => disk.volume) ? nameTaken(state, id ?? '', spec.name) : undefined) ??
     whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }) ??
     whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ??
     whyNotAutomatic(state, spec)
@@ -227,12 +230,20 @@ function hostOfSite(context: Context, typed: string): PeerId {
   return refuse({ code: 'USAGE', why, next: 'godwit peer list' })
 }
 
+/** As much of an id as `image list` shows. */
+const LISTED_ID_LENGTH = 12
+
 const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
 
 /** @throws GodwitError NOT_FOUND */
-export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: string): SiteImage =>
-  (Object.hasOwn(images, name) ? images[name] : Object.values(images).find(({ image }) => image === name)) ??
-  refuse({ code: 'NOT_FOUND', what: 'image', name, ...kernelAdvice(name) })
+export function imageNamed(images: Readonly<Record<string, SiteImage>>, name: string): SiteImage {
+  const all = allVersions(images)
+  return (
+    all.find((each) => each.name === name) ??
+    all.find(({ image }) => name.length >= LISTED_ID_LENGTH && image.startsWith(name)) ??
+    refuse({ code: 'NOT_FOUND', what: 'image', name, ...kernelAdvice(name) })
+  )
+}
 
 /** The function throws a GodwitError for one that went with its host. */
 export const freeVolumeIn =

@@ -27,6 +27,7 @@ import type { Nic } from './nic-flag.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../queue.ts'
 import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -151,7 +152,9 @@ export async function sendChanges(
 ): Promise<number> {
   const dryRun = session.has('dryRun')
   const changed = await withImages(session, params.changes, (changes) =>
-    session.ask('vm.set', { ...params, changes, dryRun, ...(session.has('now') && { ifPluggable: true }) }),
+    session
+      .ask('vm.set', { ...params, changes, dryRun, ...(session.has('now') && { ifPluggable: true }) })
+      .catch((error: unknown) => unlessPullable(session, params.name, error)),
   )
   if (typeof changed === 'number') return changed
   const answered = session.has('now') && !dryRun ? await plugged(session, changed, params.changes) : changed
@@ -183,6 +186,19 @@ export async function sendChanges(
     await untilCopied(session, answered.value.id)
   await session.show('vm-changed', answered)
   return 0
+}
+
+/** A pull names an image at this site, which is no help to a VM of another. */
+async function unlessPullable(session: Session, name: string, error: unknown): Promise<never> {
+  const failure = failureOf(error)
+  if (failure.code !== 'NOT_FOUND' || failure.what !== 'image') throw error
+  const { site } = (await session.get('vm.show', { name })).vm
+  if (site === (await session.get('status')).site) throw error
+  throw new GodwitError({
+    ...failure,
+    what: `image of site ${site}`,
+    check: `godwit image pull ${failure.name}, on a peer of ${site}`,
+  })
 }
 
 /** The host waits a minute for a recovery point in progress. */

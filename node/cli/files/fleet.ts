@@ -130,6 +130,7 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const sites = await sealedRows(world, written)
   if (
     current === undefined &&
+    written.sites[0]?.rendered.vm.runtime === undefined &&
     written.sites[0]?.rendered.vm.disks.every(({ replace }) => replace === undefined)
   )
     notes.push('no disk has `replace: true`, so these VMs can never get another image')

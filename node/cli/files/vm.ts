@@ -245,7 +245,9 @@ async function update(
     read: [vm.id, vm.site, live, isStopped],
     notes,
     differences: [
-      ...differing.flatMap(({ key, kind }) => differences(live[key], spec[key], key, kind)),
+      ...differing.flatMap(({ key, kind }) =>
+        differences(live[key], key === 'disks' ? withSizesOf(live, spec) : spec[key], key, kind),
+      ),
       ...differences(vm.site, site ?? vm.site, 'site', 'drift'),
       ...(isStopped ? differences('stopped', 'running', 'state', 'drift') : []),
     ],
@@ -262,6 +264,13 @@ async function update(
     )
   return { ...found, apply: () => session.get('vm.set', order, ANSWER_MS) }
 }
+
+/** A volume keeps its size where the file names none. */
+const withSizesOf = (live: NewSpec, { disks }: NewSpec): NewSpec['disks'] =>
+  disks.map((disk) => ({
+    sizeMiB: live.disks.find(({ volume }) => volume && volume === disk.volume)?.sizeMiB,
+    ...disk,
+  }))
 
 /** @returns Notes. */
 async function compareCloudInit(

@@ -9,6 +9,8 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { publish } from '../fleets/publish.ts'
 import { Mesh } from '../mesh.ts'
+import { withImageKeys } from '../../../node/vm/mountable.ts'
+import { compareSpecs } from '../../../node/vm/applied-spec.ts'
 
 const DATA = { volume: 'data', mount: '/data', sizeMiB: 1 }
 const disksWith = (image: string, ...more: object[]) => [{ image }, { sizeMiB: 1 }, ...more]
@@ -88,6 +90,7 @@ test('a value in a list of variables stays one value', (t) => {
   t.is(envFileFault('A=b\nhunter2'), 'line 2 is not NAME=value')
   const filled = (value: string) => fillSecrets('A=${secret.a}\n', new Map([['a', value]]))
   t.deepEqual(filled('"$x'), { text: 'A="$x\n' })
+  t.deepEqual(filled('x\n'), { text: 'A=x\n' })
   t.true('why' in filled('x\nB=y'))
 })
 
@@ -122,6 +125,26 @@ test('a new image discards the other changes once, after a snapshot', (t) => {
     points.map(({ point }) => point.description),
     ['before its new image'],
   )
+})
+
+test('an older version of an image is the way back, and a system container keeps its image', (t) => {
+  const mesh = new Sites()
+  mesh.start({ disks: disksWith('two') })
+  mesh.value('aa-1', 'image.import', {
+    name: 'one',
+    path: 'next.raw',
+    format: 'auto',
+    container: {},
+    replace: true,
+  })
+  mesh.run(2_000)
+  t.is(why(mesh.set({ disks: disksWith('one~1'), container: { system: true } })), '')
+  t.regex(why(mesh.set({ disks: disksWith('two'), container: null })), /system container keeps/)
+  const origins = { containerIn: () => ({ arch: 'arm64', system: true }) as const }
+  const file = newSpec.parse(APP)
+  const stored = { ...withImageKeys(file, origins), cpuModel: 'max' }
+  t.like(stored, { arch: 'arm64', container: { system: true } })
+  t.deepEqual(compareSpecs(stored, file, undefined, false).keys, [])
 })
 
 test('no host mounts a disk from outside, or one that a VM has held', (t) => {
