@@ -25,7 +25,8 @@ const SCENARIO =
 
 /**
  * The first saves an idle peer 40 MiB: Node lets the space for young objects grow to 128 MiB. The second saves 5 MiB of machine
- * code for functions that run now and then; those of a transfer are compiled by the optimising tiers all the same.
+ * code for functions that run now and then; those of a transfer are compiled by the optimising tier all the same. The last two save 7 MiB: the middle
+ * tier with its code, and garbage that an idle peer would collect only after many minutes.
  * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
 const LEAN = ['--max-semi-space-size=2', '--no-sparkplug', '--no-maglev', '--heap-growing-percent=10']

@@ -9,6 +9,7 @@ import { type Ran, until } from '../e2e/support.ts'
 import { busyboxImage, systemRoot } from '../lab/container-images.ts'
 import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
 import { allowingBridges } from '../faults/server/scene.ts'
+import { useOwnGroups } from '../lab/control-groups.ts'
 
 const SMALL = '--isolation vm --memory 192MiB'
 /** Several boots under TCG. */
@@ -42,6 +43,7 @@ async function importNewerKernel(): Promise<void> {
 
 test.before(async (t) => {
   t.timeout(TEST_MS)
+  useOwnGroups()
   sites = await openSites({ hosts: { hill: [] }, forms: false })
   const tower = sites.machine('tower')
   await once(
@@ -233,3 +235,14 @@ test.serial(
     )
   },
 )
+
+test.serial('an exported container comes back as a small VM, with its files', async (t) => {
+  t.timeout(TEST_MS)
+  await typed('run app --image box --memory 192MiB --disk-size 64MiB')
+  await inApp('echo kept >/note')
+  await typed(`vm export app ${file('exported')}`)
+  await typed('vm delete app --yes')
+  await typed(`vm import ${file('exported')}`)
+  t.regex(await typed('vm list'), /container\/vm/)
+  t.is(await inApp('cat /note'), 'kept')
+})

@@ -66,6 +66,8 @@ sub mount_ext4 {
   my ($blocks, $shift, $magic, $state, $label, $high, $errors) = unpack '@4 V @24 V @56 v v @120 Z16 @336 V @404 V', bytes_at($slot, 1024, 1024);
   if ($magic != 0xef53) {
     -e $mark || is_blank($slot) or die "disk $slot has data but no ext4, and is left as it is: restore a snapshot, or repair it in a VM\n";
+    # A smaller one would get no journal.
+    sysseek($devices[$slot], 0, 2) >= 8 * $MIB or die "disk $slot needs at least 8 MiB: grow it with --disk-size\n";
     put($mark, ''), sync_to('fsync', $mark);
     run(qw(mke2fs -q -F -t ext4 -m 0 -b 4096 -E), 'nodiscard,lazy_itable_init=1,lazy_journal_init=1', '-L', $label = $LABEL, $device);
   } else {

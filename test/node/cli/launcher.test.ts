@@ -31,6 +31,15 @@ function run(
   })
 }
 
+test("Node does not read a container's --env-file", async (t) => {
+  const file = join(folder, 'app.env')
+  writeFileSync(file, 'NODE_OPTIONS=--require /absent.js\n')
+  const error = await new Promise((resolve) =>
+    execFile(LAUNCHER, ['run', '--env-file', file, '--help'], resolve),
+  )
+  t.is(error, null)
+})
+
 test('version, and help for every command', async (t) => {
   const about = JSON.parse(readFileSync(join(import.meta.dirname, '../../../package.json'), 'utf8')) as {
     version: string
