@@ -221,8 +221,9 @@ test.serial(
         memory: '192MiB',
         disks: [{ image: 'box' }, ...more],
       }
-      await apply({ fleet: 'app', sites: 'shops.csv', vm, update: { checks: ['true'], bake: '1s' } })
+      await apply({ fleet: 'app', sites: 'shops.csv', vm, update: { bake: '1s' } })
       await until('the rollout', async () => !(await typed('fleet history app')).includes('candidate'))
+      t.regex(await typed('vm logs app'), /started\n$/)
     }
     await revise()
     await importNewerKernel()

@@ -6,7 +6,8 @@ import { until } from '../../base/tasks.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { tryChecks } from '../../guest-access/checks.ts'
+import { tryAgent, tryChecks } from '../../guest-access/checks.ts'
+import { isSmallVm } from '../../vm/runtimes.ts'
 
 type Work = { readonly subject: string; outcome?: Outcome<DiskState>; endedMs?: number; end?: () => void }
 
@@ -73,15 +74,17 @@ export const FLEET_HOST_WORK = {
       return answer(grant.wanted === 'stopped' ? 'its guest has shut itself down' : undefined)
     const spec = specOf({ spec: vms.startedSpec(id) ?? grant.spec })
     const checks = [...new Set([...params.checks, ...(specOf(grant).health?.checks ?? [])])]
-    tryChecks(
+    const [access, guest] = [
       { clock: ports.clock, guests: ports.guestAccess.guests },
       { id, name: grant.name, spec },
-      checks,
-      (results) => {
-        const at = results.findIndex((why) => why !== '')
-        answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
-      },
-    )
+    ]
+    // Its agent starts with the container's command. Else the time to bake could pass during the boot.
+    if (checks.length === 0 && isSmallVm(spec))
+      return tryAgent(access, guest, (answers) => answer(answers ? '' : 'its command has not started'))
+    tryChecks(access, guest, checks, (results) => {
+      const at = results.findIndex((why) => why !== '')
+      answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
+    })
   },
 } satisfies Handlers
 
