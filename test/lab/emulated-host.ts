@@ -21,8 +21,9 @@ const COMPILED = 'node_modules/.cache/godwit'
 const STEP_MS = 900_000
 /** Each question costs the machine a tenth of a second. */
 const POLL_MS = 2_000
-/** The timer check fails on a busy host. */
-const KERNEL = 'console=ttyS0 quiet rw intel_iommu=on mitigations=off no_timer_check cryptomgr.notests'
+/** The timer check fails on a busy host. A boot with two CPUs hangs while instructions are counted. */
+const KERNEL =
+  'console=ttyS0 quiet rw maxcpus=1 intel_iommu=on mitigations=off no_timer_check cryptomgr.notests'
 const UNUSED = ['getty.target', 'timers.target', 'e2scrub_reap.service'].map((unit) => `systemd.mask=${unit}`)
 const PATH = 'PATH=/opt/godwit/node_modules/.bin:/usr/local/bin:/usr/sbin:/usr/bin'
 
