@@ -319,11 +319,13 @@ export const CHECKS: readonly Check[] = [
     name: 'devices',
     looksAt: 'whether guests can have the USB and PCI devices that the configuration names',
     judge: ({ devices = [] }) =>
-      devices.map(({ address, isUnplugged, name, next, why }) =>
-        why === ''
-          ? ok(`${name} (${address}) is present`)
-          : (isUnplugged ? warning : problem)(`${name} (${address}): ${why}`, next),
-      ),
+      devices.length === 0
+        ? [skipped('the configuration names no device')]
+        : devices.map(({ address, isUnplugged, name, next, why }) =>
+            why === ''
+              ? ok(`${name} (${address}) is present`)
+              : (isUnplugged ? warning : problem)(`${name} (${address}): ${why}`, next),
+          ),
   },
   {
     name: 'ports',

@@ -13,6 +13,9 @@ import { ROLES } from '../state/rights.ts'
 import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
 
+/** With the type of `exactOptional`, which the OpenAPI document would list as required. */
+const exactly = <T extends z.ZodType>(schema: T) => schema.optional() as unknown as z.ZodExactOptional<T>
+
 export const SCHEMA_VERSION = 1
 
 const age = z
@@ -286,14 +289,13 @@ export const imageView = z.object({
   name: z.string(),
   bytes: z.number().describe('size of the disk'),
   dataBytes: z.number().describe('size without zeros'),
-  container: z
-    .object({
+  container: exactly(
+    z.object({
       arch: z.enum(CONTAINER_ARCHS),
-      system: z.boolean().exactOptional().describe('it boots its own init'),
-      digest: z.string().regex(DIGEST).exactOptional().describe('of what it was converted from'),
-    })
-    .exactOptional()
-    .describe('absent for the image of a disk'),
+      system: exactly(z.boolean()).describe('it boots its own init'),
+      digest: exactly(z.string().regex(DIGEST)).describe('of what it was converted from'),
+    }),
+  ).describe('absent for the image of a disk'),
   chunks: z.number(),
   missing: z.number().describe('chunks that this peer lacks'),
   counting: z

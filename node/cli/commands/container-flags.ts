@@ -11,7 +11,7 @@ export const CONTAINER_FLAGS: readonly OptionRow[] = [
   },
   { flags: '--entrypoint <program>', summary: "of a container, instead of its image's; '' for none" },
   { flags: '--user <user[:group]>', summary: "of a container, instead of its image's" },
-  { flags: '--workdir <folder>', summary: "of a container, instead of its image's" },
+  { flags: '--workdir <path-inside>', summary: "of a container, instead of its image's" },
 ]
 
 /** As a merge patch. Undefined without any of the flags. */

@@ -108,8 +108,8 @@ const slips: [argv: string[], said: RegExp][] = [
   [['reboot', 'web'], /did you mean vm restart\?/],
   [['vms'], /did you mean vm\?/],
   [['frobnicate'], /godwit has no command frobnicate \(init, join, up, /],
-  [[], / {2}init +Create a mesh .*\n {2}vm +Manage virtual machines\n/s],
-  [['vm'], /^Manage virtual machines\n\n {2}list +List the VMs of the mesh\n/],
+  [[], / {2}init +Create a mesh .*\n {2}vm +Manage virtual machines and containers\n/s],
+  [['vm'], /^Manage virtual machines and containers\n\n {2}list +List the VMs of the mesh\n/],
   [['vm', '-o', 'json'], /a command is missing; use list, show, create/],
   [
     ['vm', 'list', '--fliter', 'a=b'],

@@ -35,6 +35,7 @@ test('the defaults are valid', async (t) => {
   if (!outcome.ok) return
   t.deepEqual(outcome.value.config, {
     dataDir: '/var/lib/godwit',
+    devices: {},
     markDir: '/var/lib/godwit-marks',
     socket: '/var/lib/godwit/control.sock',
     name: 'crane-7',
