@@ -35,6 +35,7 @@ import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { whyNotBrought } from '../../state/volumes.ts'
 import { whyUnready } from '../../placement/devices.ts'
+import { RUNTIMES } from '../../../protocols/features.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -91,6 +92,9 @@ export const DESTINATION_CHECKS = {
     const { agreement, config, ports, vms } = context
     const { peer: self } = config.identity
     const spec = specOf(params)
+    // A leader of an older version does not check this, and could not record what becomes of its volumes and devices.
+    const off = levelOfSpec(spec) >= RUNTIMES ? agreement.site.lacks(RUNTIMES) : undefined
+    if (off !== undefined) return done(failed(off))
     const { transfer } = ports.drivers.namedIn(params)
     const platform = transfer?.platform(spec.arch)
     const [missing] = ports.drivers.missingFor(params)
