@@ -49,7 +49,10 @@ export const BACKUP_RESTORE = {
             backup,
             next(job.end, () => {
               if (as !== undefined) createFrom(context, job, point, { as, isolated: true, start })
-              else if (isInPlace) hold(context, job, point)
+              else if (isInPlace)
+                ifGone(context, point, (isGone) =>
+                  isGone ? revive(context, job, point, start) : hold(context, job, point),
+                )
               else revive(context, job, point, start)
             }),
           ),
@@ -87,6 +90,13 @@ export function read(context: Context, job: PointJob, path: string, backup: Back
       watch.release()
       done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
     },
+  )
+}
+
+/** The last report of another site may still have a VM that was just deleted. A site that does not answer counts as having it. */
+function ifGone({ rpc }: Context, { vm }: Point, done: (isGone: boolean) => void): void {
+  rpc.callLocal('vm.show', { name: vm }, (shown) =>
+    done(!shown.ok && shown.failure.code === 'NOT_FOUND' && shown.failure.silent === undefined),
   )
 }
 
