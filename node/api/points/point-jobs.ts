@@ -8,11 +8,12 @@ import type { Order } from '../../points/capturer.ts'
 import { imagesIn } from '../../points/holdings.ts'
 import { answering } from '../../rpc/call.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { unsupportedIn } from '../../vm/stored-spec.ts'
+import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
 import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { type Found, readPoint } from './catalog.ts'
+import { isContainer } from '../../vm/runtimes.ts'
 
 export type PointJob = {
   readonly id: string
@@ -69,10 +70,13 @@ export function captureSoon(
   done: Done<Point>,
 ): void {
   const endMs = ports.clock.nowMs() + BUSY_MS
-  const name = vms.grantOf(vm)?.name
+  const grant = vms.grantOf(vm)
+  const name = grant?.name
+  // A container needs no agent for that, and its unsynced files would be missing.
+  const freezes = grant !== undefined && isContainer(specOf(grant))
   const attempt = (): void => {
     if (job.isCancelled()) return done(cancelled('the recovery point'))
-    points.capturer.capture(vm, order, (outcome) => {
+    points.capturer.capture(vm, { ...(freezes && { moment: { freeze: true } }), ...order }, (outcome) => {
       const isBusy = !outcome.ok && outcome.failure.code === 'BUSY' && ports.clock.nowMs() < endMs
       if (isBusy) ports.clock.after(AGAIN_MS, attempt)
       else if (outcome.ok || outcome.failure.code !== 'NOT_GRANTED' || name === undefined) done(outcome)

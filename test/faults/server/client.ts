@@ -17,7 +17,7 @@ export class Client {
 
   /** @param prefix Runs a command in the client's network. @param settings Of the connection, as psql takes them. */
   constructor(prefix: readonly string[], address: string, ...settings: string[]) {
-    const [program, ...args] = [
+    const [program = '', ...args] = [
       ...prefix,
       'psql',
       '-qtAX',
