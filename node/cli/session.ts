@@ -26,6 +26,8 @@ const POLL_MS = 200
 
 /** Most guests shut down within this. */
 const SLOW_MS = 15_000
+/** A leader raises the level of its group within seconds. */
+const [LEVEL_ATTEMPTS, LEVEL_MS] = [6, 500]
 
 const CUT_SHORT = 'it was lost during the command, so a change that was asked for may have been carried out'
 
@@ -182,6 +184,12 @@ export class Session implements Typed {
       ifSlow === undefined ? undefined : setTimeout(() => this.note(`still waiting; ${ifSlow}`), SLOW_MS)
     const request = { method, params, timeoutMs }
     let answered = await client.ask(method, params, timeoutMs)
+    // No member is known to lack the level, so the group may have just formed, and be about to agree on it.
+    for (let attempt = 0; attempt < LEVEL_ATTEMPTS; attempt++) {
+      if (answered.ok || answered.failure.code !== 'FEATURE_OFF' || answered.failure.lacking.length > 0) break
+      await this.io.sleep(LEVEL_MS)
+      answered = await client.ask(method, params, timeoutMs)
+    }
     if (!answered.ok && answered.failure.code === 'SIGNATURE_NEEDED') {
       const { askSigned } = await import('./signed-request.ts')
       answered = await askSigned(this, client, request, answered).finally(() => clearTimeout(hint))
