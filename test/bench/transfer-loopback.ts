@@ -100,10 +100,11 @@ function rowsOf(results: ReadonlyMap<Method, Figures | Error>, mib: number): Row
   return rows
 }
 
-/** The flags of Godwit's launcher, so that young objects have as little room as in a peer. */
+/** The flags of Godwit's launcher, which trade some speed for memory. */
+const LEAN = ['--max-semi-space-size=2', '--no-sparkplug', '--no-maglev', '--heap-growing-percent=10']
 const NODE_FLAGS: Readonly<Partial<Record<Method, readonly string[]>>> = {
-  godwit: ['--max-semi-space-size=2'],
-  'godwit-streams': ['--max-semi-space-size=2'],
+  godwit: LEAN,
+  'godwit-streams': LEAN,
 }
 
 /** The program of each end: `seed FILE FOLDER KEY OTHER HOW`, then `leech FOLDER HELLO KEY OTHER HOW`. */

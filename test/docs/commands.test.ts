@@ -57,6 +57,8 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm create cache --runtime podman --memory 256MiB --setting image=localhost/web': withPodman,
   'godwit vm import vzdump-qemu-101.vma.zst --dry-run': withForeign,
   'godwit vm import vzdump-qemu-101.vma.zst --map vmbr0=user': withForeign,
+  'godwit apply -f shop.yaml': withForeign,
+  'godwit import -': withForeign,
   'godwit import compose.yaml > shop.yaml': withForeign,
   'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,

@@ -3,9 +3,13 @@ import test from 'ava'
 import { coveringCases } from './cases.ts'
 import { play } from './play.ts'
 import { simulated } from './simulated.ts'
+import { longSerial } from '../tier.ts'
+
+/** Variants of actions that stay in `npm test`. */
+const LONG_ONLY = /^(warm|auto) move|^cold move inside|^drain./
 
 for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
-  test.serial(action, async (t) => {
+  (LONG_ONLY.test(action) ? longSerial : test.serial)(action, async (t) => {
     const faults = await simulated((stage) => play(stage, cases))
     t.is(faults.length, 0, faults.join('\n'))
   })

@@ -55,7 +55,7 @@ export const processes = (): string[] => globSync('test/together/process-*.ts', 
 
 /** Seconds of CPU, where they are 3 or more. They only balance the processes, so they may be rough. */
 const SECONDS: Readonly<Record<string, number>> = {
-  'pairs/simulated': 28,
+  'pairs/simulated': 42,
   'simulator/raft/scenarios': 13,
   'node/moving/live': 9,
   'migration/swarm/swarm': 7,
