@@ -6,7 +6,7 @@ import { simulated } from './simulated.ts'
 import { longSerial } from '../tier.ts'
 
 /** Variants of actions that stay in `npm test`. */
-const LONG_ONLY = /^(warm|auto) move|^cold move inside|^drain./
+const LONG_ONLY = /^(warm|auto) move|^(cold|cancelled) move inside|^batch|^drain./
 
 for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
   (LONG_ONLY.test(action) ? longSerial : test.serial)(action, async (t) => {
