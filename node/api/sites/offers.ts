@@ -16,6 +16,7 @@ import { connectedOf } from '../lookup.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
 import { askSite, type Site } from './ask-site.ts'
 import { type Emulable, whyForeign } from '../../placement/architectures.ts'
+import { learnAbilities } from '../vms/host-abilities.ts'
 
 /** Sites without an offer that an answer names, and the length of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }
@@ -112,19 +113,22 @@ export const choiceOf = (offers: readonly (Offer & Scored)[], refusals: readonly
 
 export const OFFERS = {
   'site.offer'(context, { params: { host: id, rules, vm }, done }) {
-    const host = reachableHosts(context, undefined, vm).find((each) => each.id === id || each.name === id)
-    if (host === undefined) return done(failed({ code: 'NOT_FOUND', what: 'peer', name: id }))
-    const { cpus, diskBytes, memoryMiB } = host.capacity
-    const { prices } = policyOf(context.agreement.site.state)
-    done(
-      ok({
-        host: host.name,
-        arch: host.published?.abilities?.arch,
-        capacity: { cpus, memoryMiB, diskBytes },
-        held: host.committed,
-        points: pointsAt(host, { id: vm ?? '', rules }).reduce((sum, { points }) => sum + points, 0),
-        price: prices && { unit: prices.unit, mean: meanOf(prices.hourly) },
-      }),
-    )
+    // A host that has just joined has not published its architecture yet.
+    learnAbilities(context, (learnt) => {
+      const host = reachableHosts(context, learnt, vm).find((each) => each.id === id || each.name === id)
+      if (host === undefined) return done(failed({ code: 'NOT_FOUND', what: 'peer', name: id }))
+      const { cpus, diskBytes, memoryMiB } = host.capacity
+      const { prices } = policyOf(context.agreement.site.state)
+      done(
+        ok({
+          host: host.name,
+          arch: host.published?.abilities?.arch,
+          capacity: { cpus, memoryMiB, diskBytes },
+          held: host.committed,
+          points: pointsAt(host, { id: vm ?? '', rules }).reduce((sum, { points }) => sum + points, 0),
+          price: prices && { unit: prices.unit, mean: meanOf(prices.hourly) },
+        }),
+      )
+    })
   },
 } satisfies Handlers
