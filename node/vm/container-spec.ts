@@ -17,7 +17,7 @@ const SMALL_VM_MIB_MIN = 192
 /** Keys for a guest with firmware and a system of its own. */
 const OF_VMS = ['boot', 'watchdog'] as const
 
-/** The runtime mounts these by itself. */
+/** No disk can go to /, /proc, /sys or /dev: the runtime has its own mounts there. */
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
 export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>

@@ -95,7 +95,7 @@ function whyNotImage(
     : { why: `image ${image} is for ${found.arch}, and ${name} for ${arch}`, next: 'godwit image list' }
 }
 
-/** A new container has the architecture and the kind of its image, unless it names them. The catalog may lose the image later. */
+/** Copies `arch: arm64` and `system` from the image into a new spec, because the catalog may lose the image. A written `system` stays. */
 export function withImageKeys<S extends NewSpec>(spec: S, origins: Origins): S {
   const found = isContainer(spec) ? origins.containerIn(spec.disks[0]?.image ?? '') : undefined
   return {

@@ -16,7 +16,7 @@ import type { Session } from '../session.ts'
 const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
 echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
 
-/** For a peer that was killed to come back. */
+/** How long to wait for a killed peer to start again. */
 const RESTART_MS = 60_000
 
 export class NewImages {

@@ -37,7 +37,7 @@ const usesDhcp = ({ address, address6 }: Card): boolean => (address ?? address6)
 /** The first card has the default route. */
 const metricOf = ({ index }: Card): number => 100 * (index + 1)
 
-/** By their paths. A system asks DHCP by itself, and then keeps its own resolv.conf. */
+/** The text of each file, by its path. A system container that uses DHCP runs its own client, and keeps its own resolv.conf. */
 export function hostFiles(name: string, cards: readonly Card[], isSystem: boolean): Record<string, string> {
   const fixed = cards.filter((card) => card.port && !usesDhcp(card)).map(({ index }) => `eth${index}`)
   const own = cards[0]?.address?.split('/')[0] ?? '127.0.1.1'
@@ -154,7 +154,7 @@ function addressLines(card: Card): string[] {
   ]
 }
 
-/** The client is the container's root, and nobody on the host. The start waits 5 s for a lease; then the client goes on asking. */
+/** The DHCP client runs as the container's root, which has no rights on the host. The start waits 5 s for a lease; then the client goes on asking. */
 function dhcpSteps(name: string, card: Card, setsResolvers: boolean): Step[] {
   const path = `${HOME}/dhcp${card.index}`
   const resolvers = `{ [ -z "$domain" ] || echo "search $domain"; for each in $dns; do echo "nameserver $each"; done; }`

@@ -29,7 +29,7 @@ export async function returnPci(address: string, driver: string): Promise<void> 
   if (driver !== '' && (await driverOf(address)) === '') await write(`${PCI}/drivers/${driver}/bind`, address)
 }
 
-/** QEMU does this by itself, unless it is killed. An interface that has a driver keeps it. */
+/** Gives a USB device back to the host's drivers, which a killed QEMU has not done. An interface that has a driver keeps it. */
 export async function returnUsb(port: string): Promise<void> {
   for (const name of await namesIn(`${USB}/devices/${port}`))
     if (name.startsWith(`${port}:`)) await write(`${USB}/drivers_probe`, name)
