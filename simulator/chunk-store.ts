@@ -169,6 +169,11 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
     })
   }
 
+  /** A sync that takes no time. */
+  syncNow(): void {
+    this.#unsynced = []
+  }
+
   /** After a failed sync any unsynced chunk may be missing from the disk, so all of them are dropped. */
   #lose(why: GodwitError): void {
     for (const id of this.#unsynced.splice(0)) this.#held.delete(id)
@@ -219,6 +224,12 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   /** The ids in the store, for checkers. */
   held(): ReadonlySet<ChunkId> {
     return new Set(this.#held.keys())
+  }
+
+  /** The frame of a chunk, at once. Undefined if it is missing or damaged. */
+  peek(id: ChunkId): Uint8Array | undefined {
+    const frame = this.#held.get(id)
+    return frame === DAMAGED ? undefined : frame
   }
 
   /** Damages a stored frame. The next read finds it. */

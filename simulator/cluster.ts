@@ -14,6 +14,7 @@ import { type JoinAttempts, mayHaveAdmitted, withAttempt } from '../node/data-fo
 import { decodeToken } from '../protocols/join/token.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Identity } from '../storage/records.ts'
+import { SimPlaces } from './places.ts'
 import { formedMesh } from './formed-mesh.ts'
 import type { SimGuestImage } from './guest.ts'
 import { knownPeers, SimHost } from './host.ts'
@@ -60,6 +61,8 @@ export class Cluster {
   readonly founders: readonly SimHost[]
   /** Files that every host has, by path. */
   readonly images: Map<string, SimGuestImage>
+  /** The folders and buckets with backups, which every host reaches. */
+  readonly places = new SimPlaces()
   readonly #random: Random
   /** Peers that have joined and run. */
   formed = 0
@@ -83,7 +86,7 @@ export class Cluster {
           ...(site.uplink !== undefined && { uplink: site.uplink }),
           ...(site.metered === true && { metered: true }),
         }
-        hosts.push(new SimHost(world, this.network, terms, this.images))
+        hosts.push(new SimHost(world, this.network, terms, this.images, this.places))
       }
     }
     this.hosts = hosts

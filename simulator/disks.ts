@@ -6,10 +6,9 @@ import { hash } from 'node:crypto'
 import type { CapturedDisk, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
 import type { DiskState } from '../protocols/disk-state.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
-import type { ChunkId, VmId } from '../protocols/ids.ts'
+import type { ChunkId, ImageId, VmId } from '../protocols/ids.ts'
 import { failed, ok, type Done } from '../protocols/outcome.ts'
-import { pack, unpackSync } from '../storage/images/chunk-content.ts'
-import type { ChunkStore, ManifestStore } from '../storage/images/chunk-store.ts'
+import { contentOf, pack, unpackSync } from '../storage/images/chunk-content.ts'
 import {
   buildManifest,
   chunkAt,
@@ -19,6 +18,7 @@ import {
   type Manifest,
   partsOf,
 } from '../storage/images/manifest.ts'
+import type { SimChunkStore, SimManifestStore } from './chunk-store.ts'
 import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
 import type { World } from './world.ts'
 import { addedDisks } from '../node/vm/disk-state.ts'
@@ -32,7 +32,9 @@ const CHUNK_MS = 0.05
 export type Disk = {
   readonly base: Manifest
   readonly bytes: number
-  /** The chunk of the base where guests count. Nothing reads the rest of the base. */
+  /** The chunks of the base. Like a base file, they stay when the chunk store drops them. */
+  readonly frames: ReadonlyMap<ChunkId, Uint8Array | undefined>
+  /** The chunk of the base where guests count. */
   readonly counter: Uint8Array | undefined
   /** Chunks written since. */
   readonly written: Map<number, Uint8Array>
@@ -40,6 +42,12 @@ export type Disk = {
   readonly standsFor?: readonly string[]
   /** The newest renewal of its VM's disks. */
   readonly renewal?: string | undefined
+}
+
+/** What a guest has changed since a capture: chunks by slot, and the state of its firmware. */
+export type LateWrites = {
+  readonly chunks: readonly (readonly [number, Uint8Array])[][]
+  readonly variables: Uint8Array | undefined
 }
 
 type Shelf = {
@@ -57,9 +65,11 @@ type Shelf = {
   readonly slots: Map<VmId, number>
   /** Extra time to make the disks of a VM: seconds for some gigabytes. */
   prepareMs: number
+  /** While set, no disk is made, and none takes a chunk that it has not written before. */
+  isFull: boolean
 }
 
-type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
+export type Stores = { readonly chunks: SimChunkStore; readonly manifests: SimManifestStore }
 
 export class SimDisks implements Disks {
   readonly #world: World
@@ -80,6 +90,7 @@ export class SimDisks implements Disks {
       open: new Map(),
       slots: new Map(),
       prepareMs: 0,
+      isFull: false,
     }
   }
 
@@ -101,13 +112,27 @@ export class SimDisks implements Disks {
   }
 
   change(vm: VmId, changes: readonly DiskChange[], done: Done<void>, renewal?: string): void {
+    this.#change(vm, changes, { renewal }, done)
+  }
+
+  /** As `change`, while the guest runs. */
+  changeOpen(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void {
+    this.#change(vm, changes, { isOpen: true }, done)
+  }
+
+  #change(
+    vm: VmId,
+    changes: readonly DiskChange[],
+    { isOpen = false, renewal }: { readonly isOpen?: boolean; readonly renewal?: string | undefined },
+    done: Done<void>,
+  ): void {
     const sources = changes.flatMap(({ image, bytes }) => (image === undefined ? [] : [{ image, bytes }]))
     this.#prepareAll(sources, [], (error, made) =>
       this.#later(CHANGE_MS, done, () => {
         const disks =
           this.#shelf.vms.get(vm) ?? raise(new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
         if (error !== undefined) throw error
-        if (this.#shelf.open.has(vm)) throw inUse(vm, 'changed')
+        if (!isOpen && this.#shelf.open.has(vm)) throw inUse(vm, 'changed')
         for (const { bytes, image, slot } of changes) {
           const old = disks[slot]
           const standsFor = old === undefined ? [] : (old.standsFor ?? [old.base.image])
@@ -189,6 +214,7 @@ export class SimDisks implements Disks {
   ): void {
     const source = sources[ready.length]
     if (source === undefined) return then(undefined, ready)
+    if (this.#shelf.isFull) return then(new GodwitError({ code: 'DISK_FULL', path: 'disks' }), [])
     const { chunks, manifests } = this.#stores
     manifests.get(source.image, (found) => {
       if (!found.ok) return then(new GodwitError(found.failure), [])
@@ -199,17 +225,23 @@ export class SimDisks implements Disks {
         const missing = held.value.filter((each) => !each).length
         if (missing > 0)
           return then(new GodwitError({ code: 'CHUNK_MISSING', image: base.image, chunks: missing }), [])
+        const frames = new Map(ids.map((id) => [id, chunks.peek(id)]))
+        const damaged = ids.find((id) => frames.get(id) === undefined)
+        if (damaged !== undefined)
+          return chunks.read(damaged, (read) =>
+            read.ok ? this.#prepareAll(sources, ready, then) : then(new GodwitError(read.failure), []),
+          )
         this.#counterOf(base, (error, counter) => {
           if (error !== undefined) return then(error, [])
           const bytes = Math.max(source.bytes, base.bytes)
-          this.#prepareAll(sources, [...ready, { base, bytes, counter, written: new Map() }], then)
+          this.#prepareAll(sources, [...ready, { base, bytes, frames, counter, written: new Map() }], then)
         })
       })
     })
   }
 
   #counterOf(base: Manifest, then: (error: GodwitError | undefined, counter?: Uint8Array) => void): void {
-    const id = COUNTER_CHUNK < chunkCount(base) ? chunkAt(base, COUNTER_CHUNK) : undefined
+    const id = idAt(base, COUNTER_CHUNK)
     if (id === undefined) return then(undefined)
     this.#stores.chunks.read(id, (read) => {
       if (!read.ok) return then(new GodwitError(read.failure))
@@ -234,7 +266,9 @@ export class SimDisks implements Disks {
     )
   }
 
-  captureAll(disks: readonly Disk[], done: Done<CapturedDisk[]>): void {
+  /** Stores all disks as they are now, whatever a guest writes meanwhile. */
+  captureAll(open: readonly Disk[], done: Done<CapturedDisk[]>): void {
+    const disks = open.map(cloned)
     const captured: CapturedDisk[] = []
     const hold = this.#stores.chunks.hold()
     const next = (): void => {
@@ -359,13 +393,28 @@ export class SimDisks implements Disks {
   /** Bytes of a chunk; 0 when the disk has no such chunk. */
   chunkLength(vm: VmId, index: number): number {
     const disk = this.#counting(vm)
-    if (disk === undefined) return 0
-    const place = { bytes: disk.bytes, chunkBytes: disk.base.chunkBytes }
-    return index < chunkCount(place) ? chunkLength(place, index) : 0
+    return disk === undefined ? 0 : lengthAt(disk, index)
   }
 
   writeChunk(vm: VmId, index: number, content: Uint8Array): void {
     this.#counting(vm)?.written.set(index, content)
+  }
+
+  /** @param images Of an earlier capture. */
+  writesSince(vm: VmId, images: readonly ImageId[]): LateWrites {
+    const chunks = (this.#shelf.vms.get(vm) ?? []).map(({ written }, slot) => {
+      const captured = this.#stores.manifests.peek(images[slot] ?? '')
+      return [...written].filter(
+        ([index, content]) => (captured && idAt(captured, index)) !== hash('sha256', content),
+      )
+    })
+    return { chunks, variables: this.#shelf.variables.get(vm) }
+  }
+
+  applyWrites(vm: VmId, { chunks, variables }: LateWrites): void {
+    for (const [slot, { written }] of (this.#shelf.vms.get(vm) ?? []).entries())
+      for (const [index, content] of chunks[slot] ?? []) written.set(index, content)
+    if (variables !== undefined) this.#shelf.variables.set(vm, variables)
   }
 
   /** @param flush Writes what the guest has counted so far. */
@@ -378,6 +427,13 @@ export class SimDisks implements Disks {
   }
 
   // For the host
+
+  /** Hides all disks and kept copies. @returns What brings them back, and hides those that were made meanwhile. */
+  unmount(): () => void {
+    const { kept, origins, variables, vms } = this.#shelf
+    Object.assign(this.#shelf, { kept: new Map(), origins: new Map(), variables: new Map(), vms: new Map() })
+    return () => void Object.assign(this.#shelf, { kept, origins, variables, vms })
+  }
 
   /** The peer's process ends now, and its calls get no answer. */
   crash(): void {
@@ -408,6 +464,25 @@ export class SimDisks implements Disks {
   }
 }
 
+export const cloned = (disk: Disk): Disk => ({ ...disk, written: new Map(disk.written) })
+
+/** A chunk as a guest reads it; undefined beyond the end of the disk. */
+export function contentAt(disk: Disk, index: number): Uint8Array | undefined {
+  const written = disk.written.get(index)
+  const length = lengthAt(disk, index)
+  if (written !== undefined || length === 0) return written
+  const id = idAt(disk.base, index)
+  return id === undefined ? Buffer.alloc(length) : contentOf({ id, frame: disk.frames.get(id) as Uint8Array })
+}
+
+/** Bytes of a chunk; 0 beyond the end of the disk. */
+export function lengthAt({ base: { chunkBytes }, bytes }: Disk, index: number): number {
+  return index < chunkCount({ bytes, chunkBytes }) ? chunkLength({ bytes, chunkBytes }, index) : 0
+}
+
+const idAt = (manifest: Manifest, index: number): ChunkId | undefined =>
+  index < chunkCount(manifest) ? chunkAt(manifest, index) : undefined
+
 const handles = (vm: VmId, disks: readonly Disk[]): unknown[] => disks.map((_, index) => `sim:${vm}/${index}`)
 
 const isMadeFrom = (disks: readonly Disk[], sources: DiskState): boolean =>
@@ -420,7 +495,7 @@ const isMadeFrom = (disks: readonly Disk[], sources: DiskState): boolean =>
 const inUse = (vm: VmId, wanted: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted })
 
-function chunkIds(manifest: Manifest): ChunkId[] {
+export function chunkIds(manifest: Manifest): ChunkId[] {
   const ids: ChunkId[] = []
   for (let index = 0; index < chunkCount(manifest); index++) {
     const id = chunkAt(manifest, index)

@@ -36,6 +36,7 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
       if (meet === undefined) return disks.capture(vm, done)
       inOrder(STAGES, meet, (met) => (met.ok ? disks.capture(vm, done) : done(met)))
     },
+    plug: (vm, plugs, done) => hypervisor.plug(vm, plugs, done),
     transfer: simGuestTransfer(world, { name: host.terms.name, hypervisor, transport, engine }),
     files({ name, path }, _, done) {
       // Its disks have no file systems.
@@ -49,7 +50,13 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
 }
 
 /** Twin of the driver of containers: the same disks, without live moves and copies. QEMU's twin runs and lists its guests. */
-export function simContainers({ guests, pairing: _pairing, transfer: _transfer, ...shared }: Driver): Driver {
+export function simContainers({
+  guests,
+  pairing: _pairing,
+  plug: _plug,
+  transfer: _transfer,
+  ...shared
+}: Driver): Driver {
   return {
     ...shared,
     guests: {

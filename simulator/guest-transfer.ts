@@ -10,10 +10,11 @@
  */
 import type { MemoryProgress } from '../migration/move/source.ts'
 import type { GuestTransfer, SendOrder, Sent } from '../node/drivers/guest-transfer.ts'
-import type { PeerId, VmId } from '../protocols/ids.ts'
+import type { ImageId, PeerId, VmId } from '../protocols/ids.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { Channel, Transport } from '../protocols/transport.ts'
+import type { LateWrites } from './disks.ts'
 import type { SimHypervisor } from './hypervisor.ts'
 import type { World } from './world.ts'
 
@@ -38,6 +39,15 @@ type Message =
 const encode = (message: Message): Uint8Array => Buffer.from(JSON.stringify(message))
 const decode = (frame: Uint8Array): Message => JSON.parse(Buffer.from(frame).toString()) as Message
 
+/** The late writes of each attempt take effect when its count arrives. Like the memory, they take no room on the link. */
+const IN_FLIGHT = new WeakMap<World, Map<string, LateWrites>>()
+
+function inFlight(world: World): Map<string, LateWrites> {
+  const writes = IN_FLIGHT.get(world) ?? new Map<string, LateWrites>()
+  IN_FLIGHT.set(world, writes)
+  return writes
+}
+
 type Terms = {
   readonly name: string
   readonly engine: Engine
@@ -51,7 +61,8 @@ export function simGuestTransfer(
 ): GuestTransfer {
   const random = world.random(`guest transfer ${name} ${world.nowMs}`)
   transport.serve(PROTOCOL, {
-    channel: (_, channel) => take(channel, hypervisor, (load) => world.after(random() * LOAD_MS_MAX, load)),
+    channel: (_, channel) =>
+      take(channel, { world, hypervisor }, (load) => world.after(random() * LOAD_MS_MAX, load)),
   })
   return {
     engine: () => ({ cpu: CPU, ...engine }),
@@ -67,11 +78,11 @@ export function simGuestTransfer(
         ),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to, acknowledged, paused, stopped }, progress, done) {
+    send(vm, { m, to, images, acknowledged, paused, stopped }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
       const early = random.chance(EARLY_SHARE) ? acknowledged : undefined
       return send(
-        { vm, m, to, memoryMs, acknowledged: early, paused, stopped },
+        { vm, m, to, images, memoryMs, acknowledged: early, paused, stopped },
         { world, hypervisor, transport },
         progress,
         done,
@@ -80,7 +91,11 @@ export function simGuestTransfer(
   }
 }
 
-function take(channel: Channel, hypervisor: SimHypervisor, later: (load: () => void) => void): void {
+function take(
+  channel: Channel,
+  { world, hypervisor }: Omit<Ports, 'transport'>,
+  later: (load: () => void) => void,
+): void {
   let of: { readonly vm: VmId; readonly m: string } | undefined
   channel.onFrame((frame) => {
     const message = decode(frame)
@@ -90,8 +105,11 @@ function take(channel: Channel, hypervisor: SimHypervisor, later: (load: () => v
       channel.send(encode({ kind: 'ready' }))
     } else if (message.kind === 'count' && of !== undefined) {
       const { vm, m } = of
+      const late = inFlight(world).get(m) as LateWrites
       later(() =>
-        hypervisor.load(vm, m, message.count) ? channel.send(encode({ kind: 'held' })) : channel.close(),
+        hypervisor.load(vm, m, message.count, late)
+          ? channel.send(encode({ kind: 'held' }))
+          : channel.close(),
       )
     }
   })
@@ -101,6 +119,7 @@ type Order = {
   readonly vm: VmId
   readonly m: string
   readonly to: PeerId
+  readonly images: readonly ImageId[]
   readonly memoryMs: number
   readonly acknowledged: Done<void> | undefined
   readonly paused: SendOrder['paused']
@@ -109,7 +128,7 @@ type Order = {
 type Ports = { readonly world: World; readonly hypervisor: SimHypervisor; readonly transport: Transport }
 
 function send(
-  { vm, m, to, memoryMs, acknowledged, paused, stopped }: Order,
+  { vm, m, to, images, memoryMs, acknowledged, paused, stopped }: Order,
   { world, hypervisor, transport }: Ports,
   progress: (now: MemoryProgress) => void,
   done: Done<Sent>,
@@ -148,6 +167,7 @@ function send(
           pausedAtMs = world.nowMs
           if (wasRunning) stopped?.(true)
           progress(MEMORY)
+          inFlight(world).set(m, hypervisor.writesSince(vm, images))
           channel.send(encode({ kind: 'count', count }))
           if (acknowledged === undefined) return
           hypervisor.settle(vm, true)

@@ -11,7 +11,6 @@ import { Node } from '../node/compose.ts'
 import type { Ports } from '../node/ports.ts'
 import { GuestAccess } from '../node/guest-access/guest-access.ts'
 import { MovedLogs } from '../node/guest-access/moved-logs.ts'
-import type { ImageFiles } from '../node/images/image-files.ts'
 import {
   meshStateIn,
   newestLog,
@@ -21,7 +20,7 @@ import {
   newGeneration,
 } from '../node/data-folder/recover.ts'
 import type { HostFacts } from '../node/history/host-facts.ts'
-import { parseForward } from '../node/vm/forwards.ts'
+import { forwardsOf, type Listener } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { ok } from '../protocols/outcome.ts'
@@ -39,7 +38,7 @@ import { simContainers, simDriver } from './driver.ts'
 import type { SimGuestImage } from './guest.ts'
 import { SimHypervisor } from './hypervisor.ts'
 import { eventLog } from '../node/events/event-log.ts'
-import { silentLog } from '../node/base/log.ts'
+import { type Log, silentLog } from '../node/base/log.ts'
 import { SimJournal } from './journal.ts'
 import type { Life } from './peer-process.ts'
 import type { SimNetwork, SimPeer } from './network.ts'
@@ -54,10 +53,16 @@ import { Drivers } from '../node/drivers/drivers.ts'
 import { ifUndamaged } from '../node/raft/open-log.ts'
 import { SimPairing } from './pairing.ts'
 import { SimPower } from './power-switch.ts'
+import { SimBackups } from './backups.ts'
+import type { KnownPlace, SimPlaces } from './places.ts'
+import { whyUnfit } from './start-checks.ts'
+import { simImageFiles } from './image-files.ts'
 import { SimRouters } from './routers.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
+/** The CPU time that a peer needs before it gets to a timer or message: mostly little, and now and then much. */
+const WORK = { usualMs: 3, longMs: 200, longShare: 0.01 }
 
 export type HostTerms = {
   readonly id: string
@@ -105,7 +110,7 @@ export class SimHost {
   readonly #world: World
   readonly #network: SimNetwork
   /** Image files on this host's file system, by path. */
-  readonly #images: ReadonlyMap<string, SimGuestImage>
+  readonly #images: Map<string, SimGuestImage>
   /** What runs its guests, as its peer tells others. */
   engine: Engine = { driver: 'sim', version: '10.0' }
   /** What its guests can have; by default what the first release knew. */
@@ -117,6 +122,20 @@ export class SimHost {
   journal: SimJournal
   /** Of its clock, from the next start of its peer: 0.1 runs 10 % fast. */
   drift = 0
+  /** Ports on which other programs of this host listen. */
+  readonly listeners: Listener[] = []
+  /** The lines in which its peers have logged a bug. */
+  readonly bugs: string[] = []
+  readonly log: Log = {
+    ...silentLog,
+    warn: (fields, text) => this.log.error(fields, text),
+    error: (fields, text) => {
+      if (/\bbug\b/.test(text)) this.bugs.push(`${text} ${JSON.stringify(fields)}`)
+    },
+  }
+  readonly #places: SimPlaces
+  readonly #knownPlaces = new Map<string, KnownPlace>()
+  #lagMs: Life['lagMs']
   #mark: Position | undefined
   #boots = 1
   /** Generations that were begun on this host by hand. */
@@ -126,8 +145,10 @@ export class SimHost {
     world: World,
     network: SimNetwork,
     terms: HostTerms,
-    images: ReadonlyMap<string, SimGuestImage>,
+    images: Map<string, SimGuestImage>,
+    places: SimPlaces,
   ) {
+    this.#places = places
     this.#world = world
     this.#network = network
     this.#images = images
@@ -137,6 +158,7 @@ export class SimHost {
     this.manifests = new SimManifestStore(world, terms.name)
     this.disks = new SimDisks(world, { chunks: this.chunks, manifests: this.manifests })
     this.hypervisor = new SimHypervisor(world, terms.name, this.disks)
+    this.hypervisor.host.whyUnfit = (machine) => whyUnfit(this, machine)
     this.journal = new SimJournal(world, terms.name)
     this.tunnels = new SimTunnelDevices(network, terms.id, () => this.routers.plans.length > 0)
     this.pairing = new SimPairing(world, this, network.lan)
@@ -152,6 +174,7 @@ export class SimHost {
     if (this.node !== undefined || this.identity === undefined) return
     const { cpus, memoryMiB, diskBytes } = this.terms
     this.#world.record(`host ${this.terms.name} starts its peer`)
+    if (this.disks.shelf.isFull) this.#setFull(true)
     this.node = new Node(
       {
         identity: this.identity,
@@ -176,6 +199,7 @@ export class SimHost {
   /** Joins the network without a node, as a peer does before it is admitted. */
   plug(): SimPeer {
     this.peer ??= this.#network.join(this.terms.id, this.terms.site, { drift: this.drift })
+    this.peer.life.lagMs = this.#lagMs
     return this.peer
   }
 
@@ -329,6 +353,45 @@ export class SimHost {
     }
   }
 
+  /** Its peers handle timers and messages late, as with one core shared among `factor`. @returns What ends that. */
+  slow(factor: number): () => void {
+    const dice = this.#world.random(`slow ${this.terms.name} ${this.#world.nowMs}`)
+    const set = (lagMs: Life['lagMs']): void => {
+      this.#world.record(`host ${this.terms.name} is ${lagMs ? 'slow' : 'quick again'}`)
+      this.#lagMs = lagMs
+      if (this.peer !== undefined) this.peer.life.lagMs = lagMs
+    }
+    set(() => factor * dice() * (dice.chance(WORK.longShare) ? WORK.longMs : WORK.usualMs))
+    return () => set(undefined)
+  }
+
+  /** Its data folder has no room, also after restarts. @returns What makes room. */
+  fillDisk(): () => void {
+    this.#setFull(true)
+    return () => this.#setFull(false)
+  }
+
+  #setFull(isFull: boolean): void {
+    this.#world.record(`host ${this.terms.name}: its disk ${isFull ? 'is full' : 'has room'}`)
+    for (const each of [this.store, this.chunks, this.manifests]) each.full = isFull
+    for (const each of [this.disks.shelf, this.pairing]) each.isFull = isFull
+  }
+
+  /** Reboots without the file system that has its disks, kept copies and synchronous copies. @returns What reboots with it. */
+  unmountDisks(): () => void {
+    const mounts = this.#reboot('without', () => [this.disks.unmount(), this.pairing.unmount()])
+    return () => this.#reboot('with', () => mounts.forEach((mount) => mount()))
+  }
+
+  #reboot<T>(how: 'with' | 'without', meanwhile: () => T): T {
+    const { running } = this
+    this.cutPower()
+    this.#world.record(`host ${this.terms.name} boots ${how} its disks`)
+    const result = meanwhile()
+    if (running) this.start()
+    return result
+  }
+
   #end(how: 'killed' | 'power'): void {
     this.#network.crash(this.terms.id, how)
     this.node = undefined
@@ -347,13 +410,14 @@ export class SimHost {
     const dice = this.#world.random(`peer ${this.terms.name} ${this.#boots} ${this.#world.nowMs}`)
     const { clock } = life
     const { name, site } = this.terms
-    const events = eventLog({ clock, journal: this.journal, log: silentLog })
+    const events = eventLog({ clock, journal: this.journal, log: this.log })
     const drivers = this.driversOf({
       ...simDriver(this.#world, this, transport),
       pairing: this.pairing.of(life),
     })
     const guests = drivers.access
     const logs = new MovedLogs({ transport, guests, name: `${site}/${name}`, wallMs: () => clock.wallMs() })
+    const stores = { chunks: this.chunks, manifests: this.manifests }
     let tickets = 0
     const newTicket = (): string => (++tickets).toString(16).padStart(32, '0')
     return {
@@ -374,8 +438,9 @@ export class SimHost {
       journal: this.journal,
       drivers,
       guestAccess: new GuestAccess({ clock, transport, events, guests, logs, newTicket }),
-      images: this.#imageFiles(),
+      images: simImageFiles(this.#world, this.#images, stores),
       userData: new SimUserData(this.#world, this.userData),
+      backups: new SimBackups({ life, places: this.#places, known: this.#knownPlaces, stores }),
       gateway: nothingOutside(this.#world),
       snapshots: {
         save: (path, bytes, done) => {
@@ -423,40 +488,6 @@ export class SimHost {
     }
   }
 
-  #imageFiles(): ImageFiles {
-    return {
-      import: (path, _format, onProgress, done, terms) => {
-        const image = this.#images.get(path)
-        if (image === undefined) {
-          this.#world.after(1, () =>
-            done({ ok: false, failure: { code: 'IMAGE_INVALID', path, why: 'no such file' } }),
-          )
-          return { cancel: () => {} }
-        }
-        const { manifest, frames } = image
-        const kind = terms?.container && { container: { arch: terms.container.arch ?? 'x86-64' } }
-        const left = [...frames]
-        const next = (): void => {
-          const [entry] = left.splice(0, 1)
-          if (entry !== undefined) return this.chunks.write(entry[0], entry[1], manifest.chunkBytes, next)
-          onProgress(manifest.bytes, manifest.bytes)
-          const dataBytes = frames.size * manifest.chunkBytes
-          this.manifests.put(manifest, (put) =>
-            done(put.ok ? ok({ manifest, dataBytes, newBytes: dataBytes, ...kind }) : put),
-          )
-        }
-        next()
-        return { cancel: () => left.splice(0) }
-      },
-      export: (_manifest, _to, _onProgress, done) => {
-        this.#world.after(1, () => done(ok(undefined)))
-        return { cancel: () => {} }
-      },
-      verify: (_manifest, _onProgress, done) =>
-        this.#world.after(1, () => done(ok({ missing: 0, corrupt: 0 }))),
-    }
-  }
-
   #facts(): HostFacts {
     const { cpus, memoryMiB, diskBytes } = this.terms
     const idle = {
@@ -472,7 +503,7 @@ export class SimHost {
       bootMs: 0,
     }
     return {
-      sample: () => idle,
+      sample: () => (this.disks.shelf.isFull ? { ...idle, diskFreeBytes: 0 } : idle),
       counters: () => ({
         ...idle,
         cpuAll: 0,
@@ -482,11 +513,14 @@ export class SimHost {
         diskWrittenBytes: 0,
       }),
       addresses: () => undefined,
-      listeners: () =>
-        [...this.hypervisor.host.guests.values()]
-          .flatMap(({ machine }) => machine.spec.nics.flatMap(({ forwards = [] }) => forwards))
-          .flatMap((text) => parseForward(text) ?? []),
-      disk: () => ({ totalBytes: diskBytes, freeBytes: Math.max(0, diskBytes - this.chunks.bytes()) }),
+      listeners: () => [
+        ...this.listeners,
+        ...[...this.hypervisor.host.guests.values()].flatMap(({ machine }) => forwardsOf(machine.spec.nics)),
+      ],
+      disk: () => ({
+        totalBytes: diskBytes,
+        freeBytes: this.disks.shelf.isFull ? 0 : Math.max(0, diskBytes - this.chunks.bytes()),
+      }),
       power: () => 'mains',
       capacity: () => ({ cpus, memoryMiB, diskBytes }),
     }

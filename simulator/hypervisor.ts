@@ -15,15 +15,16 @@ import type {
 import { writeSpec } from '../node/vm/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
-import type { VmId } from '../protocols/ids.ts'
-import { failed, ok, type Done, type Outcome } from '../protocols/outcome.ts'
-import type { SimDisks } from './disks.ts'
+import type { ImageId, VmId } from '../protocols/ids.ts'
+import { failed, must, ok, type Done, type Outcome } from '../protocols/outcome.ts'
+import { contentAt, type Disk, type LateWrites, lengthAt, type SimDisks } from './disks.ts'
 import { counterContent, COUNTER_CHUNK, countOf, serialLines, type Session } from './guest.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 import type { VmSpec } from '../node/vm/spec.ts'
-import { isContainer, CHANGES_SLOT } from '../node/vm/runtimes.ts'
-import { slotted } from '../node/vm/disk-slots.ts'
+import { isContainer, CHANGES_SLOT, IMAGE_SLOT } from '../node/vm/runtimes.ts'
+import type { Plugs } from '../node/vm/plugging.ts'
+import { diskIn, slotted } from '../node/vm/disk-slots.ts'
 
 export const COUNT_MS = 100
 /** Sessions whose lines the serial log still has. The port keeps 64 KiB. */
@@ -79,6 +80,8 @@ type Guest = {
   /** The life of the peer that started or found it. A later life learns of its end by `inspect`. */
   knownTo: number
   readonly onEnd: (() => void)[]
+  /** The callbacks of writes that the guest has not yet seen complete. */
+  readonly unacknowledged: (() => void)[]
 }
 
 /** The state that outlives the peer. */
@@ -95,6 +98,10 @@ type Host = {
   listener: ((event: MachineEvent) => void) | undefined
   pids: number
   readonly onEnd: ((vm: VmId, why: Ended['why']) => void)[]
+  /** Passes a guest's writes on to its synchronous copy, or stalls the guest. */
+  mirror: (vm: VmId) => void
+  /** Why this host cannot give a guest what its spec asks for. */
+  whyUnfit: (machine: MachineConfig) => string | undefined
 }
 
 const newHost = (): Host => ({
@@ -107,6 +114,8 @@ const newHost = (): Host => ({
   listener: undefined,
   pids: 1_000,
   onEnd: [],
+  mirror: () => {},
+  whyUnfit: () => undefined,
 })
 
 export type RunningGuest = {
@@ -168,8 +177,8 @@ export class SimHypervisor implements Guests {
       const terms = { expected: printEpoch(newest), found: printEpoch(epoch) }
       return this.#fail(done, new GodwitError({ code: 'STALE', what: `the epoch of ${name}`, ...terms }))
     }
-    if (this.refuse !== undefined)
-      return this.#fail(done, new GodwitError({ code: 'HYPERVISOR', vm: name, why: this.refuse }))
+    const why = this.refuse ?? this.#host.whyUnfit(machine)
+    if (why !== undefined) return this.#fail(done, new GodwitError({ code: 'HYPERVISOR', vm: name, why }))
     const guest = this.#newGuest(machine, 'spawning')
     this.#host.epochs.set(vm, epoch)
     this.#disks.countOn(vm, countingSlot(machine.spec))
@@ -197,6 +206,7 @@ export class SimHypervisor implements Guests {
       stalledMs: undefined,
       knownTo: this.#life,
       onEnd: [],
+      unacknowledged: [],
     }
     this.#host.guests.set(machine.vm, guest)
     this.#host.folders.add(machine.vm)
@@ -286,6 +296,7 @@ export class SimHypervisor implements Guests {
     const { vm } = guest.machine
     this.#world.changes++
     guest.base = this.#count(guest)
+    this.#acknowledge(guest)
     Object.assign(guest, {
       state: 'running',
       arrived: undefined,
@@ -298,6 +309,73 @@ export class SimHypervisor implements Guests {
     this.#host.logs.set(vm, sessions.slice(-SESSIONS_MAX))
   }
 
+  plug(vm: VmId, { changes, spec }: Plugs, done: Done<Machine>): void {
+    const guest = this.#host.guests.get(vm)
+    const stopped = new GodwitError({
+      code: 'ILLEGAL_STATE',
+      vm: spec.name,
+      state: 'stopped',
+      wanted: 'changed',
+    })
+    if (guest?.state !== 'running') return this.#fail(done, stopped)
+    this.#disks.changeOpen(vm, changes, (changed) =>
+      this.#later({ min: 1, max: 2 }, done, () => {
+        must(changed)
+        if (this.#host.guests.get(vm) !== guest) throw stopped
+        this.#refuseUnfit({ ...guest.machine, spec })
+        guest.machine = { ...guest.machine, spec }
+        return describe(guest)
+      }),
+    )
+  }
+
+  #refuseUnfit(machine: MachineConfig): void {
+    const why = this.#host.whyUnfit(machine)
+    if (why !== undefined) throw new GodwitError({ code: 'HYPERVISOR', vm: machine.name, why })
+  }
+
+  // For programs in guests
+
+  /**
+   * A synced write of one chunk, which is filled up with zeros. A write that is never acknowledged may still be on the disk.
+   * @returns False if the guest does not run now, or cannot write there. Nothing is written then.
+   */
+  write(vm: VmId, slot: number, chunk: number, content: Uint8Array, acknowledged: () => void): boolean {
+    const guest = this.#host.guests.get(vm)
+    const disk = this.#diskOf(vm, slot)
+    if (guest === undefined || disk === undefined || !isExecuting(guest)) return false
+    if (isReadOnly(guest.machine.spec, slot) || lengthAt(disk, chunk) === 0) return false
+    if (this.#disks.shelf.isFull && !disk.written.has(chunk)) return false
+    const whole = Buffer.alloc(lengthAt(disk, chunk))
+    whole.set(content)
+    disk.written.set(chunk, whole)
+    this.#host.mirror(vm)
+    guest.unacknowledged.push(acknowledged)
+    this.#acknowledge(guest)
+    return true
+  }
+
+  /** Undefined without a guest, or if it has no such disk or chunk. */
+  read(vm: VmId, slot: number, chunk: number): Uint8Array | undefined {
+    const disk = this.#diskOf(vm, slot)
+    return disk && contentAt(disk, chunk)
+  }
+
+  #diskOf(vm: VmId, slot: number): Disk | undefined {
+    const guest = this.#host.guests.get(vm)
+    if (guest === undefined || guest.state === 'awaiting') return undefined
+    return diskIn(guest.machine.spec, slot) && this.#disks.shelf.vms.get(vm)?.[slot]
+  }
+
+  /** A guest that is stalled or paused sees its writes complete only when it runs again. */
+  #acknowledge(guest: Guest): void {
+    if (guest.unacknowledged.length === 0) return
+    this.#world.after(0, () => {
+      if (this.#host.guests.get(guest.machine.vm) !== guest || !isExecuting(guest)) return
+      for (const acknowledged of guest.unacknowledged.splice(0)) acknowledged()
+    })
+  }
+
   // For guests that move while they run (guest-transfer.ts)
 
   /** Starts a machine that waits for a count. An earlier one that was never woken ends. */
@@ -306,6 +384,7 @@ export class SimHypervisor implements Guests {
       const earlier = this.#host.guests.get(machine.vm)
       if (earlier !== undefined && earlier.arrived === undefined) throw illegal(machine.name, 'received')
       if (earlier !== undefined) this.#end(earlier, 'killed')
+      this.#refuseUnfit(machine)
       const guest = this.#newGuest(machine, 'awaiting', m)
       this.#disks.countOn(machine.vm, countingSlot(machine.spec))
       this.#disks.hold(machine.vm, () => this.#flush(guest))
@@ -317,11 +396,16 @@ export class SimHypervisor implements Guests {
     return !this.#dead && guest?.state === 'awaiting' && guest.arrived === m
   }
 
-  /** The count of the guest is here, also on its disk. @returns Whether a machine waited for it. */
-  load(vm: VmId, m: string, count: number): boolean {
+  writesSince(vm: VmId, images: readonly ImageId[]): LateWrites {
+    return this.#disks.writesSince(vm, images)
+  }
+
+  /** The count and the last writes of the guest are here, also on its disks. @returns Whether a machine waited for it. */
+  load(vm: VmId, m: string, count: number, late: LateWrites): boolean {
     const guest = this.#host.guests.get(vm)
     if (guest === undefined || !this.awaits(vm, m)) return false
     Object.assign(guest, { state: 'held', base: count })
+    this.#disks.applyWrites(vm, late)
     const bytes = this.#disks.chunkLength(vm, COUNTER_CHUNK)
     this.#disks.writeChunk(vm, COUNTER_CHUNK, counterContent(count, bytes))
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
@@ -350,6 +434,7 @@ export class SimHypervisor implements Guests {
   reset(vm: VmId, done: Done<void>): void {
     this.#command(vm, 'reset', done, (guest) => {
       if (guest.paused === 'asleep') this.#continue(guest)
+      guest.unacknowledged.length = 0
       this.#stopCounting(guest, false)
       this.#startCounting(guest)
       this.#world.record(`${this.#name}: ${vm} is reset`)
@@ -377,6 +462,7 @@ export class SimHypervisor implements Guests {
     const beforeMs = this.#countedMs(guest)
     change()
     guest.bootedMs += this.#countedMs(guest) - beforeMs
+    this.#acknowledge(guest)
   }
 
   // For synchronous copies (pairing.ts)
@@ -573,6 +659,12 @@ export class SimHypervisor implements Guests {
     })
   }
 }
+
+const isExecuting = ({ pausedMs, stalls, state }: Guest): boolean =>
+  state === 'running' && pausedMs === undefined && stalls.size === 0
+
+const isReadOnly = (spec: VmSpec, slot: number): boolean =>
+  diskIn(spec, slot)?.media === 'cdrom' || (isContainer(spec) && slot === IMAGE_SLOT)
 
 const describe = (guest: Guest): Machine => {
   const { machine, pid } = guest

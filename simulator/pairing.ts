@@ -1,13 +1,14 @@
 /**
  * Twin of a driver's synchronous copies (node/drivers/pairing.ts), for one host over all lives of its peer. Every WRITE_MS a paired guest
  * writes to its copy the count that it will have reached by the next time, so the copy is never behind. If that fails, it stops counting.
+ * Its other writes, on any disk, reach the copy before they are acknowledged.
  */
 import type { Copies, Copy, CopyAddress, Link, Links, Pairing } from '../node/drivers/pairing.ts'
 import type { Clock, Timer } from '../protocols/clock.ts'
 import type { Failure } from '../protocols/errors.ts'
 import type { VmId } from '../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
-import type { Disk, SimDisks } from './disks.ts'
+import { cloned, type Disk, type SimDisks } from './disks.ts'
 import { counterContent, COUNTER_CHUNK } from './guest.ts'
 import { COUNT_MS, type SimHypervisor } from './hypervisor.ts'
 import type { Life } from './peer-process.ts'
@@ -55,7 +56,7 @@ export class SimPairing {
   readonly #world: World
   readonly #host: Host
   readonly #lan: Lan
-  readonly #copies = new Map<VmId, Held>()
+  #copies = new Map<VmId, Held>()
   readonly #ties = new Map<VmId, Tie>()
   /** Valid while the VM has these disks. */
   readonly #tracks = new Map<VmId, { readonly copy: string; readonly disks: readonly Disk[] }>()
@@ -68,6 +69,7 @@ export class SimPairing {
     this.#host = host
     this.#lan = lan
     lan.hosts.set(host.terms.id, this)
+    host.hypervisor.host.mirror = (vm) => this.#mirror(vm)
     host.hypervisor.host.onEnd.push((vm, why) => {
       this.#ties.get(vm)?.timer?.cancel()
       this.#ties.get(vm)?.cancel?.()
@@ -88,6 +90,13 @@ export class SimPairing {
 
   powerCut(): void {
     for (const copy of this.#copies.values()) copy.open = undefined
+  }
+
+  /** As `SimDisks.unmount`. */
+  unmount(): () => void {
+    const copies = this.#copies
+    this.#copies = new Map()
+    return () => void (this.#copies = copies)
   }
 
   #links(life: Life, later: Later): Links {
@@ -149,13 +158,12 @@ export class SimPairing {
     this.#enter(vm, tie, 'catching-up')
     const timer = clock.after(CATCH_UP_MS, () => {
       tie.cancel = undefined
-      const [target, own = []] = [this.#target(vm, address), this.#host.disks.shelf.vms.get(vm)]
+      const target = this.#target(vm, address)
       if (typeof target === 'string') {
         this.#enter(vm, tie, 'alone')
         return done(failed({ code: 'HYPERVISOR', vm, why: target }))
       }
-      for (const [at, { written }] of own.entries())
-        for (const [index, content] of written) target.open.disks[at]?.written.set(index, content)
+      this.#send(vm, target)
       this.#enter(vm, tie, 'paired')
       this.#write(vm, tie)
       done(ok(0))
@@ -168,19 +176,32 @@ export class SimPairing {
   }
 
   #write(vm: VmId, tie: Tie): void {
-    const { disks, hypervisor } = this.#host
+    const { hypervisor } = this.#host
     const target = this.#target(vm, tie.address as CopyAddress)
     hypervisor.stall(vm, 'copy', typeof target === 'string')
     tie.silentMs = target === SILENT ? tie.silentMs + WRITE_MS : 0
-    if (typeof target !== 'string') {
-      const count = hypervisor.countOf(vm) + Math.ceil(WRITE_MS / COUNT_MS)
-      const content = counterContent(count, disks.chunkLength(vm, COUNTER_CHUNK))
-      for (const [index, other] of disks.shelf.vms.get(vm)?.[0]?.written ?? [])
-        target.open.disks[0]?.written.set(index, other)
-      target.open.disks[0]?.written.set(COUNTER_CHUNK, content)
-      if (target.open.disks === target.whole) target.atMs = Math.round(this.#world.clock().wallMs())
-    } else if (target !== SILENT || tie.silentMs >= HANG_MS) return this.#enter(vm, tie, 'broken', target)
+    if (typeof target !== 'string') this.#send(vm, target)
+    else if (target !== SILENT || tie.silentMs >= HANG_MS) return this.#enter(vm, tie, 'broken', target)
     tie.timer = this.#world.after(WRITE_MS, () => this.#write(vm, tie))
+  }
+
+  /** The next `#write` or `unpair` ends the stall. */
+  #mirror(vm: VmId): void {
+    const tie = this.#ties.get(vm)
+    if (tie === undefined || tie.state === 'alone' || tie.state === 'catching-up') return
+    const target = tie.state === 'broken' ? tie.why : this.#target(vm, tie.address as CopyAddress)
+    if (typeof target === 'string') this.#host.hypervisor.stall(vm, 'copy', true)
+    else this.#send(vm, target)
+  }
+
+  #send(vm: VmId, target: Held & { open: object }): void {
+    const { disks, hypervisor } = this.#host
+    for (const [slot, { written }] of (disks.shelf.vms.get(vm) ?? []).entries())
+      for (const [index, content] of written) target.open.disks[slot]?.written.set(index, content)
+    const count = hypervisor.countOf(vm) + Math.ceil(WRITE_MS / COUNT_MS)
+    const content = counterContent(count, disks.chunkLength(vm, COUNTER_CHUNK))
+    target.open.disks[disks.shelf.slots.get(vm) ?? 0]?.written.set(COUNTER_CHUNK, content)
+    if (target.open.disks === target.whole) target.atMs = Math.round(this.#world.clock().wallMs())
   }
 
   /** The open copy, or why it takes no write. */
@@ -253,7 +274,7 @@ export class SimPairing {
       open: (vm, _, done) =>
         held(vm, done, (copy) => {
           const session = `${this.#host.terms.id} ${++this.#sessions}`
-          const disks = copy.whole.map((disk) => ({ ...disk, written: new Map(disk.written) }))
+          const disks = copy.whole.map(cloned)
           copy.open = { session, disks }
           return ok({ host: this.#host.terms.id, port: 1, session, key: '00' })
         }),

@@ -20,9 +20,13 @@ export class Life {
   readonly clock: Clock
   /** The virtual time at which this clock shows a time. */
   readonly worldMs: (nowMs: number) => number
+  /** While set, the process is short of CPU time: it handles each thing about this much later, in order. */
+  lagMs: (() => number) | undefined
   readonly #world: World
   #alive = true
   #jumpedMs = 0
+  #lagging = 0
+  #busyUntilMs = 0
   #late: (() => void)[] | undefined
 
   constructor(world: World, { drift = 0, wallSkewMs = 0 }: ClockFaults = {}) {
@@ -43,6 +47,16 @@ export class Life {
 
   /** Runs `run` in this process: now, when the process resumes, or never. */
   run(run: () => void): void {
+    if (this.lagMs === undefined && this.#lagging === 0) return this.#handle(run)
+    this.#lagging++
+    this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#world.nowMs + (this.lagMs?.() ?? 0))
+    this.#world.at(this.#busyUntilMs, () => {
+      this.#lagging--
+      this.#handle(run)
+    })
+  }
+
+  #handle(run: () => void): void {
     if (!this.#alive) return
     if (this.#late === undefined) run()
     else this.#late.push(run)
@@ -61,7 +75,7 @@ export class Life {
     const late = this.#late ?? []
     this.#late = undefined
     // Each runs as an event of its own, so that checkers run in between.
-    for (const run of late) this.#world.after(0, () => this.run(run))
+    for (const run of late) this.#world.after(0, () => this.#handle(run))
   }
 
   end(): void {

@@ -1,0 +1,110 @@
+/** Twin of the folders and buckets that hold backups, and of the rules by which a host may use one (storage/backup/places.ts). */
+import { hash } from 'node:crypto'
+import { GodwitError } from '../protocols/errors.ts'
+import type { ChunkId, ImageId } from '../protocols/ids.ts'
+import type { Backup, Opened, Opening } from '../storage/backup/backups.ts'
+import { unusable } from '../storage/backup/objects.ts'
+import { type Drill, noRepository } from '../storage/backup/repository.ts'
+import { keyIn } from '../storage/backup/sealing.ts'
+import type { Manifest } from '../storage/images/manifest.ts'
+
+export type SimRepository = {
+  /** Undefined for a plain one. */
+  readonly key: string | undefined
+  /** By the names that they have in a real repository. */
+  readonly records: Map<string, Backup>
+  readonly manifests: Map<ImageId, Manifest>
+  readonly frames: Map<ChunkId, Uint8Array>
+  readonly drills: Map<string, Drill>
+  /** The locks of backups in progress. A lock ends with its peer. */
+  readonly locks: Set<{ readonly life: { readonly alive: boolean } }>
+}
+
+/** What a host remembers of a place that it has opened. */
+export type KnownPlace = {
+  readonly keys: readonly string[]
+  readonly plain: boolean
+  readonly endpoint: string | undefined
+}
+
+export class SimPlaces {
+  /** While set, no place can be read or written. */
+  isDown = false
+  /** By path or URL. */
+  readonly repositories = new Map<string, SimRepository>()
+
+  /** The oldest first. */
+  backupsIn(place: string): Backup[] {
+    return [...(this.repositories.get(place)?.records.values() ?? [])].sort(
+      (a, b) => a.point.atMs - b.point.atMs,
+    )
+  }
+
+  /** @param known What the host remembers; it gets this place. @throws GodwitError */
+  open(place: string, opening: Opening, known: Map<string, KnownPlace>): Opened {
+    const { isNew, key: typed, login, plain, writes } = opening
+    const given =
+      typed === undefined
+        ? undefined
+        : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
+    const before = known.get(place)
+    const keys = [...new Set([given ?? [], before?.keys ?? []].flat())]
+    if (this.#reach(place) === undefined) {
+      if (!writes) throw noRepository(place)
+      if (before !== undefined && !isNew)
+        throw unusable(place, 'the backups that it had are gone', 'to start new backups there, add --new')
+      if (!plain && keys.length === 0) keys.push(simKey(place))
+      this.repositories.set(place, emptyRepository(plain ? undefined : keys[0]))
+    }
+    const { key } = this.#reach(place) as SimRepository
+    if (plain && key !== undefined) refuse(`the backups in ${place} are encrypted: leave --plain out`)
+    if (key !== undefined && given !== undefined && key !== given)
+      throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: true })
+    const now = {
+      keys,
+      plain: plain || before?.plain === true,
+      endpoint: login?.endpoint ?? before?.endpoint,
+    }
+    this.connect(place, now, writes)
+    known.set(place, now)
+    return { ...(key && { key }), isFresh: key !== undefined && key !== given && !before?.keys.includes(key) }
+  }
+
+  /** @throws GodwitError */
+  connect(place: string, known: KnownPlace | undefined, writes: boolean): SimRepository {
+    if (known === undefined)
+      throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
+    const repository = this.#reach(place)
+    if (repository === undefined) throw noRepository(place)
+    const hasKey = known.keys.length > 0
+    if (repository.key === undefined && !known.plain && (writes || hasKey))
+      throw unusable(place, 'its backups are not encrypted', 'add --plain to use it all the same')
+    if (repository.key !== undefined && !known.keys.includes(repository.key))
+      throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: hasKey })
+    return repository
+  }
+
+  #reach(place: string): SimRepository | undefined {
+    if (this.isDown) throw unusable(place, 'it does not answer')
+    return this.repositories.get(place)
+  }
+}
+
+/** The key that a simulated host makes for a place. */
+export function simKey(place: string): string {
+  const key = hash('sha256', place, 'buffer')
+  return keyIn(`godwit-key-${key.toString('hex')}${hash('sha256', key)}`) as string
+}
+
+const emptyRepository = (key: string | undefined): SimRepository => ({
+  key,
+  records: new Map(),
+  manifests: new Map(),
+  frames: new Map(),
+  drills: new Map(),
+  locks: new Set(),
+})
+
+function refuse(why: string): never {
+  throw new GodwitError({ code: 'USAGE', why })
+}

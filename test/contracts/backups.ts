@@ -1,0 +1,83 @@
+/** What every implementation of the port of backups does (storage/backup/backups.ts). */
+import test, { type ExecutionContext } from 'ava'
+import type { Done } from '../../protocols/outcome.ts'
+import type {
+  Backup,
+  Backups,
+  Listing,
+  Opened,
+  Opening,
+  Stores,
+  Verified,
+} from '../../storage/backup/backups.ts'
+import { toPromise } from '../../storage/images/answer-promise.ts'
+import { pointOf, TASK, wordsOf } from '../storage/backup/support.ts'
+
+export type BackupHost = Stores & { readonly backups: Backups }
+
+/** `loseData` deletes the chunks in the place, and leaves its records. */
+type Setting = {
+  readonly place: string
+  readonly hosts: readonly [BackupHost, BackupHost]
+  readonly loseData: () => void
+}
+
+const codeOf = (run: (done: Done<unknown>) => void): Promise<string> =>
+  new Promise((resolve) => run((outcome) => resolve(outcome.ok ? 'ok' : outcome.failure.code)))
+
+const READ: Opening = { plain: false, writes: false, isNew: false }
+const WRITE: Opening = { plain: false, writes: true, isNew: true }
+
+async function save(host: BackupHost, place: string, words: string[], storedMs: number): Promise<Backup> {
+  const point = await pointOf(host, words, storedMs)
+  return toPromise((done) => host.backups.save(place, { point, storedMs }, TASK, done))
+}
+
+export function contract(name: string, setUp: (t: ExecutionContext) => Promise<Setting>): void {
+  test(`${name}: another host needs the key, and then reads a backup whole`, async (t) => {
+    const {
+      hosts: [a, b],
+      place,
+    } = await setUp(t)
+    t.is(await codeOf((done) => a.backups.open(place, READ, done)), 'BACKUP_PLACE')
+    const { isFresh, key } = await toPromise<Opened>((done) => a.backups.open(place, WRITE, done))
+    t.true(isFresh)
+    const backup = await save(a, place, ['one', '', 'two'], 1)
+    t.is(await codeOf((done) => b.backups.list(place, undefined, done)), 'BACKUP_PLACE')
+    t.is(await codeOf((done) => b.backups.open(place, READ, done)), 'BACKUP_KEY')
+    t.like(await toPromise((done) => b.backups.open(place, { ...READ, key }, done)), { key, isFresh: false })
+    t.deepEqual((await toPromise<Listing>((done) => b.backups.list(place, backup.point.vm, done))).backups, [
+      backup,
+    ])
+    await toPromise((done) => b.backups.load(place, backup, TASK, done))
+    t.deepEqual(await wordsOf(b, backup.point), ['one', '', 'two'])
+    const drill = { point: backup.point.id, atMs: 2, why: 'it hangs' }
+    await toPromise((done) => b.backups.noteDrill(place, backup.point.vm, drill, done))
+    t.deepEqual(await toPromise((done) => a.backups.lastDrill(place, backup.point.vm, done)), drill)
+  })
+
+  test(`${name}: a sweep frees only what no record needs, and lost data is found`, async (t) => {
+    const {
+      hosts: [a, b],
+      loseData,
+      place,
+    } = await setUp(t)
+    await toPromise((done) => a.backups.open(place, { ...WRITE, plain: true }, done))
+    t.is(await codeOf((done) => b.backups.open(place, WRITE, done)), 'BACKUP_PLACE')
+    await toPromise((done) => b.backups.open(place, READ, done))
+    const old = await save(a, place, ['shared', 'old'], 1)
+    const kept = await save(a, place, ['shared', '', 'new'], 2)
+    const faults = async (): Promise<number> =>
+      (await toPromise<Verified>((done) => b.backups.verify(place, [kept], TASK, done))).faults.length
+    await toPromise((done) => a.backups.forget(place, [old], done))
+    t.true(Number(await toPromise((done) => a.backups.sweep(place, TASK, done))) > 0)
+    t.is(await codeOf((done) => b.backups.load(place, old, TASK, done)), 'BACKUP_DAMAGED')
+    t.is(await faults(), 0)
+    t.is(
+      await codeOf((done) => b.backups.load(place, kept, { ...TASK, signal: AbortSignal.abort() }, done)),
+      'CANCELLED',
+    )
+    loseData()
+    t.is(await faults(), 1)
+  })
+}
