@@ -584,6 +584,25 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `volume ${f.volume} ${volumeCause(f)?.[0] ?? f.cause}`,
     next: (f) => volumeCause(f)?.[1],
   },
+  VOLUME_STRANDED: {
+    retry: false,
+    exit: 4,
+    say: (f) =>
+      `the host of ${f.vm} does not answer, and its volume ${f.volume} is left only in the copy on ${f.standby}`,
+    next: (f) => `godwit vm failover ${f.vm} --force, and then delete it`,
+  },
+  LAST_COPIES: {
+    retry: false,
+    exit: 4,
+    say: (f) => `${f.peer} still has ${f.copies.join(', ')}: ${f.why}`,
+    next: (f) => `godwit status; or give them up: godwit peer remove ${f.peer} --force`,
+  },
+  HANDING_OVER: {
+    retry: true,
+    exit: 5,
+    say: (f) => `${f.peer} is drained, and still hands its recovery points and images to other hosts`,
+    next: () => 'the same command again',
+  },
   VOTES_HELD: {
     retry: true,
     exit: 4,

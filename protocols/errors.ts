@@ -141,6 +141,9 @@ export type Failure =
         | 'project'
         | 'taken'
     }
+  | { code: 'VOLUME_STRANDED'; volume: string; vm: string; standby: string }
+  | { code: 'LAST_COPIES'; peer: string; copies: string[]; why: string }
+  | { code: 'HANDING_OVER'; peer: string }
   | { code: 'VOTES_HELD'; peer: string; groups: string[]; why: string }
   | { code: 'SLEEP_REFUSED'; peer: string; why: string }
   | { code: 'SLEEP_BUSY'; peer: string }

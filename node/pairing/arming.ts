@@ -13,6 +13,7 @@ export type Conditions = {
   readonly whyStandbyAway: string | undefined
   readonly hasRoom: boolean
   readonly whyRuledOut?: string | undefined
+  readonly whyUnprepared?: string | undefined
   readonly whyNoMajority: string | undefined
   /** For how long no renewal of its lease was confirmed. */
   readonly silentMs: number
@@ -31,6 +32,7 @@ const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
   (c) => c.whyRuledOut && `${c.standby} ${c.whyRuledOut}`,
   (c) => !c.hasRoom && `${c.standby} has no room to run it`,
   (c) => c.whyNoMajority,
+  (c) => c.whyUnprepared && `${c.standby} ${c.whyUnprepared}`,
   (c) => c.silentMs >= LEASE_DISARM_MS && `${c.standby} does not renew its lease`,
 ]
 

@@ -167,11 +167,13 @@ export class PairedVm {
       whyHostAway: this.#ports.whyAway(self),
       whyStandbyAway: host === undefined ? undefined : this.#ports.whyAway(host),
       whyRuledOut: record && this.#choice.whyRuledOut(record),
+      whyUnprepared: this.#choice.whyUnprepared(),
       whyNoMajority: this.#ports.whyNoMajority(),
     })
     const nowMs = clock.nowMs()
     this.#calmSinceMs = why === undefined ? Math.min(this.#calmSinceMs, nowMs) : Infinity
-    return why ?? (note?.state === 'armed' || nowMs - this.#calmSinceMs >= ARM_AFTER_MS ? undefined : SOON)
+    if (why !== undefined || note?.state === 'armed') return why
+    return nowMs - this.#calmSinceMs >= ARM_AFTER_MS && this.#choice.hasAnswered() ? undefined : SOON
   }
 }
 

@@ -11,6 +11,7 @@ import type { Rpc } from '../rpc/rpc.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import type { SiteState } from '../state/site.ts'
 import type { NoteStore } from './notes.ts'
+import type { Readiness } from './readiness.ts'
 
 type Shared = {
   readonly self: PeerId
@@ -48,8 +49,10 @@ export type HostPorts = Shared & {
   whyAway(host: PeerId): string | undefined
   /** The best host for a copy besides `except`, or why there is none. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
-  /** The rule of the VM that a takeover by this host would break, after its name. */
+  /** The rule of the VM that a takeover by this host would break, or what the host lacks to start it, after its name. */
   whyRuledOut?(vm: VmId, host: PeerId): string | undefined
+  /** Absent where every standby can start every VM. */
+  readinessOf?(vm: VmId): Readiness
   /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): string | undefined
   /** Makes the point from which the standby makes its copy. */
@@ -62,7 +65,7 @@ export type StandbyPorts = Shared & {
   followTpms?(): void
   /** Downloads a point's images from the VM's host, and keeps them until `release`. */
   fetch(point: Point, from: PeerId, done: Done<void>): { release(): void }
-  /** Stores the point's user data for its VM. `done` with its UEFI variables. */
+  /** Stores the point's user data for its VM, unless this host has fetched newer. `done` with its UEFI variables. */
   unpack(point: Point, done: Done<Uint8Array | undefined>): void
   /** The highest epoch of the VM in this host's log, grant and promise. */
   highestEpoch(vm: VmId): Epoch | undefined

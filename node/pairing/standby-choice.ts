@@ -6,6 +6,8 @@ import { pairOf, standbyOf } from '../state/pairs.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { isResting } from '../state/sleep.ts'
+import { cannotStart } from '../vm/copy-advice.ts'
+import type { Readiness } from './readiness.ts'
 
 /** Between two searches for a host. Each reads all VMs of the site. */
 const SEARCH_MS = 5_000
@@ -17,6 +19,7 @@ export class StandbyChoice {
   readonly #ports: HostPorts
   #awaySinceMs: number | undefined
   #searchMs = 0
+  #readiness: Readiness | undefined
   #room = { key: '', hasRoom: false }
   #rule: { key: string; why?: string | undefined } = { key: '' }
 
@@ -39,6 +42,8 @@ export class StandbyChoice {
       isResting(this.#ports.site.state, this.host ?? '') ||
       nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
     if (wish !== undefined && nowMs >= this.#searchMs) this.#search(record, wish, isUseless)
+    this.#readiness ??= this.#ports.readinessOf?.(record.id)
+    if (this.host !== undefined && !isAway && this.host === standbyOf(record)) this.#readiness?.ask(this.host)
     return this.host !== before || (wasAway && !isAway)
   }
 
@@ -51,12 +56,26 @@ export class StandbyChoice {
     return this.#room.hasRoom
   }
 
-  /** The rule that a takeover by the standby would break. */
+  /** The rule that a takeover by the standby would break, or what it lacks. What it publishes changes without an entry. */
   whyRuledOut({ id }: SiteVm): string | undefined {
-    const key = `${this.#ports.site.appliedIndex} ${this.host}`
+    const { clock, site } = this.#ports
+    const key = `${site.appliedIndex} ${this.host} ${Math.floor(clock.nowMs() / SEARCH_MS)}`
     if (this.#rule.key !== key)
       this.#rule = { key, why: this.host && this.#ports.whyRuledOut?.(id, this.host) }
     return this.#rule.why
+  }
+
+  /** Whether the standby has ever said if it can start the VM. */
+  hasAnswered(): boolean {
+    return this.#readiness === undefined || this.#readiness.of(this.host ?? '') !== undefined
+  }
+
+  /** Why the standby has said that it could not start the VM now. */
+  whyUnprepared(): string | undefined {
+    const { fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
+    const why = lacks ?? fault
+    if (why !== undefined) return cannotStart(why)
+    return isFetching === true ? 'is fetching what its next start needs' : undefined
   }
 
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
@@ -64,10 +83,15 @@ export class StandbyChoice {
     const { host } = this
     const isLost = host === undefined || site.state.hosts[host] === undefined
     const isUnnamed = host !== undefined && wish.preferred.length > 0 && !wish.preferred.includes(host)
-    const isUnfit = (wish.isAutomatic && !this.hasRoom(record)) || this.whyRuledOut(record) !== undefined
+    const isLacking = (each = ''): boolean =>
+      wish.isAutomatic && this.#readiness?.of(each)?.lacks !== undefined
+    const isUnfit =
+      (wish.isAutomatic && !this.hasRoom(record)) || isLacking(host) || this.whyRuledOut(record) !== undefined
     if (!isLost && !isUseless && !isUnnamed && !isUnfit) return
     this.#searchMs = clock.nowMs() + SEARCH_MS
-    const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host])
+    // A copy on a host that cannot start the VM is better than none, and the rule may ask for it.
+    const lacking = isLost || isUseless || isUnnamed ? [] : Object.keys(site.state.hosts).filter(isLacking)
+    const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host, ...lacking])
     if ('why' in found) {
       this.why = found.why
       if (isLost) this.host = undefined

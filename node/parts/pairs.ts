@@ -35,6 +35,13 @@ import { whyResting } from '../state/sleep.ts'
 import { tpmFollower } from '../pairing/tpm-follower.ts'
 import { withSiteArchs } from '../placement/architectures.ts'
 import { hardwareNeeded } from '../placement/needs.ts'
+import { spelled } from '../../protocols/phrases.ts'
+import { Readiness } from '../pairing/readiness.ts'
+import { imagesToStart, whyNoStart } from '../placement/start-needs.ts'
+import { heldBy } from '../state/inventory.ts'
+import { volumeIn } from '../state/volumes.ts'
+import { cannotStart } from '../vm/copy-advice.ts'
+import type { Copy } from '../drivers/pairing.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -82,10 +89,19 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   // A grant that is being written may be that of a take.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
   const remove = (vm: VmId, done: Done<void>): void => {
-    const [copy, home] = [copies.of(vm), agreement.mesh.state.homes[vm]]
-    if (copy !== undefined && home?.unsafe === true && home.site !== deps.site) keepCopy(ports, copy, done)
-    else copies.remove(vm, done)
+    const copy = copies.of(vm)
+    if (copy !== undefined && mayBeLast(deps, copy)) return keepCopy(ports, copy, done)
+    const record = agreement.site.state.vms[vm]
+    const isNeeded = vms.grantOf(vm) !== undefined || record?.host === self || record?.move?.host === self
+    if (isNeeded) copies.remove(vm, done)
+    else ports.userData.remove(vm, () => copies.remove(vm, done))
   }
+  deps.images.retention.register(() =>
+    heldBy(agreement.site.state, self).copies.map((vm) => {
+      const needed = imagesToStart(vm, copies.of(vm.id)?.point.disks ?? vm.disks)
+      return { kind: 'vm', name: vm.name, images: imagesOf(needed) }
+    }),
+  )
   const standby = new Standby({
     ...shared,
     isReady,
@@ -96,9 +112,21 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   return { host, standby, copies }
 }
 
+/** Whether the VM has gone without its host: another site has recovered it, or it was deleted and has left a volume in this copy. */
+function mayBeLast({ agreement, site }: Dependencies, { point, vm }: Copy): boolean {
+  const home = agreement.mesh.state.homes[vm]
+  if (home?.unsafe === true && home.site !== site) return true
+  const { vms, volumes = [] } = agreement.site.state
+  return (
+    vms[vm] === undefined &&
+    volumes.some(({ lostWith, name }) => lostWith?.vm === vm && volumeIn(point, name))
+  )
+}
+
 type OfHost =
   | 'choose'
   | 'grants'
+  | 'readinessOf'
   | 'rpc'
   | 'seed'
   | 'whyAlone'
@@ -127,6 +155,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   return {
     rpc,
     whyAway,
+    readinessOf: (vm) => new Readiness({ ...ports, rpc }, vm),
     grants: () => vms.grants(),
     wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
     whyAlone: (vm) => (deps.isHandedOver(vm) || vms.isHeld(vm) ? 'it is being moved' : undefined),
@@ -147,7 +176,10 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
       const abilities = deps.observation().sample(standby)?.sample.abilities
       // The VM may have got a TPM since its standby was chosen.
       const lacking = abilities && hardwareNeeded(specOf(record), abilities)
-      if (lacking !== undefined || specOf(record).placement === undefined) return lacking
+      if (lacking !== undefined) return lacking
+      const unable = whyNoStart(record, standby, abilities, logsOf(agreement))
+      if (unable !== undefined) return cannotStart(spelled(unable))
+      if (specOf(record).placement === undefined) return undefined
       const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
       return host && whyNoTakeover(record, { ...host, published: { abilities } })
     },
@@ -208,8 +240,10 @@ function forStandby(
       }
     },
     unpack: ({ userData, variables, vm }, done) =>
-      restoreUserData(ports, vm, userData, (stored) =>
-        stored.ok ? readBytes(ports, variables, done) : done(stored),
+      ports.userData.get(vm, (own) =>
+        restoreUserData(ports, vm, own.ok && own.value !== undefined ? undefined : userData, (stored) =>
+          stored.ok ? readBytes(ports, variables, done) : done(stored),
+        ),
       ),
     highestEpoch: (vm) =>
       [agreement.site.state.vms[vm]?.epoch, vms.grantOf(vm)?.epoch, vms.promiseOf(vm)?.epoch]

@@ -9,6 +9,7 @@ import { boundTo } from './groups.ts'
 import { requestOf, supposing } from './hosts.ts'
 import { place, type Placement } from './place.ts'
 import { knownAt, rulesOf, whyTied, whyUnmet } from './rules.ts'
+import { whyNoStart } from './start-needs.ts'
 
 export function placeCopy(
   vm: SiteVm,
@@ -25,10 +26,16 @@ export function placeCopy(
     { ...stored, rules: undefined, devices: undefined },
   ]
   const named = hosts.filter(({ id }) => preferred.includes(id))
+  const vetoes = new Map(
+    hosts.flatMap(({ id, logs, published }) => {
+      const why = logs && whyNoStart(vm, id, published?.abilities, logs)
+      return why === undefined ? [] : [[id, why] as const]
+    }),
+  )
   let last: Placement | undefined
   for (const some of named.length > 0 ? [named, hosts] : [hosts])
     for (const request of requests) {
-      last = place(request, some)
+      last = place(request, some, request.memoryMiB > 0 ? { vetoes } : {})
       if (last.ok) return { host: last.host }
     }
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none').map(({ name }) => name)

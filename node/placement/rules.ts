@@ -17,6 +17,7 @@ import { type Clause, clausesIn, isMet, type Subject } from '../vm/clauses.ts'
 import { nameOfTie, PREFER_WEIGHT, type Rules, type Tie, tiesIn } from '../vm/placement-rules.ts'
 import { vmsByGroup } from './group-index.ts'
 import type { Host, Logs, PlaceRequest } from './request.ts'
+import { HOLDER_POINTS, holdsReplicas } from './replica-holders.ts'
 
 type Row = {
   readonly valueOf: (host: Host, name: string) => string | undefined
@@ -132,8 +133,8 @@ export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
 
 export type Points = { readonly rule: string; readonly points: number }
 
-/** Of `prefer`, and of soft rules by site. The planner scores those by host and by label. */
-export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules'>): Points[] {
+/** Of `prefer`, of soft rules by site, and of replicas. The planner scores those by host and by label. */
+export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules' | 'spec'>): Points[] {
   const { prefer, ties } = rulesOf(request)
   const met = prefer.filter(({ clause }) => isMet(clause, valueAt(host, clause)))
   const broken = ties.filter(isBySite).flatMap(({ weight, ...tie }) => {
@@ -141,5 +142,12 @@ export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules'>
     const { others, place } = groupAt(host, request, tie)
     return whyBroken(tie, others, place, 'joins') ? [{ rule: nameOfTie(tie), points: -weight }] : []
   })
-  return [...met.map(({ clause, weight }) => ({ rule: `prefer ${clause.text}`, points: weight })), ...broken]
+  const holder = holdsReplicas(host, request.spec)
+    ? [{ rule: 'holds its replicas', points: HOLDER_POINTS }]
+    : []
+  return [
+    ...met.map(({ clause, weight }) => ({ rule: `prefer ${clause.text}`, points: weight })),
+    ...broken,
+    ...holder,
+  ]
 }

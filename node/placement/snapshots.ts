@@ -15,6 +15,7 @@ import type { Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './planner/sn
 import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
 import { isOfProgram } from '../vm/runtimes.ts'
+import { holdsReplicas } from './replica-holders.ts'
 
 /** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
 const VMS_AT_ONCE = 8
@@ -54,6 +55,7 @@ export function newcomer(request: PlaceRequest, hosts: readonly Host[]): Snapsho
     if (why !== undefined) refusals.set(host.id, why)
     if (score !== 0) scores.set(host.id, score)
   }
+  const holders = hosts.filter((host) => holdsReplicas(host, request.spec)).map(({ id }) => id)
   return {
     id: request.id ?? 'new',
     name: request.vm,
@@ -61,6 +63,7 @@ export function newcomer(request: PlaceRequest, hosts: readonly Host[]): Snapsho
     ties: plannedTies(rulesOf(request).ties),
     ...(refusals.size > 0 && { refusals }),
     ...(scores.size > 0 && { scores }),
+    ...(holders.length > 0 && { lastResorts: holders }),
   }
 }
 
@@ -81,7 +84,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     if (at % VMS_AT_ONCE === 0) yield
     const [spec, request] = [specOf(record), requestOf(record)]
     const { prefer, require } = spec.placement ?? {}
-    const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, require, prefer])
+    const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, spec.protect, require, prefer])
     const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
     alike.set(key, like)
     // Two guests cannot have the same port or device of one host.

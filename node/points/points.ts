@@ -135,7 +135,7 @@ export class Points {
       const rule = grant && this.#pointRuleOf(grant)
       const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
       const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
-      const points = this.#isDeleted(vm)
+      const points = this.isDeleted(vm)
         ? own
         : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
       if (points.length > 0) this.#work.run(`prune ${vm}`, (done) => holdings.remove(vm, points, done))
@@ -143,7 +143,7 @@ export class Points {
   }
 
   /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */
-  #isDeleted(vm: VmId): boolean {
+  isDeleted(vm: VmId): boolean {
     const { tombstones = [] } = this.#ports.agreement.site.state
     return tombstones.some((each) => each.vm === vm && each.name === undefined)
   }

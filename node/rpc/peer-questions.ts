@@ -342,7 +342,22 @@ export const PEER_QUESTIONS = {
   },
   'peer.lives': {
     params: peer,
-    answer: z.object({ vms: z.array(z.string()), volumes: z.array(z.string()).optional() }),
+    answer: z.object({
+      vms: z.array(z.string()),
+      volumes: z.array(z.string()).optional(),
+      remains: z.array(z.string()).optional(),
+      isCurrent: z.boolean().optional(),
+    }),
+    askers: 'mesh',
+  },
+  /** Its sole copies. With `handOver` a drained peer gives them away, and is asked again while it `isBusy`. `why`: some had to stay. */
+  'peer.stores': {
+    params: z.strictObject({ handOver: z.enum(['drain', 'removal']).optional() }),
+    answer: z.object({
+      copies: z.array(z.string()),
+      isBusy: z.boolean().optional(),
+      why: z.string().optional(),
+    }),
     askers: 'mesh',
   },
 } as const satisfies Record<string, PeerQuestion>

@@ -713,6 +713,15 @@ export const snapshotView = z.object({
 export const removalView = z.object({
   peer: z.string(),
   peerId: z.string(),
+  site: z.string().optional(),
+  copies: z
+    .array(z.string())
+    .optional()
+    .describe('recovery points, images and other copies that no host has taken from it'),
+  isComplete: z
+    .boolean()
+    .optional()
+    .describe('false: it or its site could not be asked, so it may hold more'),
   orphans: z.array(z.string()).describe('VMs that stay on it, or are moving to it'),
   volumes: z.array(z.string()).optional().describe('free volumes whose data stays on it'),
   leaderless: z

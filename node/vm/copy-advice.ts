@@ -29,8 +29,16 @@ export const copyFaultOf = (vm: {
 export const ADD_WITNESS =
   'Add a witness: godwit join --witness on a small machine of its LAN, or godwit site witness for a peer of another site.'
 
+const CANNOT_START = 'cannot start it: '
+
+/** Follows the name of a standby. Some reasons are sentences, and others lack the host as their subject. */
+export const cannotStart = (why: string): string =>
+  `${CANNOT_START}${/^(has|is|lacks|cannot|runs|does) /.test(why) ? 'it ' : ''}${why}`
+
 /** Advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's host reports. */
 export function adviceFor({ at, why }: CopyMark): string {
+  if (why.includes(CANNOT_START))
+    return `It is armed once ${at} has what it needs, or with another standby: godwit vm protect --replica.`
   if (/no witness|no majority/.test(why)) return ADD_WITNESS
   if (why.includes('no room')) return `Free memory on ${at}, or add a host.`
   if (why.includes('full disk')) return `Free disk space on ${at}.`

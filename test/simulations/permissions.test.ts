@@ -126,6 +126,7 @@ const FROM_ANYWHERE: Questions = {
   'peer.votes': [{ name: aa2 }, 'ok'],
   'peer.sleep': [{ name: 'none', dryRun: true }, 'NOT_FOUND'],
   'peer.wake': [{ name: aa2, dryRun: true }, 'ok'],
+  'peer.stores': [{}, 'ok'],
   'peer.lives': [{ name: aa2 }, 'ok'],
 }
 const FROM_THE_SITE: Questions = {
@@ -136,6 +137,7 @@ const FROM_THE_SITE: Questions = {
   'vm.variables': [{ name: web }, 'ok'],
   'user-data.keep': [{ name: `${aa}-${ULID}`, userData: 'x' }, 'ok'],
   'vm.create': [{ spec: specNamed('new'), start: false, dryRun: true }, 'ok'],
+  'pair.prepare': [{ vm: web, network: '00' }, 'NOT_FOUND'],
   'sleep.means': [{}, 'ok'],
   'sleep.signal': [{ host: aa2 }, 'ok'],
   'sleep.back': [{}, 'ok'],

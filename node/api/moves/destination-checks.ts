@@ -14,17 +14,14 @@ import { nameOfPeer } from '../lookup.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import type { HostFacts } from '../../history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
-import { placedVms, requestOf } from '../../placement/hosts.ts'
-import { parseForward, takes } from '../../vm/forwards.ts'
+import { requestOf } from '../../placement/hosts.ts'
 import type { Terms } from '../../placement/place.ts'
 import { termsFor } from '../balance/terms.ts'
-import { whyUnableHere } from '../../placement/needs.ts'
 import { choose } from '../placement/choice.ts'
-import { whyPortTaken } from '../../placement/taken-ports.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
+import { forModel } from '../../moving/cpu-model-checks.ts'
 import { whyCold } from '../../moving/live-checks.ts'
 import type { Addresses } from '../../moving/subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
@@ -34,7 +31,7 @@ import { sleeperFor } from '../sleep/placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { whyNotBrought } from '../../state/volumes.ts'
-import { whyUnready } from '../../placement/devices.ts'
+import { whyNoStartHere } from '../inventory/start-here.ts'
 import { RUNTIMES } from '../../../protocols/features.ts'
 
 /** Hosts in one answer. */
@@ -97,15 +94,12 @@ export const DESTINATION_CHECKS = {
     if (off !== undefined) return done(failed(off))
     const { transfer } = ports.drivers.namedIn(params)
     const platform = transfer?.platform(spec.arch)
-    const [missing] = ports.drivers.missingFor(params)
-    const why =
-      (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
-      whyUnableHere(params.spec, ports.drivers.abilities(), agreement.mesh.state) ??
-      whyNoCpu(spec, platform) ??
-      (spec.devices && whyUnready(spec.devices, ports.drivers.abilities())) ??
-      whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
-      // The VM's own QEMU listens on its ports while it waits for the guest's memory.
-      whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
+    // The VM's own QEMU listens on its ports while it waits for the guest's memory.
+    const why = whyNoStartHere(
+      context,
+      { id: params.vm, spec: params.spec },
+      vms.moving.mayHaveMachine(params.vm),
+    )
     if (why !== undefined)
       return done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
     done(
@@ -149,26 +143,6 @@ function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>)
   if (others.some((each) => each.id !== vm && each.name === name)) return { say: 'name-taken', name }
   const deleted = deletedUnder(state, vm)
   return deleted !== undefined && compareEpochs(deleted, epoch) >= 0 ? { say: 'deleted-there' } : undefined
-}
-
-function whyNoForward({ nics }: VmSpec, host: HostFacts, hasMachine: boolean): Words | undefined {
-  const forwards = nics.flatMap(({ forwards = [] }) => forwards).flatMap((text) => parseForward(text) ?? [])
-  const listeners = forwards.length === 0 || hasMachine ? [] : host.listeners()
-  for (const forward of forwards) {
-    const { address, port, protocol } = forward
-    if (!hasAddress(host, address)) return { say: 'no-address', address, port: `${port}/${protocol}` }
-    if (listeners.some((each) => takes(each, forward)))
-      return { say: 'port-taken', port: `${port}/${protocol}` }
-  }
-  return undefined
-}
-
-function hasAddress(host: HostFacts, address: string): boolean {
-  if (address === '' || address === '0.0.0.0' || address.startsWith('127.')) return true
-  const own = host.addresses()
-  return (
-    own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
-  )
 }
 
 function addressesOn({ nics }: VmSpec, host: HostFacts): Addresses {

@@ -240,11 +240,8 @@ function checkNow(context: Context, vm: SiteVm, params: Checked, done: Done<Targ
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
   const target = targetOf(context, vm, params.to)
-  const bound =
-    params.to !== 'auto' && target.site === context.config.identity.site
-      ? undefined
-      : whyBound(agreement.site.state, vm)
-  if (bound !== undefined) return done(failed(bound))
+  const bound = whyBound(agreement.site.state, vm)
+  if (bound !== undefined && target.site !== context.config.identity.site) return done(failed(bound))
   const spec = withBridges(vm, params.bridges)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
     refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
@@ -269,6 +266,7 @@ function checkNow(context: Context, vm: SiteVm, params: Checked, done: Done<Targ
   if (params.to !== 'auto') return checkSite(target.site, chosen)
   const move = {
     vm,
+    isBound: bound !== undefined,
     check: (site: string, answer: Done<Target>) =>
       site !== target.site && namesSigners(agreement.mesh.state, site)
         ? answer(

@@ -1,8 +1,11 @@
 /** What this peer answers as the standby of other hosts' VMs. */
 import { ok } from '../../../protocols/outcome.ts'
 import type { Handlers } from '../context.ts'
+import { START_HERE } from '../inventory/start-here.ts'
 
 export const STANDBY = {
+  ...START_HERE,
+
   'pair.renew': ({ pairs }, { params, done }) => done(ok(pairs.standby.renew(params.leases))),
 
   'pair.waive': ({ pairs }, { params, done }) =>

@@ -2,15 +2,16 @@
  * Drains and removes peers, in an order in which no group loses its majority on the way:
  *
  *   member ──peer-drain──▶ draining: it gets no new votes and no new VMs, and other peers take over its votes
- *          ──it has no votes──▶ ──peer-remove──▶ removed: other peers refuse its connections once they have applied the entry
+ *          ──it has no votes──▶ other hosts take its sole copies (node/api/inventory/)
+ *          ──peer-remove──▶ removed: other peers refuse its connections once they have applied the entry
  *
  * A removal checks for VMs again after the drain, because one may have been on its way to the peer before.
  *
  * `--force` skips what a dead peer cannot do: its votes are replaced afterwards, and its VMs are listed as orphans. A removed peer keeps its
  * grants and disks (DESIGN section 3), and may join again with a new token.
  */
+import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -18,20 +19,29 @@ import { votesOf, withCurrent } from '../raft-handlers.ts'
 import { connectedOf, findPeer, findTarget, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { showPeer } from '../show.ts'
 import { startMoves } from '../jobs/plans.ts'
-import type { Answer, Asked, Params } from '../../rpc/operations.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
-import { refusal, volumesOn } from '../../state/volumes.ts'
+import { refusal } from '../../state/volumes.ts'
+import {
+  askSiteOf,
+  findListed,
+  findStored,
+  INVENTORY,
+  type Listed,
+  NAMED_MAX,
+} from '../inventory/inventory.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000
 const POLL_MS = 200
-const ASK_MS = 2_000
-/** VMs in one answer. */
-const NAMED_MAX = 256
+/** One request waits this long for a hand-over, and the command repeats it. */
+const COPIES_MS = 20_000
 
 export const DRAIN_AND_REMOVE = {
+  ...INVENTORY,
+
   'peer.drain'(context, { params, done }) {
-    const { name, undo, dryRun, moveTo } = params
+    const { name, undo, dryRun, handOver, moveTo } = params
     withCurrent(context, ['mesh'], () => {
       const peer = peerNamed(context, name)
       if (!peer.ok) return done(peer)
@@ -40,9 +50,11 @@ export const DRAIN_AND_REMOVE = {
       if (target?.ok === false) return done(target)
       if (target?.value.host === peer.value.id)
         return done(failed({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.value.name}` }))
-      const holding = (vms: string[], volumes: string[]): void =>
-        done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX), ...keeping(volumes) }))
-      if (dryRun) return findVmsOf(context, peer.value, holding)
+      if (dryRun) return showHeld(context, peer.value, done)
+      if (handOver)
+        return waitForCopies(context, peer.value, 'drain', (left) =>
+          done(left.ok ? viewOf(context, peer.value) : left),
+        )
       drain(context, peer.value, !undo, (drained) => {
         if (!drained.ok || undo) return done(drained)
         if (!isSiteSilent(context, peer.value))
@@ -58,22 +70,27 @@ export const DRAIN_AND_REMOVE = {
     withCurrent(context, ['mesh'], () => {
       const peer = peerNamed(context, params.name)
       if (!peer.ok) return done(peer)
-      findVmsOf(context, peer.value, (vms, volumes) =>
-        remove(context, peer.value, vms, volumes, params, done),
-      )
+      findListed(context, peer.value, (listed) => remove(context, peer.value, listed, params, done))
     })
-  },
-
-  /** Between peers: the VMs of a peer, which only its site knows. */
-  'peer.lives'(context, { params: { name }, done }) {
-    withCurrent(context, ['site'], () =>
-      done(ok({ vms: vmsOn(context, name), ...keeping(volumesOn(context.agreement.site.state, name)) })),
-    )
   },
 
   /** Between peers: the votes of a peer, which only its site knows. */
   'peer.votes': (context, { params, done }) => done(ok(votesOf(context, params.name))),
 } satisfies Handlers
+
+function showHeld(context: Context, peer: FoundPeer, done: Done<Answer<'peer.drain'>>): void {
+  findListed(context, peer, ({ vms, volumes }) =>
+    findStored(context, peer.id, {}, (stored) => {
+      const view = viewOf(context, peer)
+      const copies = stored.ok && stored.value && { copies: stored.value.copies }
+      done(
+        view.ok
+          ? ok({ ...view.value, holds: vms.slice(0, NAMED_MAX), ...keeping(volumes), ...copies })
+          : view,
+      )
+    }),
+  )
+}
 
 function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<Answer<'peer.drain'>>): void {
   context.rpc.callLocal('vm.list', { whole: true }, (listed) => {
@@ -105,44 +122,6 @@ const isSiteSilent = (context: Context, peer: FoundPeer): boolean =>
 const hasNeighbours = ({ agreement }: Context, { siteId }: FoundPeer): boolean =>
   peersOfSite(agreement.mesh.state, siteId).length > 1
 
-/** By the site's log: the VMs of a host, and those that move to it within the site. */
-const vmsOn = ({ agreement }: Context, host: PeerId): string[] =>
-  Object.values(agreement.site.state.vms)
-    .filter((vm) => vm.host === host || vm.move?.host === host)
-    .map(({ name }) => name)
-    .toSorted()
-
-/** VMs that move to a peer from other sites. */
-const vmsMovingTo = ({ agreement }: Context, peer: PeerId): string[] =>
-  Object.values(agreement.mesh.state.moves)
-    .filter(({ host, state }) => host === peer && state === 'intended')
-    .map(({ name }) => name)
-
-/**
- * Names of all VMs on a peer or on their way to it: from the site's log if it is this site's, else from a peer of that site, else from the
- * site's last digest. `volumes`: the free ones that it keeps.
- */
-function findVmsOf(
-  context: Context,
-  peer: FoundPeer,
-  answer: (vms: string[], volumes: string[]) => void,
-): void {
-  const { config, observation } = context
-  const done = (vms: string[], volumes: string[] = []): void =>
-    answer([...new Set([...vms, ...vmsMovingTo(context, peer.id)])].toSorted(), volumes)
-  if (peer.siteId === config.identity.site)
-    return withCurrent(context, ['site'], () =>
-      done(vmsOn(context, peer.id), volumesOn(context.agreement.site.state, peer.id)),
-    )
-  const published = (): string[] =>
-    (observation.digest(peer.siteId)?.digest.vms ?? [])
-      .filter(({ host }) => host === peer.id)
-      .map(({ name }) => name)
-  askSiteOf(context, peer, 'peer.lives', (outcome) =>
-    outcome.ok ? done(outcome.value.vms, outcome.value.volumes) : done(published()),
-  )
-}
-
 /** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
 function findVotes(context: Context, peer: FoundPeer, done: (groups: string[]) => void): void {
   const hasOthers = Object.keys(context.agreement.mesh.state.peers).length > 1
@@ -167,25 +146,6 @@ function findGroups(
     done([...new Set([...here, ...there])].filter((group) => group === 'mesh' || isShared))
   if (peer.siteId === context.config.identity.site || (which === 'sole' && !isShared)) return answer()
   askSiteOf(context, peer, 'peer.votes', (outcome) => answer(outcome.ok ? outcome.value[which] : []))
-}
-
-/** Asks the peers of a peer's site one after another, and the peer itself last, because it may be dead. */
-function askSiteOf<M extends 'peer.votes' | 'peer.lives'>(
-  context: Context,
-  peer: FoundPeer,
-  method: M,
-  done: Done<Answer<M>>,
-): void {
-  const peers = connectedOf(context, peer.siteId).toSorted(
-    (a, b) => Number(a === peer.id) - Number(b === peer.id),
-  )
-  const ask = (index: number): void => {
-    const to = peers[index]
-    if (to === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: peer.site, afterMs: 0 }))
-    const next: Done<Answer<M>> = (outcome) => (outcome.ok ? done(outcome) : ask(index + 1))
-    context.rpc.call(to, method, { name: peer.id } as Asked<M>, next, { timeoutMs: ASK_MS })
-  }
-  ask(0)
 }
 
 /** NOT_FOUND if the peer was removed while others took over its votes. */
@@ -217,35 +177,81 @@ function waitForVotes(context: Context, peer: FoundPeer, done: Done<PeerView>): 
   check()
 }
 
+/** `done` with what stays on a drained peer and need not be handed over; undefined if the peer cannot tell. */
+function waitForCopies(
+  context: Context,
+  { id }: FoundPeer,
+  handOver: 'drain' | 'removal',
+  done: Done<string[] | undefined>,
+): void {
+  const { clock } = context.ports
+  const peer = uniqueNameOf(context, id)
+  const untilMs = clock.nowMs() + COPIES_MS
+  const ask = (hasBegun: boolean): void =>
+    findStored(context, id, { handOver }, (told) => {
+      if (!told.ok) return done(told)
+      if (told.value === undefined)
+        return done(hasBegun ? failed({ code: 'PEER_UNREACHABLE', peer, afterMs: 0 }) : ok(undefined))
+      const { copies, isBusy, why } = told.value
+      if (why !== undefined) done(failed({ code: 'LAST_COPIES', peer, copies: copies.slice(0, 8), why }))
+      else if (!isBusy) done(ok(copies))
+      else if (clock.nowMs() < untilMs) ask(true)
+      else done(failed({ code: 'HANDING_OVER', peer }))
+    })
+  ask(false)
+}
+
+/** Why a peer is removed only by force. */
+function whyInUse(
+  context: Context,
+  { id }: FoundPeer,
+  { remains, vms, volumes }: Listed,
+): Failure | undefined {
+  const peer = uniqueNameOf(context, id)
+  if (vms.length > 0) return { code: 'PEER_IN_USE', peer, vms: vms.slice(0, NAMED_MAX) }
+  if (volumes[0] !== undefined) return refusal(volumes[0], 'kept', peer)
+  if (remains.length === 0) return undefined
+  return {
+    code: 'LAST_COPIES',
+    peer,
+    copies: remains.slice(0, 8),
+    why: 'no other host that answers has that data',
+  }
+}
+
 function remove(
   context: Context,
   peer: FoundPeer,
-  vms: readonly string[],
-  volumes: readonly string[],
+  listed: Listed,
   { force, dryRun }: Params<'peer.remove'>,
   done: Done<RemovalView>,
 ): void {
   const { ports } = context
-  const inUse = (names: readonly string[]): Outcome<never> =>
-    failed({ code: 'PEER_IN_USE', peer: uniqueNameOf(context, peer.id), vms: names.slice(0, NAMED_MAX) })
-  if (vms.length > 0 && !force) return done(inUse(vms))
-  const kept = (volume: string): Outcome<never> =>
-    failed(refusal(volume, 'kept', uniqueNameOf(context, peer.id)))
-  if (volumes[0] !== undefined && !force) return done(kept(volumes[0]))
-  const orphans = vms.slice(0, NAMED_MAX)
-  const view = {
+  const { remains, site, vms, volumes } = listed
+  const refused = force ? undefined : whyInUse(context, peer, listed)
+  if (refused !== undefined) return done(failed(refused))
+  const viewWith = (stored: readonly string[] | undefined, leaderless: string[] = []): RemovalView => ({
     ...namingPeers(context, { peer: peer.id }),
     peerId: peer.id,
-    orphans,
-    leaderless: [],
+    site: peer.site,
+    orphans: vms.slice(0, NAMED_MAX),
+    leaderless,
     ...keeping(volumes),
-  }
-  if (force)
-    return findGroups(context, peer, 'sole', (leaderless) => {
-      if (dryRun) done(ok({ ...view, leaderless }))
-      else endAdmission(context, peer, { orphans: vms.length, idle: false }, { ...view, leaderless }, done)
+    copies: [...remains, ...(stored ?? [])],
+    isComplete: stored !== undefined && site === 'confirmed',
+  })
+  if (force || dryRun)
+    return findStored(context, peer.id, {}, (told) => {
+      const stored = told.ok ? told.value?.copies : undefined
+      if (!force) return done(ok(viewWith(stored)))
+      findGroups(context, peer, 'sole', (sole) => {
+        // A host that has joined the site since it lost its leader does not know its voters.
+        const unled = site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
+        const view = viewWith(stored, [...new Set([...sole, ...unled])])
+        if (dryRun) done(ok(view))
+        else endAdmission(context, peer, { orphans: vms.length, idle: false }, view, done)
+      })
     })
-  if (dryRun) return done(ok(view))
   const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   findVotes(context, peer, (groups) => {
     const isConnected = peer.id === ports.transport.self || context.observation.liveness.reaches(peer.id)
@@ -254,17 +260,21 @@ function remove(
     drain(context, peer, true, (drained) => {
       if (!drained.ok) return done(drained)
       // From here on the peer gets no more VMs.
-      findVmsOf(context, peer, (left, [volume]) => {
-        if (volume !== undefined) return end(kept(volume))
-        if (left.length === 0) return endAdmission(context, peer, { orphans: 0, idle: true }, view, end)
-        end(inUse(left))
+      findListed(context, peer, (left) => {
+        const inUse = whyInUse(context, peer, left)
+        if (inUse !== undefined) return end(failed(inUse))
+        waitForCopies(context, peer, 'removal', (stays) =>
+          stays.ok
+            ? endAdmission(context, peer, { orphans: 0, idle: true }, viewWith(stays.value), end)
+            : end(stays),
+        )
       })
     })
   })
 
-  /** A peer that is not removed because of its VMs may get new ones again. */
+  /** A peer that is not removed because of what it holds may get VMs again. */
   function end(outcome: Outcome<RemovalView>): void {
-    const isKept = !outcome.ok && outcome.failure.code === 'PEER_IN_USE'
+    const isKept = !outcome.ok && ['PEER_IN_USE', 'LAST_COPIES'].includes(outcome.failure.code)
     if (!isKept || wasDraining) return done(outcome)
     drain(context, peer, false, () => done(outcome))
   }

@@ -67,6 +67,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
   'it continues a snapshot that this site began': ['point.meet'],
   'it checks a signature': ['signature.present', 'fleet.keep'],
   'it stores data that never runs unasked, within the quota': ['replica.offer'],
+  'it only keeps the copies of a drained host from being lost': ['peer.stores'],
   'signers do not hide data': ['point.read'],
   'networks belong to the mesh': ['network.probe-source', 'network.probe-target'],
 }

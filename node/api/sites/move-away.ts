@@ -27,6 +27,8 @@ type Found = Target & { readonly host: PeerId }
 
 type Move = {
   readonly vm: SiteVm
+  /** Its fleet keeps it at its site. */
+  readonly isBound: boolean
   /** As for a move to that site. */
   readonly check: (site: string, done: Done<Target>) => void
   readonly forecast: (to: Found, done: Done<MoveForecast>) => void
@@ -39,6 +41,7 @@ export function chooseDestination(context: Context, move: Move, done: Done<Targe
   // Other sites may ask such a host for a move with `auto`, and could enter the guest where it arrives.
   const mayLeave = config.guestAccess !== 'site' && allowsOtherSites(context, move.vm)
   move.check(config.identity.site, (home) => {
+    if (move.isBound) return done(home)
     const refusal = home.ok ? undefined : home.failure
     // An election, or a host that wakes, is no reason to leave the site.
     if (refusal !== undefined && refusal.code !== 'NO_HOST' && refusal.code !== 'MOVE_REFUSED')

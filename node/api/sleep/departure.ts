@@ -19,7 +19,9 @@ import { showPlans, startMoves } from '../jobs/plans.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { caughtUp, votesOf } from '../raft-handlers.ts'
 import { dutyOf, whyBound } from './duties.ts'
-import { findSoleCopies, handOver } from './inheritance.ts'
+import { findDue, handOver } from '../inventory/hand-over.ts'
+import { namesOf } from '../inventory/sole-copies.ts'
+import { heldBy } from '../../state/inventory.ts'
 import { whyNoRoom } from './placement.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
 import { LOOK_MS } from './signals.ts'
@@ -51,11 +53,11 @@ export function foresee(context: Context, does: SleepJob['does'], done: Done<str
     if (full !== undefined) return refuse(full)
     findWakers(context, ({ byHook, byPacket, card }) => {
       if (byHook.length + byPacket.length === 0) return refuse(NO_WAKER)
-      findSoleCopies(context, (copies) =>
+      findDue(context, 'sleep', (copies) =>
         done(
           ok([
             ...step('move', vms),
-            ...step('hand over', [...new Set(copies.map(({ name }) => name))]),
+            ...step('hand over', namesOf(copies)),
             ...step('give up its vote in', votesOf(context, self).votes),
             ...step(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
             ...step('rely on the sleep.wakeCommand of', names(byHook)),
@@ -130,8 +132,12 @@ export class Departure {
     this.#phase('copying', () =>
       handOver(
         this.#context,
+        'sleep',
         () => this.#isAt(),
-        (why) => (why === undefined ? then() : this.#refuse(why)),
+        ([left]) => {
+          if (left !== undefined) this.#refuse(`no other host takes ${left.name}: ${left.why}`)
+          else if (this.#isAt()) then()
+        },
       ),
     )
   }
@@ -196,9 +202,7 @@ export class Departure {
 }
 
 const vmsHere = ({ agreement, config }: Context) =>
-  Object.values(agreement.site.state.vms).filter(
-    ({ deleting, host }) => host === config.identity.peer && !deleting,
-  )
+  heldBy(agreement.site.state, config.identity.peer).vms.filter(({ deleting }) => !deleting)
 
 const refusalOf = (context: Context): string | undefined =>
   context.ports.power.canSleep

@@ -4,13 +4,12 @@ import { peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { firstDefined } from '../../base/collections.ts'
 import { listed } from '../../base/text.ts'
-import { vmsNeeding } from '../../state/site-commands/sleep.ts'
+import { heldBy, vmsNeeding } from '../../state/inventory.ts'
 import type { Context } from '../context.ts'
 import { connectedOf } from '../lookup.ts'
 import { votesOf } from '../raft-handlers.ts'
 import { siteOfGroup } from '../../state/mesh.ts'
 import { awakePeers } from './site-needs.ts'
-import { volumesOn } from '../../state/volumes.ts'
 
 type Duty = (context: Context, self: PeerId) => string | undefined
 
@@ -38,7 +37,8 @@ const DUTIES: readonly Duty[] = [
     any('it is still needed for', [
       ...new Set([...vmsNeeding(agreement.site.state, self), ...vms.grants().map(({ name }) => name)]),
     ]),
-  ({ agreement }, self) => any('no other host has taken over volume', volumesOn(agreement.site.state, self)),
+  ({ agreement }, self) =>
+    any('no other host has taken over volume', heldBy(agreement.site.state, self).volumes),
   ({ jobs }) =>
     any(
       'it is busy with',

@@ -11,7 +11,7 @@ import { caughtUp } from '../raft-handlers.ts'
 import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
-import { inherit } from './inheritance.ts'
+import { inherit } from '../inventory/heir.ts'
 
 /** The host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS

@@ -4,11 +4,15 @@ import { until } from '../../base/tasks.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atSite, SETTLE_MS } from '../forwarding.ts'
-import { namingPeers } from '../lookup.ts'
+import { namingPeers, uniqueNameOf } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { standbyOf } from '../../state/pairs.ts'
+import { recordNamed, volumesOf } from '../../state/volumes.ts'
+import { strandedAt } from '../inventory/inventory.ts'
 
 const POLL_MS = 100
 
@@ -21,11 +25,23 @@ function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void 
   // A reachable host deletes the VM itself, and then nothing of it is left.
   const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
   const force = call.params.force && (isHostLost(context, host) || isRuntimeLost)
+  const refused = force ? undefined : whyStranded(context, vm)
+  if (refused !== undefined) return call.done(failed(refused))
   context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {
     if (!outcome.ok) return call.done(outcome)
     if (force) return call.done(ok({ id, name, waitsFor: '' }))
     untilGone(context, vm, call)
   })
+}
+
+/** A VM that is marked for deletion no longer fails over, and its volumes are to outlive it. */
+function whyStranded(context: Context, vm: SiteVm): Failure | undefined {
+  const standby = standbyOf(vm)
+  const held = volumesOf(vm).find(({ volume }) => !recordNamed(context.agreement.site.state, volume))
+  if (vm.deleting || held === undefined || standby === undefined) return undefined
+  if (!strandedAt(context, standby).some(({ id }) => id === vm.id)) return undefined
+  const name = `${context.config.identity.siteName}/${vm.name}`
+  return { code: 'VOLUME_STRANDED', volume: held.volume, vm: name, standby: uniqueNameOf(context, standby) }
 }
 
 function untilGone(context: Context, { id, name }: SiteVm, call: CallOf<'vm.delete'>): void {

@@ -32,6 +32,8 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
   const { dataBytes, host, isMountable, lostWith, name, project, sizeMiB } = record
   const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
   const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
+  const isHolderGone = lostWith !== undefined && context.agreement.site.state.vms[lostWith.vm] === undefined
+  const wayBack = isHolderGone ? `; a standby or replica may have it: godwit vm points ${lostWith.vm}` : ''
   return {
     name,
     site: context.config.identity.siteName,
@@ -45,7 +47,11 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
     slot: null,
     host: host === undefined ? null : nameOfPeer(context, host),
     mountable: isMountable,
-    why: isGone ? 'its host was removed' : lostWith ? 'its holder was taken from its host by force' : silence,
+    why: isGone
+      ? `its host was removed${wayBack}`
+      : lostWith
+        ? `its holder was taken from its host by force${wayBack}`
+        : silence,
   }
 }
 

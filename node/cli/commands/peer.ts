@@ -1,5 +1,5 @@
 /** Commands for peers: list, drain, remove. */
-import { GodwitError } from '../../../protocols/errors.ts'
+import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { shownWithSites } from '../../base/text.ts'
 import type { PeerView, VmView } from '../../rpc/views.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -17,7 +17,8 @@ const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' 
 const PEER_OR_SELF = { ...PEER, summary: 'name, site/name or id; self for this peer' } as const
 const FORCE = {
   flags: '--force',
-  summary: 'remove it although it is unreachable or still has VMs; these are listed and stay on it',
+  summary:
+    'remove it although it is unreachable, or still has VMs or last copies; these are listed and stay on it',
 } as const
 
 export const PEER_COMMANDS: readonly Command[] = [
@@ -71,7 +72,11 @@ export const PEER_COMMANDS: readonly Command[] = [
         summary:
           'with --undo: move the VMs back that its drain took away, unless an operator has moved them since',
       },
-      { flags: '--move-vms', summary: 'move its VMs away, as a job that goes on without this command' },
+      {
+        flags: '--move-vms',
+        summary:
+          'move its VMs away, as a job that goes on without this command; then hand over their history',
+      },
       {
         flags: '--to <target>',
         summary: 'with --move-vms: to this peer or site, not to other peers of its site',
@@ -96,7 +101,8 @@ export const PEER_COMMANDS: readonly Command[] = [
     aliases: ['rm'],
     summary: 'Remove a peer from the mesh',
     about:
-      'Other peers take over its votes first. A peer that still has VMs is not removed. A removed peer keeps its data folder, ' +
+      'Other peers first take over its votes, and the recovery points and images that only it has. A peer that still has VMs, or ' +
+      'copies that no other host takes, is not removed. A removed peer keeps its data folder, ' +
       'and can join again with a new token.',
     arguments: [PEER],
     options: [FORCE, YES, DRY_RUN],
@@ -221,7 +227,7 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
     // An older peer sends neither.
     const { holds = [], reported = true, volumes: [volume] = [] } = answer as Partial<typeof answer>
     if (holds.length === 0 && reported) {
-      if (volume === undefined) return 0
+      if (volume === undefined) return answer.copies?.length ? handOver(session, id) : 0
       const peers = await session.get('peer.list')
       const hasHeir = peers.some((each) => each.site === site && each.state === 'alive' && !each.draining)
       if (!hasHeir || answer.state !== 'alive' || session.io.nowMs() >= endMs + session.timeoutOr(MOVE_MS))
@@ -237,27 +243,70 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
   }
 }
 
+/** A drain loses nothing, so what stays on the peer is only named. */
+async function handOver(session: Session, peer: string): Promise<number> {
+  try {
+    await whileHandingOver(session, () => session.ask('peer.drain', { name: peer, handOver: true }))
+  } catch (error) {
+    const failure = failureOf(error)
+    if (failure.code !== 'LAST_COPIES') throw error
+    session.note(`warning: ${describeFailure(failure)}`)
+  }
+  return 0
+}
+
+/** Repeats a request, which waits for some seconds each time. A hand-over may take as long as a move. */
+async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Promise<T> {
+  const endMs = session.io.nowMs() + session.timeoutOr(MOVE_MS)
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      return await ask()
+    } catch (error) {
+      const failure = failureOf(error)
+      if (failure.code !== 'HANDING_OVER' || session.io.nowMs() >= endMs) throw error
+      if (isFirst) session.note(describeFailure(failure))
+    }
+  }
+}
+
 async function remove(session: Session, name: string): Promise<number> {
   const params = { name, force: session.has('force') }
   const own = name === 'self'
   const command = own ? 'leave' : `peer remove ${name}`
   if (session.has('dryRun')) {
     const removal = await session.print('peer-removal', 'peer.remove', { ...params, dryRun: true })
+    if (removal.copies?.length)
+      session.note(
+        `${params.force ? 'it would take along' : 'other hosts would have to take'} ${removal.copies.join(', ')}`,
+      )
     session.note(`${shownWithSites(removal).peer} would be removed from the mesh`)
     return 0
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
   if (!(await confirmed(session, command, question))) return 1
-  const { leaderless, orphans, peer, volumes } = shownWithSites(
-    await session.print('peer-removal', 'peer.remove', params),
+  const {
+    copies = [],
+    isComplete,
+    leaderless,
+    orphans,
+    peer,
+    site,
+    volumes,
+  } = shownWithSites(
+    await whileHandingOver(session, () => session.print('peer-removal', 'peer.remove', params)),
   )
-  if (orphans.length > 0) {
-    session.note(`warning: these VMs exist only on ${peer}: ${orphans.join(', ')}`)
-    if (!own)
-      session.note(
-        `to give them up, if ${peer} is gone for good: godwit vm delete ${orphans.join(' ')} --force`,
-      )
+  if (orphans.length > 0) session.note(`warning: these VMs exist only on ${peer}: ${orphans.join(', ')}`)
+  if (orphans.length > 0 && !own) {
+    // Other sites may have VMs of the same names. An older peer does not send the site.
+    const names = orphans.map((vm) => (site === undefined ? vm : `${site}/${vm}`))
+    session.note(`to bring one back from a standby or a replica: godwit vm failover ${names[0]} --force`)
+    session.note(`to give them up, if ${peer} is gone for good: godwit vm delete ${names.join(' ')} --force`)
   }
+  if (copies.length > 0) session.note(`warning: these leave the mesh with ${peer}: ${copies.join(', ')}`)
+  if (isComplete === false)
+    session.note(
+      `warning: not all that ${peer} holds is known. Snapshots, replicas and images that only it has leave the mesh with it`,
+    )
   if (volumes) session.note(`warning: these volumes exist only on ${peer}: ${volumes.join(', ')}`)
   for (const group of leaderless)
     session.note(

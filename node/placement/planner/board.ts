@@ -8,7 +8,7 @@ import { bytesOf, GIB, type Host, type Piece, piecesOf, sum } from './pieces.ts'
 import type { Goal, Policy } from './policy.ts'
 import type { Snapshot } from './snapshot.ts'
 import type { Reason, Unmet } from './steps.ts'
-import { tieAgainst } from './ties.ts'
+import { isBroken, tieAgainst } from './ties.ts'
 import { type Search, Work } from './work.ts'
 
 export type Move = { readonly piece: Piece; readonly from: Host | undefined; readonly to: Host }
@@ -76,7 +76,15 @@ export class Board {
   allows(piece: Piece, to: Host): boolean {
     if (to.state !== 'awake' || to === piece.host || piece.refusalBy(to) !== undefined) return false
     for (const { members } of piece.hard) this.work.add(members.length)
-    return tieAgainst(piece, to) === undefined
+    return tieAgainst(piece, to) === undefined && !this.#avoids(piece, to)
+  }
+
+  /** Whether the host is a last resort for a piece that may stay where it is. */
+  #avoids(piece: Piece, to: Host): boolean {
+    const { home, host, vms } = piece
+    if (to === home || !vms.some(({ lastResorts }) => lastResorts?.includes(to.given.id))) return false
+    if (home?.state !== 'awake' || host?.state !== 'awake') return false
+    return piece.refusalBy(home) === undefined && !piece.hard.some((group) => isBroken(group, piece, home))
   }
 
   /** Whether a goal other than `hosts` may move it. One that the plan moves anyway may get another destination. */

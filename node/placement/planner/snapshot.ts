@@ -68,6 +68,8 @@ export type SnapshotVm = {
   readonly refusals?: ReadonlyMap<string, Words>
   /** Points by host; higher is better, and 100 outweigh the difference between an empty and a full host. */
   readonly scores?: ReadonlyMap<string, number>
+  /** Hosts to which it moves only if it may not stay where it is. */
+  readonly lastResorts?: readonly string[]
   readonly ties?: readonly Tie[]
   /** Why no step may move it, such as `is pinned`. */
   readonly stays?: string

@@ -72,6 +72,10 @@ export const MESH = {
     params: named.extend({
       undo: flag,
       dryRun: flag,
+      handOver: z
+        .boolean()
+        .optional()
+        .describe('of a drained peer: wait until other hosts have its history and its sole images'),
       moveTo: typedName.optional().describe('move its VMs to this peer or site, or auto'),
     }),
     answer: peerView.extend({
@@ -79,6 +83,10 @@ export const MESH = {
         .string()
         .optional()
         .describe('that moves its VMs; absent if it has none, or its site keeps no plans'),
+      copies: z
+        .array(z.string())
+        .optional()
+        .describe('of a dry run: recovery points and images that may be nowhere else'),
       holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
       volumes: z
         .array(z.string())

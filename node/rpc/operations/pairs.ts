@@ -1,13 +1,14 @@
 /** What the host of a VM asks the standby that has its synchronous copy (peer-questions.ts). */
 import { z } from 'zod'
 import { epoch } from '../../../protocols/epoch.ts'
-import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { SITE_VMS_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import { point } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { VM_ID } from './row.ts'
 
 const vm = z.string().regex(VM_ID)
 const session = z.string().max(64)
+const why = z.string().max(UNPROTECTED_WHY_MAX)
 /** The terms of a pair, by their number (protocols/pairs.ts). */
 const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
 
@@ -38,6 +39,15 @@ export const PAIR_QUESTIONS = {
         })
         .optional(),
     }),
+    askers: 'site',
+  },
+  /**
+   * The standby fetches what a start of the VM needs. `userData` and `network` are digests (node/pairing/readiness.ts). `lacks`: what
+   * its machine does not have. `fault`: why it cannot get an image, the user data or a secret.
+   */
+  'pair.prepare': {
+    params: z.strictObject({ vm, network: z.hex().max(64), userData: z.hex().max(64).optional() }),
+    answer: z.object({ lacks: why.optional(), fault: why.optional(), isFetching: z.boolean().optional() }),
     askers: 'site',
   },
   /** The copy has caught up in this session. */

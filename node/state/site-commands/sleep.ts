@@ -4,7 +4,7 @@ import { type PeerId, peerId, ulid } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, integer, optional, record, text } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
-import { standbyOf } from '../pairs.ts'
+import { vmsNeeding } from '../inventory.ts'
 import { wallMs } from '../plans.ts'
 import { OPERATOR } from '../proposers.ts'
 import type { SiteState } from '../site.ts'
@@ -98,13 +98,6 @@ export const SLEEP_COMMANDS = {
     },
   }),
 }
-
-/** Names of the VMs that are on a host, on their way to it, or have their synchronous copy there. */
-export const vmsNeeding = ({ reservations, vms }: SiteState, host: PeerId): string[] =>
-  [
-    ...Object.values(vms).filter((vm) => [vm.host, vm.move?.host, standbyOf(vm)].includes(host)),
-    ...Object.values(reservations).filter((each) => each.host === host && each.lapsed !== true),
-  ].map(({ name }) => name)
 
 /** Two hosts that leave together would each count on the other. */
 export function inTheWay({ sleep = {} }: SiteState, host: PeerId): PeerId | undefined {

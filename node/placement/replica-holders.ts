@@ -1,0 +1,22 @@
+/** A VM that runs on the peer which its rule names for its replicas has none. Placement keeps it away while another host can take it. */
+import { siteNamed } from '../state/mesh.ts'
+import { derived } from '../state/mesh-index.ts'
+import { isSynchronous } from '../vm/protection.ts'
+import type { Protection } from '../vm/spec-protection.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import type { Host, Logs } from './request.ts'
+
+/** Ten times the difference between an empty and a full host. */
+export const HOLDER_POINTS = -1_000
+
+const ruleOfSite = derived(({ site }: Logs) => JSON.parse(site.protect ?? '{}') as Protection)
+
+/** With `rpo: 0` the named host is the standby, and a move there only swaps the roles. */
+export function holdsReplicas({ id, logs, name }: Host, spec: string | undefined): boolean {
+  if (logs === undefined || spec === undefined) return false
+  const rule = (spec.includes('"protect"') ? specOf({ spec }).protect : undefined) ?? ruleOfSite(logs)
+  if (rule.replicas === undefined || isSynchronous(rule)) return false
+  const { mesh } = logs
+  const fullName = `${mesh.sites[mesh.peers[id]?.site ?? '']?.name}/${name}`
+  return rule.replicas.some((target) => target === fullName || (target === name && !siteNamed(mesh, name)))
+}

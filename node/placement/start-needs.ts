@@ -1,0 +1,37 @@
+/** What the next start of a VM needs of a host besides room. The destination of a move and the standby of a VM answer by the same list. */
+import type { DiskState } from '../../protocols/disk-state.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import type { Words } from '../../protocols/phrases.ts'
+import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import type { SiteVm } from '../state/site.ts'
+import { changesFor, diskIn, isGap } from '../vm/disk-slots.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { whyUnready } from './devices.ts'
+import { placedVms } from './hosts.ts'
+import { whyUnable } from './needs.ts'
+import type { Logs } from './request.ts'
+import { portsOf, whyPortTaken } from './taken-ports.ts'
+
+/** What any peer of the site can tell from the logs, and from the abilities that the host has published. */
+export function whyNoStart(
+  vm: { readonly id: VmId; readonly spec: string },
+  host: PeerId,
+  has: Abilities | undefined,
+  { mesh, site }: Logs,
+): Words | undefined {
+  return (
+    (has && whyUnable(vm.spec, has, mesh)) ??
+    whyUnready(specOf(vm).devices ?? [], has) ??
+    (portsOf(vm).length === 0 ? undefined : whyPortTaken(vm, host, placedVms(site)))
+  )
+}
+
+/** The images that a start from these disks fetches first: of new disks, discs and volumes, and of a fleet's update. */
+export function imagesToStart(vm: SiteVm, disks: DiskState): DiskState {
+  const spec = specOf(vm)
+  const made = changesFor(disks, spec).filter(({ image }) => image !== undefined)
+  const sources = made.flatMap(({ slot }) => diskIn(spec, slot)?.source ?? [])
+  return [...sources, ...(vm.renewal?.disks ?? [])]
+    .map(({ bytes, image }) => ({ image, bytes }))
+    .filter((each) => !isGap(each))
+}
