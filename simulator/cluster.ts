@@ -17,7 +17,7 @@ import type { Identity } from '../storage/records.ts'
 import { SimPlaces } from './places.ts'
 import { formedMesh } from './formed-mesh.ts'
 import type { SimGuestImage } from './guest.ts'
-import { knownPeers, SimHost } from './host.ts'
+import { type HostTerms, knownPeers, SimHost } from './host.ts'
 import { type NetworkOptions, SimNetwork } from './network.ts'
 import { random } from './random.ts'
 import type { Random } from './random.ts'
@@ -35,6 +35,8 @@ export type ClusterTerms = {
    * default.
    */
   readonly founders?: number
+  /** By the name of a host. Command lines seal secrets only with `realKeys` of peer-keys.ts. */
+  readonly keysOf?: (name: string) => Pick<HostTerms, 'id' | 'sealing'>
 }
 
 type SiteTerms = {
@@ -67,7 +69,10 @@ export class Cluster {
   /** Peers that have joined and run. */
   formed = 0
 
-  constructor(world: World, { sites, cpus = 8, memoryMiB, images, network, founders = 1 }: ClusterTerms) {
+  constructor(
+    world: World,
+    { sites, cpus = 8, memoryMiB, images, network, founders = 1, keysOf }: ClusterTerms,
+  ) {
     this.world = world
     this.images = new Map(images)
     this.network = new SimNetwork(world, network)
@@ -85,6 +90,7 @@ export class Cluster {
           ...(n > site.peers - (site.witnesses ?? 0) && { cpus: 0, memoryMiB: 0, diskBytes: 0 }),
           ...(site.uplink !== undefined && { uplink: site.uplink }),
           ...(site.metered === true && { metered: true }),
+          ...keysOf?.(`${site.name}-${n}`),
         }
         hosts.push(new SimHost(world, this.network, terms, this.images, this.places))
       }

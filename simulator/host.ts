@@ -8,6 +8,7 @@ import { confirmOps, vmsToConfirm } from '../node/data-folder/unconfirmed-vms.ts
 import type { FoundMark } from '../node/data-folder/binding-check.ts'
 import { replacement } from '../node/data-folder/replace.ts'
 import { Node } from '../node/compose.ts'
+import type { SealingKeys } from '../node/reconcile/host-secrets.ts'
 import type { Ports } from '../node/ports.ts'
 import { GuestAccess } from '../node/guest-access/guest-access.ts'
 import { MovedLogs } from '../node/guest-access/moved-logs.ts'
@@ -74,6 +75,8 @@ export type HostTerms = {
   readonly noVote?: boolean
   readonly uplink?: string
   readonly metered?: boolean
+  /** For an id that holds a real key. */
+  readonly sealing?: SealingKeys
 }
 
 /** The records of known peers as `init` and `join` write them. */
@@ -460,7 +463,7 @@ export class SimHost {
       secrets: {
         make: () => Uint8Array.from({ length: 32 }, () => dice.below(256)),
         hash: (secret) => Buffer.from(secret).toString('hex'),
-        keys: (done) => done(ok(simSealingKeys(this.terms.id))),
+        keys: (done) => done(ok(this.terms.sealing ?? simSealingKeys(this.terms.id))),
       },
     }
   }
