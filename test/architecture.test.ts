@@ -1,6 +1,6 @@
 /**
  * What holds the cut of docs/ARCHITECTURE.md: folders in a line, a package only in its adapter, and no clock, dice,
- * promise, file or socket in a core. Sizes are shown with `ava test/architecture.test.ts --verbose`, not enforced.
+ * promise, file or socket in a core. Each rule is one test, which lists all files that break it.
  */
 import { globSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -186,41 +186,66 @@ const bare = (text: string): string =>
 /** The one module that is JavaScript: it runs before any types are stripped. */
 const BUNDLE_READER = 'node/bundle.js'
 
-function faultsOf(file: string, text: string): string[] {
-  const faults: string[] = []
-  for (const from of importsOf(text)) {
-    if (from.startsWith('.')) {
-      if (rank(join(dirname(file), from)) > rank(file)) faults.push(`${from} is to the right`)
-      if (isAbove(join(dirname(file), from), file)) faults.push(`${from} is not below`)
-      if (!/\.(ts|json)$/.test(from) && join(dirname(file), from) !== BUNDLE_READER)
-        faults.push(`${from} does not end in .ts`)
-    } else if (from.startsWith('node:')) {
-      if (isCore(file) && !PURE_BUILTINS.has(from)) faults.push(`a core may not import ${from}`)
-    } else if (!OWNERS.some(([name, owner]) => owns(name, from) && owner.test(file))) {
-      faults.push(`may not import ${from}`)
-    }
-  }
-  if (file.startsWith('node/') && rowOf(file) === -1) faults.push('is in a folder without a row')
-  const code = bare(text)
-  if (isCore(file)) {
-    for (const [what, pattern] of WORDS) {
-      const found = pattern.exec(code)?.[0]
-      if (found !== undefined) faults.push(`a core may not use ${what}: ${found}`)
-    }
-  }
-  if (/^export default\b/m.test(code)) faults.push('has a default export')
-  if (/(^|\/)index\.ts$/.test(file)) faults.push('is an index.ts')
-  if (!/^(.*\/)?[a-z0-9]+(-[a-z0-9]+)*(\.test|\.d)?\.ts$/.test(file))
-    faults.push('is not named in kebab-case')
-  return faults
+/** `code`: the bare text. `own`: the paths of the project's files among its imports. */
+type Source = {
+  readonly file: string
+  readonly code: string
+  readonly imports: string[]
+  readonly own: string[]
 }
+
+function sourceOf(file: string, text: string): Source {
+  const imports = importsOf(text)
+  const own = imports.filter((from) => from.startsWith('.')).map((from) => join(dirname(file), from))
+  return { file, code: bare(text), imports, own }
+}
+
+/** Each returns the faults of one file. */
+const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
+  'imports point left': ({ file, own }) =>
+    own.filter((path) => rank(path) > rank(file)).map((path) => `${path} is to the right`),
+  'imports inside node/ point down': ({ file, own }) =>
+    own.filter((path) => isAbove(path, file)).map((path) => `${path} is not below`),
+  'each folder of node/ has a row': ({ file }) =>
+    file.startsWith('node/') && rowOf(file) === -1 ? ['is in a folder without a row'] : [],
+  'imports name TypeScript or JSON files': ({ own }) =>
+    own
+      .filter((path) => !/\.(ts|json)$/.test(path) && path !== BUNDLE_READER)
+      .map((path) => `${path} does not end in .ts`),
+  'only its adapter imports a package': ({ file, imports }) =>
+    imports
+      .filter((from) => !from.startsWith('.') && !from.startsWith('node:'))
+      .filter((from) => !OWNERS.some(([name, owner]) => owns(name, from) && owner.test(file)))
+      .map((from) => `may not import ${from}`),
+  'a core imports only pure modules of Node': ({ file, imports }) =>
+    imports
+      .filter((from) => isCore(file) && from.startsWith('node:') && !PURE_BUILTINS.has(from))
+      .map((from) => `a core may not import ${from}`),
+  'a core uses no clock, dice, timer, promise or process': ({ code, file }) =>
+    (isCore(file) ? WORDS : []).flatMap(([what, pattern]) => {
+      const found = pattern.exec(code)?.[0]
+      return found === undefined ? [] : `a core may not use ${what}: ${found}`
+    }),
+  'no file has a default export': ({ code }) =>
+    /^export default\b/m.test(code) ? ['has a default export'] : [],
+  'no file is an index.ts': ({ file }) => (/(^|\/)index\.ts$/.test(file) ? ['is an index.ts'] : []),
+  'files are named in kebab-case': ({ file }) =>
+    /^(.*\/)?[a-z0-9]+(-[a-z0-9]+)*(\.test|\.d)?\.ts$/.test(file) ? [] : ['is not named in kebab-case'],
+}
+
+const faultsOf = (file: string, text: string): string[] =>
+  Object.values(RULES).flatMap((rule) => rule(sourceOf(file, text)))
 
 const owns = (name: string, from: string): boolean =>
   from === name || from.startsWith(name.endsWith('/') ? name : `${name}/`)
 
-for (const file of sources) {
-  test(file, (t) => t.deepEqual(faultsOf(file, readFileSync(join(root, file), 'utf8')), []))
-}
+const project = sources.map((file) => sourceOf(file, readFileSync(join(root, file), 'utf8')))
+
+for (const [name, rule] of Object.entries(RULES))
+  test(name, (t) => {
+    const faults = project.flatMap((source) => rule(source).map((fault) => `${source.file}: ${fault}`))
+    t.deepEqual(faults, [])
+  })
 
 test('the rules find what they forbid', (t) => {
   const cases: [file: string, text: string, fault: RegExp][] = [
