@@ -62,6 +62,7 @@ const LISTS: Readonly<Record<string | symbol, string>> = {
   lacking: '<peer>',
   given: '<key>',
   users: '<user>',
+  copies: '<copy>',
 }
 
 /** A value of every field of a failure that reads as the field's name. */
