@@ -77,6 +77,7 @@ export const PLACEMENT = 28
 export const NETWORKS = 29
 export const FLEETS = 30
 export const RUNTIMES = 31
+export const LAST_COPIES = 32
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -279,6 +280,14 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'keys of specs for runtimes, volumes, devices and other hardware; `container` of images; `volumes` of sites, with their commands',
     until: 'all VMs are x86-64 guests of QEMU with virtio devices',
+  },
+  {
+    level: LAST_COPIES,
+    name: 'deletion of fleets, and volumes from standbys',
+    gates:
+      'commands `fleet-delete` of the mesh group and `fleet-forget` of a site group; field `standby` of lost volumes',
+    until:
+      'a fleet keeps its name for good; the volume of a VM that was deleted by force comes back only with its host, or in a fork',
   },
 ]
 

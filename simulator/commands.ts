@@ -288,6 +288,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'project.create': { weight: 0, type: always({ name: 'retail' }) },
   'fleet.upload': { weight: 0, type: always({ name: 'till' }) },
   'fleet.publish': { weight: 0, type: always({ name: 'till' }) },
+  'fleet.delete': { weight: 0, type: always({ name: 'till' }) },
   'fleet.steer': { weight: 0, type: always({ name: 'till', step: 'promote' }) },
   'fleet.order': { weight: 0, type: always({ name: 'till', order: 'hold' }) },
   'queue.add': { weight: 0, type: always({ site: 'aa', method: 'vm.stop' }) },

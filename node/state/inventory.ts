@@ -1,9 +1,11 @@
 /**
  * What each host holds according to its site's log. node/api/inventory/ adds what only the host knows, and
- * node/placement/start-needs.ts has what a start needs. State machines read `vmsNeeding`, so a change of its result needs a feature level.
+ * node/placement/start-needs.ts has what a start needs. State machines read this file, so a change of a result needs a feature level.
  */
+import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { standbyOf } from './pairs.ts'
+import { pairOf, standbyOf } from './pairs.ts'
+import { generationOf } from './recovery.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { volumesOn } from './volumes.ts'
 
@@ -16,7 +18,7 @@ type Held = {
   readonly copies: readonly SiteVm[]
   /** The free volumes whose images it keeps. */
   readonly volumes: readonly string[]
-  /** The volumes that are still among the disks of a VM which was taken from it by force. */
+  /** The volumes that are still in its disks, or its copy, of a VM which was taken or deleted by force. */
   readonly lostVolumes: readonly string[]
 }
 
@@ -28,7 +30,7 @@ export function heldBy(site: SiteState, host: PeerId): Held {
     copies: all.filter((vm) => standbyOf(vm) === host),
     volumes: volumesOn(site, host),
     lostVolumes: (site.volumes ?? []).flatMap((each) =>
-      each.host === host && each.lostWith ? each.name : [],
+      each.lostWith && [each.host, each.standby].includes(host) ? each.name : [],
     ),
   }
 }
@@ -40,4 +42,13 @@ export function vmsNeeding(site: SiteState, host: PeerId): string[] {
     (each) => each.host === host && each.lapsed !== true,
   )
   return [...new Set([...vms, ...arriving, ...copies, ...reserved].map(({ name }) => name))]
+}
+
+/** After the volumes of a VM were lost by its deletion. A copy that is behind, or that a recovered log names, would give old data unnoticed. */
+export function leaveVolumesToStandby(site: SiteState, vm: SiteVm): void {
+  const { generation, standby, state } = pairOf(vm) ?? {}
+  if (standby === undefined || state === 'behind' || generation !== generationOf(site)) return
+  for (const each of site.volumes ?? [])
+    if (each.lostWith?.vm === vm.id && compareEpochs(each.lostWith.epoch, vm.epoch) === 0)
+      each.standby = standby
 }

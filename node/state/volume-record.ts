@@ -1,9 +1,10 @@
 /** A volume while it is no disk of a VM (volumes.ts). */
 import { diskImage } from '../../protocols/disk-state.ts'
 import { epoch } from '../../protocols/epoch.ts'
+import { LAST_COPIES } from '../../protocols/features.ts'
 import { name, peerId, vmId } from '../../protocols/ids.ts'
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
-import { boolean, integer, type Of, optional, record, text } from '../../protocols/shape.ts'
+import { boolean, integer, type Of, optional, record, since, text } from '../../protocols/shape.ts'
 
 export const volumeRecord = record({
   name,
@@ -18,5 +19,7 @@ export const volumeRecord = record({
   host: optional(peerId),
   /** Its holder, which was deleted or failed over without its host. */
   lostWith: optional(record({ vm: vmId, epoch })),
+  /** Of a lost one: the host whose copy of its deleted holder was in sync. It may release the volume in place of `host`. */
+  standby: since(LAST_COPIES, optional(peerId)),
 })
 export type VolumeRecord = Of<typeof volumeRecord>

@@ -3,7 +3,7 @@
  *
  *   it has made the disk of one that is attaching        commit that
  *   one is leaving a VM here, and no guest has it        capture ─▶ shelve ─▶ commit; only then may the disk go
- *   one was lost with a VM whose disks it has kept       the same, from the point of that copy
+ *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
  *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
  *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
  *
@@ -159,7 +159,9 @@ export class VolumeKeeper {
           .findLast(
             (each) => each.role === 'kept' && compareEpochs(each.point.epoch, lostWith.epoch) === 0,
           ) ?? {}
-      const found = host === self && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
+      // The VM's host may have written more than its standby has.
+      const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
+      const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
       return found ? [[name, (done) => this.#release(lostWith, record, found, done)]] : []
     }
     if (content === undefined) return []
@@ -236,7 +238,11 @@ export class VolumeKeeper {
   }
 
   /** The download completes an image that was captured too: a capture stores only what the guest has changed. */
-  #shelve({ lostWith: _lost, ...record }: VolumeRecord, content: DiskImage, done: Done<VolumeRecord>): void {
+  #shelve(
+    { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
+    content: DiskImage,
+    done: Done<VolumeRecord>,
+  ): void {
     const { agreement, manifests, pull } = this.#ports
     const { image } = content
     const use = this.#ports.use(image)
@@ -264,7 +270,7 @@ export class VolumeKeeper {
     const holder = holderOf(agreement.site.state, name)
     return holder
       ? holder.host === self && isLeaving(holder, name)
-      : !!record?.lostWith && record.host === self
+      : !!record?.lostWith && [record.host, record.standby].includes(self)
   }
 
   #clear(item: Shelved, done: Done<unknown>): void {

@@ -1,5 +1,5 @@
 /** `fleet list`, `status` and `history`; an operator's steps of a rollout; and what a command needs to plan the next revision. */
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { orAfter, until } from '../../base/tasks.ts'
 import { resultOf, RESULTS } from '../../fleets/judge.ts'
 import { answering } from '../../rpc/call.ts'
@@ -12,6 +12,7 @@ import { caughtUp, withCurrent } from '../raft-handlers.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
+import { deleteFleet } from './deletion.ts'
 
 /** A list waits this long for tables of sites that this peer has to fetch, and for the mesh's leader. */
 const LIST_MS = 2_000
@@ -55,11 +56,15 @@ export const ROLLOUT_HANDLERS = {
     )
   },
 
-  'fleet.steer': (context, call) =>
-    caughtUp(context, 'mesh', (read) =>
-      read.ok ? withTables(context, () => answering(call.done, () => steer(context, call))) : call.done(read),
-    ),
+  'fleet.steer': (context, call) => whenCurrent(context, call.done, () => steer(context, call)),
+
+  'fleet.delete': (context, call) => whenCurrent(context, call.done, () => deleteFleet(context, call)),
 } satisfies Handlers
+
+const whenCurrent = (context: Context, done: Done<never>, run: () => void): void =>
+  caughtUp(context, 'mesh', (read) =>
+    read.ok ? withTables(context, () => answering(done, run)) : done(read),
+  )
 
 function withoutSites(status: Answer<'fleet.status'>): Answer<'fleet.steer'> {
   const { sites: _, ...fleet } = status

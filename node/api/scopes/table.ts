@@ -178,7 +178,7 @@ export const RULES: readonly Rule[] = [
   atAllSites(['fleet.base'], [mesh.allSites, mesh.fleetIfAny]),
   atAllSites(['fleet.upload'], [mesh.allSites, mesh.project, mesh.fleetIfAny]),
   atAllSites(['fleet.publish'], [mesh.allSites, mesh.project, mesh.fleetIfAny, mesh.revision]),
-  atAllSites(['fleet.revision', 'fleet.steer'], [mesh.allSites, mesh.fleet]),
+  atAllSites(['fleet.revision', 'fleet.steer', 'fleet.delete'], [mesh.allSites, mesh.fleet]),
 
   atSite(['peer.show'], [mesh.peer]),
   // A new VM may need a host that is asleep.

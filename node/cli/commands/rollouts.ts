@@ -1,7 +1,7 @@
 /** Commands that show and steer the rollouts of fleets. */
 import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'
 
 export const FLEET = { name: 'fleet', summary: 'name of the fleet' } as const
@@ -105,6 +105,26 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     ],
     timeout: '2m',
     run: async (session) => (await import('../fleet-rollback.ts')).rollBack(session),
+  },
+  {
+    name: 'fleet delete',
+    aliases: ['rm'],
+    summary: 'Delete a fleet that has no VMs, with its revisions',
+    about:
+      'It deletes no VM. It is refused while a site has VMs of the fleet, or is cut off: delete or release them first.',
+    arguments: [FLEET],
+    options: [YES, DRY_RUN],
+    examples: [['fleet delete till --yes', 'free its name']],
+    timeout: '1m',
+    async run(session) {
+      const name = session.word('fleet')
+      const dryRun = session.has('dryRun')
+      const question = `Delete fleet ${name} and its revisions?`
+      if (!dryRun && !(await confirmed(session, `fleet delete ${name}`, question))) return 1
+      await session.print('fleet', 'fleet.delete', { name, dryRun })
+      session.note(`fleet ${name} ${dryRun ? 'would be' : 'was'} deleted`)
+      return 0
+    },
   },
 ]
 

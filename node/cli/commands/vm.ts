@@ -158,4 +158,5 @@ async function removeOne(session: Session): Promise<number> {
 
 const afterForce = (name: string, host: string): string =>
   `If it still runs somewhere, ${name} runs on there until ${host} reaches the mesh again. ` +
-  'Then the guest is stopped, and its disks stay there as a kept copy.'
+  'Then the guest is stopped, and its disks stay there as a kept copy. If a standby was in sync, its volumes go on from that copy, ' +
+  'and later writes to them are lost.'

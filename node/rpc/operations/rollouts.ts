@@ -137,6 +137,7 @@ export const ROLLOUT_OPERATIONS = {
     kind: 'fleet-publication',
     changes: true,
   },
+  'fleet.delete': { params: named.extend({ dryRun: flag }), answer: fleetView, kind: 'fleet', changes: true },
   'fleet.steer': {
     params: named.extend({
       step: z.enum(['promote', 'finish', 'pause', 'resume', 'withdraw']),

@@ -5,7 +5,7 @@
  *                 ├──withdraw──▶ withdrawn
  *                 └──publish───▶ superseded
  */
-import { FLEETS } from '../../../protocols/features.ts'
+import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
 import { revisionNumber } from '../../../protocols/fleets.ts'
 import { name } from '../../../protocols/ids.ts'
 import { FLEETS_MAX, REVISIONS_KEPT, SITES_MAX } from '../../../protocols/limits.ts'
@@ -63,6 +63,20 @@ export const FLEET_COMMANDS = {
         generation: generationOf(state),
       }
       state.fleets = { ...state.fleets, [names.name]: fleet }
+      return ok(undefined)
+    },
+  }),
+
+  /** `newest`: the revision of which no site had a VM. */
+  'fleet-delete': meshRow({ name, newest: revisionNumber })({
+    ...OF_FLEET,
+    level: LAST_COPIES,
+    apply(state, command) {
+      const fleet = fleetNamed(state, command.name)
+      if (fleet === undefined) return failed({ code: 'NOT_FOUND', what: 'fleet', name: command.name })
+      if (newestNumber(fleet) !== command.newest) return failed({ code: 'FLEET_CHANGED', fleet: fleet.name })
+      const { [fleet.name]: _, ...others } = state.fleets ?? {}
+      state.fleets = others
       return ok(undefined)
     },
   }),

@@ -1,5 +1,5 @@
-/** The one command for a site's fleets (../site-fleets.ts). A VM and its place in the fleet change in the same entry. */
-import { FLEETS } from '../../../protocols/features.ts'
+/** The commands for a site's fleets (../site-fleets.ts). A VM and its place in the fleet change in the same entry. */
+import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
 import { name, vmId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -53,6 +53,18 @@ export const FLEET_ENTRIES = {
         head: step.head ?? fleet.head,
         members: others.concat(step.member ?? []).sort((a, b) => a.index - b.index),
       }
+      return ok(undefined)
+    },
+  }),
+
+  /** The mesh has deleted the fleet, and the site has no VM of it. */
+  'fleet-forget': siteRow({ name, version: fleetVersion })({
+    level: LAST_COPIES,
+    by: VOTER,
+    uncommitted: 'applied',
+    apply(state, command) {
+      if (fleetAt(state, command.name).version !== command.version) return stale(command.name)
+      delete state.fleets?.[command.name]
       return ok(undefined)
     },
   }),

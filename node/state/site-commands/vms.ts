@@ -11,6 +11,7 @@ import {
   STOPS_WHILE_CANCELLING,
   USER_DATA,
   RUNTIMES,
+  LAST_COPIES,
 } from '../../../protocols/features.ts'
 import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
 import { TOMBSTONES_MAX, HOST_DEVICES_MAX } from '../../../protocols/limits.ts'
@@ -32,6 +33,7 @@ import { release } from '../networks.ts'
 import { overQuota } from '../quotas.ts'
 import { loseVolumes, whyNotHeld } from '../volumes.ts'
 import { keepDevices, setReleasing } from '../devices.ts'
+import { leaveVolumesToStandby } from '../inventory.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
@@ -182,10 +184,10 @@ export const VMS = {
   })({
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { vm: id, force = false }) {
+    apply(state, { vm: id, force = false }, { level }) {
       const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
-      if (force) return deleteLost(state, vm)
+      if (force) return deleteLost(state, vm, level)
       if (vm.move !== undefined) return busy(vm)
       vm.deleting = true
       vm.wanted = 'stopped'
@@ -213,10 +215,11 @@ export const VMS = {
  * Its host is gone for good. If that host returns, the higher epoch ends its grant: the guest is stopped, and its disks stay as a
  * kept copy. A move inside the site ends, too, because its take finds no VM. One to another site may be taken already.
  */
-function deleteLost(state: SiteState, vm: SiteVm): Outcome<Epoch> {
+function deleteLost(state: SiteState, vm: SiteVm, level: number): Outcome<Epoch> {
   if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
   const last = nextPlacement(vm.epoch, generationOf(state))
   loseVolumes(state, vm)
+  if (level >= LAST_COPIES) leaveVolumesToStandby(state, vm)
   bury(state, { vm: vm.id, epoch: last, name: vm.name })
   return ok(last)
 }

@@ -79,8 +79,8 @@ export const VOLUME_COMMANDS = {
     apply(state, { host, name, stored, ...command }) {
       const [vm, known] = [state.vms[command.vm], recordNamed(state, name)]
       const data = stored?.content && { content: stored.content, dataBytes: stored.dataBytes, host }
-      if (known?.lostWith?.vm === command.vm && known.host === host) {
-        const { host: _host, lostWith: _lost, ...found } = known
+      if (known?.lostWith?.vm === command.vm && [known.host, known.standby].includes(host)) {
+        const { host: _host, lostWith: _lost, standby: _standby, ...found } = known
         return recorded(state, name, { ...found, ...data })
       }
       const disk = volumeIn(vm, name)

@@ -38,6 +38,7 @@ const OPEN_COMMANDS = {
     'network-create network-delete rule-add rule-remove rule-default',
   'a quota stops no VM: THREATS.md': 'project-create project-set project-delete',
   'the site checks the signature of what it names': 'fleet-publish fleet-step queue-add',
+  'the site keeps its VMs, and its record of the fleet': 'fleet-delete',
   'it keeps a queued command from its site': 'queue-drop',
 }
 const PROTOCOLS = {
