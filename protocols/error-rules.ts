@@ -295,6 +295,18 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) =>
       `godwit vm failover ${f.vm} --force, once you know that it does not; or --as NAME for a fork`,
   },
+  VM_UNKNOWN: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.vm} may be at a site that is cut off or has no majority: ${[f.sites].flat().join(', ')}`,
+    next: (f) => f.next,
+  },
+  TWIN_RUNS: {
+    retry: false,
+    exit: 4,
+    say: (f) => `${f.vm} runs already as ${f.twin}, with the same addresses`,
+    next: (f) => `godwit vm show ${f.twin}; to replace it, stop it and repeat this command`,
+  },
   SITE_ALIVE: {
     retry: true,
     exit: 4,

@@ -46,6 +46,8 @@ export type Failure =
   | { code: 'FAILOVER_DUE'; vm: string; standby: string }
   | { code: 'VM_WAITS'; vm: string; standby: string }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
+  | { code: 'VM_UNKNOWN'; vm: string; sites: string[]; next: string }
+  | { code: 'TWIN_RUNS'; vm: string; twin: string }
   | { code: 'SITE_ALIVE'; site: string; peer: string }
   | { code: 'SITE_JUST_SILENT'; site: string; retryAfterMs: number }
   | { code: 'MESH_LOST'; site: string; peer: string }

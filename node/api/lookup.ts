@@ -1,6 +1,6 @@
 /**
  * Finds what an operator named: by a name, `site/name`, an id, or the first characters of an id (4 or more). A name without a site
- * is searched in this site first, then in the mesh.
+ * is searched in this site first, then in the mesh. All of it reads this peer's copies: only vms/resolver.ts can tell that a VM is gone.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -10,14 +10,26 @@ import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './vms/arriving-vms.ts'
 import type { Context } from './context.ts'
-import { peersOfSite, siteNamed } from '../state/mesh.ts'
+import { homeOf, peersOfSite, siteNamed } from '../state/mesh.ts'
 import type { Failure } from '../../protocols/errors.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
 /** Fewer characters of an id are not looked up. */
 export const PREFIX_MIN = 4
-const CHOICES_MAX = 8
+/** Choices that one message lists. */
+export const CHOICES_MAX = 8
+
+export function splitName(typed: string): { site: string | undefined; name: string } {
+  const slash = typed.indexOf('/')
+  return { site: slash < 0 ? undefined : typed.slice(0, slash), name: typed.slice(slash + 1) }
+}
+
+export const fullNameOf = ({ name, site }: Omit<Named, 'id'>): string => `${site}/${name}`
+
+/** The site that has a VM, or had it last. Undefined if that is no site of this mesh. */
+export const homeNameOf = ({ agreement: { mesh } }: Context, vm: VmId): string | undefined =>
+  mesh.state.sites[homeOf(mesh.state, vm).site]?.name
 
 export function find<T extends Named>(
   what: string,
@@ -25,9 +37,7 @@ export function find<T extends Named>(
   all: readonly T[],
   ownSite: string,
 ): Outcome<T> {
-  const slash = typed.indexOf('/')
-  const site = slash < 0 ? undefined : typed.slice(0, slash)
-  const name = typed.slice(slash + 1)
+  const { name, site } = splitName(typed)
   const near = all.filter((each) => site === undefined || each.site === site)
   const tries = [
     near.filter((each) => each.name === name && each.site === (site ?? ownSite)),
@@ -38,7 +48,7 @@ export function find<T extends Named>(
   // The replicas of a deleted VM have the same name as those of its successor.
   const isRepeated = (one: T): boolean =>
     near.some((each) => each.id !== one.id && each.name === one.name && each.site === one.site)
-  return theOne(what, typed, tries, (each) => (isRepeated(each) ? each.id : `${each.site}/${each.name}`))
+  return theOne(what, typed, tries, (each) => (isRepeated(each) ? each.id : fullNameOf(each)))
 }
 
 /** `find` for what belongs to no site. An item without a name is shown by its id. */
@@ -68,7 +78,7 @@ export function theOne<T>(
 }
 
 /** VMs of this site, and those of other sites that this peer has heard of. */
-function allVms(context: Context): FoundVm[] {
+export function reportedVms(context: Context): FoundVm[] {
   const { agreement, config, observation } = context
   const own = Object.values(agreement.site.state.vms).map(({ id, name, host }) => ({
     id,
@@ -132,12 +142,9 @@ export function findArrivingVm({ agreement, config }: Context, typed: string): V
   return found.ok ? found.value.id : undefined
 }
 
-export const findReportedVm = (context: Context, typed: string): Outcome<FoundVm> =>
-  find('vm', typed, allVms(context), context.config.identity.siteName)
-
 export function findVm(context: Context, typed: string): Outcome<FoundVm> {
   const { siteName } = context.config.identity
-  const known = allVms(context)
+  const known = reportedVms(context)
   const found = find('vm', typed, known, siteName)
   if (found.ok || found.failure.code !== 'NOT_FOUND') return found
   // A VM that its new site reports may have been renamed there, so the name in its move no longer counts.

@@ -4,6 +4,11 @@ import { clean } from '../base/text.ts'
 import type { Session } from './session.ts'
 
 export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
+/** For a command that asks with `agreed`. */
+export const YES_AT_TERMINAL = {
+  ...YES,
+  summary: 'do not ask at a terminal; a script is never asked',
+} as const
 export const DRY_RUN = { flags: '--dry-run', summary: 'show what would be done, without doing it' } as const
 
 /** False if the operator says no. @throws GodwitError USAGE without a terminal and without `--yes`. */

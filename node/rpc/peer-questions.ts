@@ -81,6 +81,8 @@ export const foundImage = z.object({
   container: imageView.shape.container,
 })
 
+const foundVm = z.object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) })
+
 export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...PROJECT_QUESTIONS,
@@ -231,9 +233,12 @@ export const PEER_QUESTIONS = {
   'vm.find': {
     params: named,
     answer: z.object({
-      vm: z
-        .object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) })
-        .optional(),
+      vm: foundVm.optional(),
+      /** For an id: the VMs of its machine (node/vm/twins.ts) that the site has, and those that it has deleted. */
+      twins: z.array(foundVm.extend({ isActive: z.boolean() })).optional(),
+      deleted: z.array(z.string().regex(VM_ID)).optional(),
+      /** No leader has confirmed that the log is current. */
+      isStale: z.boolean().optional(),
     }),
     askers: 'mesh',
   },

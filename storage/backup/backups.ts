@@ -40,7 +40,7 @@ export type Opening = {
 /** `key`: absent for a plain repository. `isFresh`: this peer has made the key, and no operator has seen it. */
 export type Opened = { readonly key?: string; readonly isFresh: boolean }
 
-export type Order = Pick<Backup, 'schedule' | 'storedMs'> & { readonly point: Point }
+export type Order = Pick<Backup, 'schedule' | 'site' | 'storedMs'> & { readonly point: Point }
 
 /** `bytes`: that were read. */
 export type Verified = {

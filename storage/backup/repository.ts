@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../protocols/errors.ts'
-import { imageId } from '../../protocols/ids.ts'
+import { imageId, name as siteName } from '../../protocols/ids.ts'
 import { point } from '../../protocols/points.ts'
 import {
   integer,
@@ -35,6 +35,8 @@ export type StoredImage = Of<typeof storedImage>
 
 const backup = record({
   point,
+  /** The site of the VM when it was written. Older peers neither write nor read it. */
+  site: optional(siteName),
   images: list(storedImage, 256),
   /** By the clock of the peer that wrote it. */
   storedMs: count,

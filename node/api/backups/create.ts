@@ -4,16 +4,18 @@
  * It keeps the newest point of a VM of another host, so that the next backup downloads only what has changed.
  */
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { imagesIn } from '../../points/holdings.ts'
+import type { FoundVm } from '../../rpc/call.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findVm } from '../lookup.ts'
+import { homeNameOf } from '../lookup.ts'
+import { resolveVm } from '../vms/resolver.ts'
 import { choose, findPoints } from '../points/catalog.ts'
-import { captureSoon, describePoint, fetchPoint, type PointJob, runJob } from '../points/point-jobs.ts'
-import { backupsOf, next, taskOf } from './backup-jobs.ts'
+import { captureSoon, describePoint, fetchPoint, type PointJob } from '../points/point-jobs.ts'
+import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 
 /** Of the point of a backup in the mesh, unless it is the newest there. Another peer may be downloading it. */
 const POINT_KEEP_MS = 6 * 3_600_000
@@ -24,8 +26,11 @@ export const BACKUP_CREATION = {
   'backup.create'(context, { done, params }) {
     const { atMs, name, path, point } = params
     backupsOf(context)
-    const begin = (subject: string, get: (job: PointJob, done: Done<Point>) => void): void =>
-      runJob(context, { kind: 'backup', subject }, done, (job) =>
+    const begin = (
+      vm: { name: string; site: string },
+      get: (job: PointJob, done: Done<Point>) => void,
+    ): void =>
+      runVmJob(context, 'backup', vm, done, (job) =>
         get(
           job,
           next(job.end, (found) =>
@@ -39,14 +44,16 @@ export const BACKUP_CREATION = {
           ),
         ),
       )
-    if (point === undefined && atMs === undefined) {
-      const vm = must(findVm(context, name))
-      return begin(vm.name, (job, got) => capture(context, job, vm.id, got))
-    }
+    if (point === undefined && atMs === undefined)
+      return resolveVm(context, name, (found) => {
+        if (found.kind !== 'found') return done(failed(found.failure))
+        begin(found.vm, (job, got) => capture(context, job, found.vm.id, got))
+      })
     findPoints(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, params) : found
       if (!chosen.ok) return done(chosen)
-      begin(chosen.value.name, (job, got) => fetchPoint(context, job, chosen.value, got))
+      const vm = { name: chosen.value.name, site: homeNameOf(context, chosen.value.vm) ?? '' }
+      begin(vm, (job, got) => fetchPoint(context, job, chosen.value, got))
     })
   },
 
@@ -58,7 +65,7 @@ export const BACKUP_CREATION = {
 
 /** A new point of the VM. All of it is on this peer until the job ends. */
 export function capture(context: Context, job: PointJob, vm: VmId, done: Done<Point>): void {
-  const { config, points, retention, rpc, vms } = context
+  const { retention, vms } = context
   if (vms.grantOf(vm) !== undefined)
     return captureSoon(
       context,
@@ -70,9 +77,18 @@ export function capture(context: Context, job: PointJob, vm: VmId, done: Done<Po
         done(ok(point))
       }),
     )
-  const found = findVm(context, vm)
-  if (!found.ok) return done(found)
-  const { host, name } = found.value
+  resolveVm(context, vm, (found) =>
+    found.kind === 'found' ? captureAtHost(context, job, found.vm, done) : done(failed(found.failure)),
+  )
+}
+
+function captureAtHost(
+  context: Context,
+  job: PointJob,
+  { host, id: vm, name }: FoundVm,
+  done: Done<Point>,
+): void {
+  const { config, points, rpc } = context
   if (host === config.identity.peer)
     return done(failed({ code: 'BUSY', vm: name, by: 'its arrival on this host' }))
   job.phase('capturing')
@@ -102,8 +118,9 @@ export function write(
   done: Done<Backup>,
 ): void {
   const storedMs = Math.round(context.ports.clock.wallMs())
+  const site = homeNameOf(context, terms.point.vm)
   job.phase('writing')
-  backupsOf(context).save(path, { ...terms, storedMs }, taskOf(context, job), done)
+  backupsOf(context).save(path, { ...terms, ...(site && { site }), storedMs }, taskOf(context, job), done)
 }
 
 export const describeBackup = ({ addedBytes, point }: Backup, place: string): JobView['result'] => ({

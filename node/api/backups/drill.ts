@@ -12,10 +12,11 @@ import { inOrder } from '../../base/tasks.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context, Handlers } from '../context.ts'
 import { createFrom } from '../points/copy.ts'
-import { cancelled, describePoint, type PointJob, runJob } from '../points/point-jobs.ts'
+import { cancelled, describePoint, type PointJob } from '../points/point-jobs.ts'
 import { caughtUp } from '../raft-handlers.ts'
 import { showVm } from '../vms/list.ts'
-import { backupsOf, findBackup, next } from './backup-jobs.ts'
+import { backupsOf, next, runVmJob } from './backup-jobs.ts'
+import { findBackup } from './selection.ts'
 import { read, whyNotRestored } from './restore.ts'
 import { verify } from './upkeep.ts'
 
@@ -32,8 +33,8 @@ export const BACKUP_DRILL = {
     findBackup(
       context,
       params,
-      next(done, (backup) =>
-        runJob(context, { kind: 'drill', subject: backup.point.name }, done, (job) =>
+      next(done, ({ backup, site }) =>
+        runVmJob(context, 'drill', { name: backup.point.name, site }, done, (job) =>
           drill(context, job, backup, params, job.end),
         ),
       ),
@@ -108,8 +109,8 @@ export function deleteDrillVms(context: Context, id: string, done: Done<unknown>
 }
 
 /** Also done if there is none. */
-function deleteDrillVm({ rpc }: Context, name: string, done: Done<unknown>): void {
-  rpc.callLocal('vm.delete', { name, force: false }, (outcome) =>
+function deleteDrillVm({ config, rpc }: Context, name: string, done: Done<unknown>): void {
+  rpc.callLocal('vm.delete', { name: `${config.identity.siteName}/${name}`, force: false }, (outcome) =>
     done(!outcome.ok && outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome),
   )
 }

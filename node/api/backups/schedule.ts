@@ -14,9 +14,10 @@ import type { Turn } from '../../points/backup-turns.ts'
 import { DEFAULT_BACKUP_KEEP, parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findPeer, findVm } from '../lookup.ts'
-import { type PointJob, runJob } from '../points/point-jobs.ts'
-import { backupsOf, next, taskOf } from './backup-jobs.ts'
+import { findPeer, homeNameOf } from '../lookup.ts'
+import { resolveVm } from '../vms/resolver.ts'
+import type { PointJob } from '../points/point-jobs.ts'
+import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 import { capture, describeBackup, write } from './create.ts'
 import { drill } from './drill.ts'
 
@@ -86,18 +87,20 @@ function tend(context: Context, subject: Subject, backups: readonly Backup[], do
   const last = lastScheduled(backups)
   const backupInMs = leftMs(last?.storedMs, rule.every)
   if (last === undefined || backupInMs === 0) {
-    const found = findVm(context, vm)
-    if (!found.ok) return done(found)
-    return runJob(
-      context,
-      { kind: 'backup', subject: found.value.name },
-      () => {},
-      (job) =>
-        backUp(context, job, subject, backups, (outcome) => {
-          job.end(outcome)
-          done(outcome.ok ? ok(0) : outcome)
-        }),
-    )
+    return resolveVm(context, vm, (found) => {
+      if (found.kind !== 'found') return done(failed(found.failure))
+      runVmJob(
+        context,
+        'backup',
+        found.vm,
+        () => {},
+        (job) =>
+          backUp(context, job, subject, backups, (outcome) => {
+            job.end(outcome)
+            done(outcome.ok ? ok(0) : outcome)
+          }),
+      )
+    })
   }
   const { check, drill: drillEvery, to: path } = rule
   if (drillEvery === undefined) return done(ok(backupInMs))
@@ -109,9 +112,10 @@ function tend(context: Context, subject: Subject, backups: readonly Backup[], do
       const drillInMs = leftMs(before?.atMs, drillEvery)
       const ended = drillInMs === 0 ? context.points.backups.beginDrill(turn, msOf(drillEvery)) : undefined
       if (ended !== undefined)
-        runJob(
+        runVmJob(
           context,
-          { kind: 'drill', subject: last.point.name },
+          'drill',
+          { name: last.point.name, site: homeNameOf(context, vm) ?? '' },
           () => {},
           (job) =>
             drill(context, job, last, { path, check }, (outcome) => {

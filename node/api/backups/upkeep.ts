@@ -6,9 +6,12 @@ import { unkept } from '../../points/backup-expiry.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
 import type { JobView } from '../../rpc/views.ts'
+import { projectOf } from '../../state/projects.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { type PointJob, runJob } from '../points/point-jobs.ts'
-import { backupsOf, chooseBackup, next, ofVm, taskOf } from './backup-jobs.ts'
+import { backupsOf, next, taskOf } from './backup-jobs.ts'
+import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 
 export const BACKUP_UPKEEP = {
   'backup.open'(context, { done, params: { path, ...opening } }) {
@@ -28,8 +31,10 @@ export const BACKUP_UPKEEP = {
       path,
       undefined,
       next(done, ({ backups, unreadable }) => {
-        const found = ofVm(backups, path, name)
-        done(found.ok ? ok({ backups: found.value.map(viewOf), unreadable: [...unreadable] }) : found)
+        const found = matching(context, backups, path, name)
+        if (!found.ok) return done(found)
+        const views = found.value.map((each) => viewOf(each, siteOfBackup(context, each)))
+        done(ok({ backups: views, unreadable: [...unreadable] }))
       }),
     )
   },
@@ -39,7 +44,7 @@ export const BACKUP_UPKEEP = {
       path,
       undefined,
       next(done, ({ backups, unreadable }) => {
-        const found = ofVm(backups, path, name)
+        const found = matching(context, backups, path, name)
         if (!found.ok) return done(found)
         const own = unreadable.filter(
           (record) => name === undefined || found.value.some(({ point }) => record.includes(point.vm)),
@@ -66,7 +71,7 @@ export const BACKUP_UPKEEP = {
       path,
       undefined,
       next(done, (listing) => {
-        const chosen = unwanted(listing, params)
+        const chosen = unwanted(context, listing, params)
         if (!chosen.ok) return done(chosen)
         const counts = (verb: string): JobView['result'] => ({
           [verb]:
@@ -133,6 +138,7 @@ export function verify(
 }
 
 function unwanted(
+  context: Context,
   { backups, unreadable }: Listing,
   { keep, name, path, point }: CallOf<'backup.prune'>['params'],
 ): Outcome<Described[]> {
@@ -141,24 +147,28 @@ function unwanted(
       return failed({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
     const [, vm, id] = unreadable.find((record) => record.endsWith(`/${point}`))?.split('/') ?? []
     if (vm !== undefined && id !== undefined) return ok([{ point: { vm, id, name } }])
-    const chosen = chooseBackup(backups, { name, path, point })
+    const chosen = chooseBackup(context, backups, { name, path, point })
     return chosen.ok ? ok([chosen.value]) : chosen
   }
-  const found = ofVm(backups, path, name)
+  const found = name === undefined ? ok(backups) : ofOneVm(context, backups, { name, path })
   if (!found.ok || keep === undefined) return found.ok ? ok([]) : found
   return ok(
     [...Map.groupBy(found.value, (each) => each.point.vm).values()].flatMap((own) => unkept(own, keep)),
   )
 }
 
-type Described = Named & { readonly point: { readonly name: string } }
+type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }
 
-const describe = ({ point }: Described): string => `${point.name} ${point.id}`
+const describe = ({ point, site }: Described): string =>
+  `${site === undefined ? '' : `${site}/`}${point.name} ${point.id}`
 
-const viewOf = ({ addedBytes, point, schedule }: Backup): BackupView => ({
+const viewOf = ({ addedBytes, point, schedule }: Backup, site: string): BackupView => ({
   id: point.id,
   vm: point.vm,
   name: point.name,
+  site,
+  project: projectOf(point),
+  dependsOn: [...specOf(point).dependsOn],
   at: new Date(point.atMs).toISOString(),
   snapshot: point.snapshot ?? '',
   guest: point.guest,

@@ -1,7 +1,6 @@
 /** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { JournalEntry } from '../../../storage/journal.ts'
 import { compare } from '../../base/collections.ts'
 import { parsePositions, type Positions } from '../../events/positions.ts'
 import type { PeerEvent } from '../../events/recent-events.ts'
@@ -10,7 +9,7 @@ import type { Context, Handlers } from '../context.ts'
 import { askOthers } from './sources.ts'
 import { levelOf, showEvent } from './view.ts'
 import { refuse } from '../forwarding.ts'
-import { findPeer, findVm } from '../lookup.ts'
+import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../lookup.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../rpc/views.ts'
 
@@ -38,7 +37,9 @@ export const EVENT_LIST = {
       const own = show(outcome.value)
       if (hops > 0) return done(ok(withinAnswer(own)))
       if (!whole) return done(ok(own))
-      askOthers(context, params, ofPeer, (others) => {
+      // At another site the same name may mean another VM.
+      const vm = params.vm === undefined ? undefined : findVm(context, params.vm)
+      askOthers(context, vm?.ok === true ? { ...params, vm: vm.value.id } : params, ofPeer, (others) => {
         // A copy may lack what the peer itself has told.
         const once = new Map([...others, ...own].map((event) => [event.id, event]))
         const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
@@ -75,7 +76,9 @@ export function matcher(
   return {
     ofPeer,
     matches: ({ peer: from, entry }) =>
-      EVENT_LEVELS.indexOf(levelOf(entry)) >= lowest && ofPeer(from) && isVm?.(entry) !== false,
+      EVENT_LEVELS.indexOf(levelOf(entry)) >= lowest &&
+      ofPeer(from) &&
+      isVm?.({ peer: from, entry }) !== false,
   }
 }
 
@@ -97,15 +100,26 @@ function peersAt(context: Context, typed: string): (peer: PeerId) => boolean {
 }
 
 /** Of a VM that is not known any more, events are found by the name that it had. */
-function aboutVm(context: Context, typed: string): (entry: JournalEntry) => boolean {
+function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entry' | 'peer'>) => boolean {
   const found = findVm(context, typed)
   if (!found.ok && found.failure.code !== 'NOT_FOUND') return refuse(found.failure)
-  const id = found.ok ? found.value.id : typed
-  const name = found.ok ? found.value.name : typed.slice(typed.indexOf('/') + 1)
-  return ({ code, params = {}, subject }) => {
-    if (subject === id || params['vm'] === id) return true
-    if (params['vm'] !== undefined) return !found.ok && params['name'] === name
+  const { name, site } = found.ok ? found.value : splitName(typed)
+  const id = found.ok ? found.value.id : name
+  const namesakes = reportedVms(context).filter((vm) => vm.name === name && vm.id !== id)
+  return ({ entry: { code, params = {}, subject }, peer }) => {
+    const { vm } = params
+    if (subject === id || vm === id) return true
+    if (vm !== undefined)
+      return (
+        !found.ok &&
+        params['name'] === name &&
+        (site === undefined || site === homeNameOf(context, String(vm)))
+      )
     const isMove = code === 'move-phase' || params['kind'] === 'move'
-    return isMove ? params['name'] === name : code === 'peer-request' && subject === name
+    const isNamed = isMove ? params['name'] === name : code === 'peer-request' && subject === name
+    // These events have only a name, which means the VM of their peer's site if that has one.
+    return (
+      isNamed && !namesakes.some(({ siteId }) => siteId === context.agreement.mesh.state.peers[peer]?.site)
+    )
   }
 }

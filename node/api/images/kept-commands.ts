@@ -1,13 +1,14 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findAwakePeer, PREFIX_MIN, theOne } from '../lookup.ts'
+import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../lookup.ts'
 import type { KeptView } from '../../rpc/views.ts'
 
 export const KEPT_COPIES = {
   'image.kept.delete'(context, { params, done }) {
     const { name, peer, ...terms } = params
-    if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
+    if (peer === undefined)
+      return deleteOwn(context, (copies) => findCopy(context, copies, name), terms, done)
     const { id } = must(findAwakePeer(context, peer, 'the deletion'))
     context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
   },
@@ -56,10 +57,16 @@ function withVmName({ agreement }: Context, copy: KeptView): KeptView {
 }
 
 /** By its name, the name of its VM, or the first characters of either's id. */
-function findCopy(copies: readonly KeptView[], typed: string): Outcome<KeptView> {
+function findCopy(context: Context, copies: readonly KeptView[], typed: string): Outcome<KeptView> {
+  const { name: bare, site } = splitName(typed)
+  const found = findVm(context, typed)
+  const isOfVm = ({ vm, vmName }: KeptView): boolean =>
+    found.ok && found.value.name === bare
+      ? vm === found.value.id
+      : vmName === bare && (site === undefined || site === homeNameOf(context, vm))
   const tries = [
     copies.filter(({ name }) => name === typed),
-    copies.filter(({ vmName }) => vmName === typed),
+    copies.filter(isOfVm),
     typed.length >= PREFIX_MIN ? copies.filter(({ name }) => name.startsWith(typed)) : [],
   ]
   return theOne('kept copy', typed, tries, ({ name }) => name)

@@ -4,7 +4,7 @@
  */
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { Context, Handlers } from '../context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
@@ -15,7 +15,7 @@ import type { JobView } from '../../rpc/views.ts'
 import { gatherJobs } from './list.ts'
 import { cancelPlan, showPlans } from './plans.ts'
 import { listed } from '../../base/text.ts'
-import { uniqueNameOf } from '../lookup.ts'
+import { findVm, reportedVms, splitName, uniqueNameOf } from '../lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
 import { dropQueued, queuedNamed } from '../queue/jobs.ts'
 
@@ -60,11 +60,23 @@ export const ONE_JOB = {
 /** The jobs of this peer that a name means. */
 export function jobsNamed(context: Context, name: string): JobView[] {
   const all = [...context.jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
-  const typed = name.slice(name.indexOf('/') + 1)
+  const { name: typed, site } = splitName(name)
   const named = all.filter(({ id }) => namesJob(name, id))
   return named.length > 0
     ? named
-    : all.filter(({ state, subject }) => state === 'running' && subject === typed)
+    : all.filter((job) => job.state === 'running' && job.subject === typed && isOfSite(context, job, site))
+}
+
+/** Whether the job's VM is of this site, if one is named. The site in the name of an image tells only where that comes from. */
+function isOfSite({ config }: Context, job: JobView, site: string | undefined): boolean {
+  if (site === undefined || job.kind.startsWith('image-')) return true
+  return site === job.toSite || site === (job.result['vmSite'] ?? job.site ?? config.identity.siteName)
+}
+
+/** The site in a name, or that of the VM which the name means where several have it. @throws GodwitError AMBIGUOUS */
+function siteMeant(context: Context, typed: string): string | undefined {
+  const isShared = reportedVms(context).filter(({ name }) => name === typed).length > 1
+  return isShared ? must(findVm(context, typed)).site : splitName(typed).site
 }
 
 function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): Failure {
@@ -85,9 +97,11 @@ function withJob(
 ): void {
   const { agreement, rpc, config } = context
   const { name } = params
-  const typed = name.slice(name.indexOf('/') + 1)
+  const { name: typed } = splitName(name)
+  const meant = hops === 0 ? siteMeant(context, name) : undefined
+  const isMeant = (job: JobView): boolean => job.subject !== typed || isOfSite(context, job, meant)
   const queued = queuedNamed(context, name)
-  const own = queued.length > 0 ? queued : jobsNamed(context, name)
+  const own = queued.length > 0 ? queued : jobsNamed(context, name).filter(isMeant)
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
   const [job] = own
@@ -104,7 +118,7 @@ function withJob(
     // The logs know nothing of checks that the silent peer may still make.
     if (recorded?.id === name) return silence === undefined ? here(recorded) : done(failed(silence))
     gatherJobs(context, typed, ({ jobs: found, missing }) => {
-      const ended = found.find(({ state }) => state !== 'running' && state !== 'pending')
+      const ended = found.filter(isMeant).find(({ state }) => state !== 'running' && state !== 'pending')
       if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return here(ended)
       if (recorded !== undefined && silence === undefined) return here(recorded)
       if (absent.size > 0) return done(failed(silence ?? unanswered(context, name, absent)))
@@ -114,7 +128,8 @@ function withJob(
   }
   const ask = (index: number): void => {
     const peer = peers[index]
-    if (peer === undefined) return findRecorded(context, name, peers, fromRecords)
+    if (peer === undefined)
+      return findRecorded(context, meant === undefined ? name : `${meant}/${typed}`, peers, fromRecords)
     const answered: Done<unknown> = (outcome) => {
       // It has the job, and refuses.
       if (outcome.ok || REFUSALS.has(outcome.failure.code)) return done(outcome)
@@ -122,7 +137,14 @@ function withJob(
       if (!ABSENCES.has(outcome.failure.code)) absent.delete(peer)
       ask(index + 1)
     }
-    rpc.forward(peer, { method, params, done: answered, hops: 0 })
+    const forward = (): void => rpc.forward(peer, { method, params, done: answered, hops: 0 })
+    if (meant === undefined) return forward()
+    // That peer may take the name for another VM, and an older one ignores its site. So its job is looked at first.
+    rpc.call(peer, 'job.show', { name: `${meant}/${typed}` }, (shown) => {
+      if (shown.ok && !isMeant(shown.value)) answered(failed({ code: 'NOT_FOUND', what: 'job', name }))
+      else if (shown.ok && method !== 'job.show') forward()
+      else answered(shown)
+    })
   }
   ask(0)
 }

@@ -30,6 +30,7 @@ import { whyUnsupported } from '../points/point-jobs.ts'
 import { showSites } from '../show.ts'
 import { learnAbilities } from '../vms/host-abilities.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
+import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { homeOf } from '../../state/mesh.ts'
@@ -62,7 +63,11 @@ export function planRecovery(context: Context, order: Order, done: Done<Plan>): 
         ? context.ports.clock.wallMs() - remains.silentMs
         : undefined
     const vms = remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
-    const search = (vm: KnownVm, next: Done<Replica>): void => findReplica(context, order, vm, next)
+    const search = (vm: KnownVm, next: Done<Replica>): void =>
+      findReplica(context, order, vm, (replica) => {
+        if (!replica.ok || order.drill) return next(replica)
+        checkNoTwinRuns(context, vm, (alone) => next(alone.ok ? replica : alone))
+      })
     all(
       vms,
       search,

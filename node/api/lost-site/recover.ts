@@ -16,6 +16,8 @@ import { siteNamed } from '../../state/mesh.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, findTarget, uniqueNameOf, hostAsleep } from '../lookup.ts'
+import { awaitJob } from '../jobs/remote-job.ts'
+import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { choose, findPoints } from '../points/catalog.ts'
 import {
   cancelled,
@@ -34,9 +36,6 @@ import { isResting } from '../../state/sleep.ts'
 
 /** For a plan, which waits for peers that do not answer. */
 const PLAN_MS = 60_000
-const LOOK_MS = 250
-/** A host that reports nothing of its job for this long is given up. */
-const SILENT_MS = 60_000
 
 export const SITE_RECOVERY = {
   'site.recover.plan'(context, call) {
@@ -91,7 +90,11 @@ export const SITE_RECOVERY = {
       runJob(context, { kind: 'failover', subject: specOf(params).name }, done, (job) =>
         fetchPoint(context, job, chosen.value, (fetched) => {
           if (!fetched.ok) return job.end(fetched)
-          const go = (): void => take(context, job, fetched.value, params)
+          // Another command may have brought it back since the plan.
+          const go = (): void =>
+            checkNoTwinRuns(context, { id: params.name, name: fetched.value.name }, (alone) =>
+              alone.ok ? take(context, job, fetched.value, params) : job.end(alone),
+            )
           if (!context.border.isClosed) return go()
           invite(context, fetched.value.vm, (made) => (made.ok ? go() : job.end(made)))
         }),
@@ -139,31 +142,11 @@ function recoverAll(context: Context, job: PointJob, { site }: Order, plan: Plan
       toId,
       'recovery.take',
       params,
-      (started) => (started.ok ? awaitJob(context, job, step, started.value.job, ended) : ended(started)),
+      (started) => (started.ok ? awaitJob(context, job, toId, started.value.job, ended) : ended(started)),
       { timeoutMs: PLAN_MS },
     )
   }
   oneByOne(plan.steps, recover, () => report.end())
-}
-
-function awaitJob(
-  { ports, rpc }: Context,
-  job: PointJob,
-  { vm }: Step,
-  name: string,
-  done: Done<unknown>,
-): void {
-  let heardMs = ports.clock.nowMs()
-  const look = (): void => {
-    if (job.isCancelled()) rpc.call(vm.toId, 'job.cancel', { name, force: false }, () => {})
-    rpc.call(vm.toId, 'job.show', { name }, (shown) => {
-      if (shown.ok) heardMs = ports.clock.nowMs()
-      if (!shown.ok && ports.clock.nowMs() - heardMs >= SILENT_MS) return done(shown)
-      if (!shown.ok || shown.value.state === 'running') return void ports.clock.after(LOOK_MS, look)
-      done(shown.value.state === 'done' ? ok(undefined) : failed({ code: 'USAGE', why: shown.value.error }))
-    })
-  }
-  look()
 }
 
 function take(context: Context, job: PointJob, point: Point, order: Params<'recovery.take'>): void {

@@ -7,9 +7,20 @@ import { comparePoints, lineageAfter, type Point } from '../../../protocols/poin
 import { all, firstFound } from '../../base/tasks.ts'
 import type { Holding } from '../../points/holdings.ts'
 import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
-import { homeOf } from '../../state/mesh.ts'
+import type { FoundVm, Named } from '../../rpc/call.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findVm, PREFIX_MIN, theOne, uniqueNameOf } from '../lookup.ts'
+import {
+  find,
+  findVm,
+  homeNameOf,
+  PREFIX_MIN,
+  reportedVms,
+  splitName,
+  theOne,
+  uniqueNameOf,
+} from '../lookup.ts'
+import { outcomeOf, resolveVm } from '../vms/resolver.ts'
 import { compare } from '../../base/collections.ts'
 import { askFreed } from './room.ts'
 
@@ -26,6 +37,8 @@ export type Catalog = {
   /** Names of the peers that did not answer. */
   readonly missing: readonly string[]
 }
+
+type OfVm = Catalog & { readonly vm: string }
 
 export const POINT_CATALOG = {
   'point.list'(context, { params: { name, snapshots }, done }) {
@@ -78,43 +91,48 @@ export const POINT_CATALOG = {
  *
  * @param snapshots Only these, and the newest point of each holder.
  */
-export function findPoints(context: Context, typed: string, snapshots: boolean, done: Done<Catalog>): void {
-  const { agreement, config } = context
-  const vm = findVm(context, typed)
+export function findPoints(context: Context, typed: string, snapshots: boolean, done: Done<OfVm>): void {
+  // The holders know an id whatever its site says.
+  if (VM_ID.test(typed)) return askHolders(context, typed, findVm(context, typed), snapshots, done)
+  resolveVm(context, typed, (resolution) =>
+    askHolders(context, typed, outcomeOf(resolution), snapshots, done),
+  )
+}
+
+function askHolders(
+  context: Context,
+  typed: string,
+  vm: Outcome<FoundVm>,
+  snapshots: boolean,
+  done: Done<OfVm>,
+): void {
+  const { config } = context
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') return done(vm)
-  const asked = vm.ok ? vm.value.id : typed.slice(typed.indexOf('/') + 1)
-  const isOfSite = (point: Summary): boolean => {
-    const { state } = agreement.mesh
-    return (
-      vm.ok || !typed.includes('/') || typed.startsWith(`${state.sites[homeOf(state, point.vm).site]?.name}/`)
-    )
-  }
+  const asked = vm.ok ? vm.value.id : splitName(typed).name
   const peers = [...new Set([config.identity.peer, ...context.observation.liveness.awake()])]
   const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const read = (peer: PeerId, next: (points: Summary[] | undefined) => void): void =>
     connected.has(peer) ? readPages(context, peer, { name: asked, snapshots }, [], next) : next(undefined)
   all(peers, read, (answers) => {
-    const held = peers.flatMap(
-      (peer, at) => answers[at]?.filter(isOfSite).map((point) => ({ peer, point })) ?? [],
-    )
+    const held = peers.flatMap((peer, at) => answers[at]?.map((point) => ({ peer, point })) ?? [])
     const points = [...Map.groupBy(held, ({ point }) => point.id).values()].map((same) => ({
       ...(same[0]?.point as Summary),
       holders: same.map(({ peer, point }) => ({ peer, role: point.role })),
     }))
     const missing = peers.flatMap((peer, at) => (answers[at] ? [] : [uniqueNameOf(context, peer)])).toSorted()
-    const one = vm.ok
-      ? vm
-      : theOne(
-          'vm',
-          typed,
-          [points],
-          (each) => each.vm,
-          (each) => each.vm,
-        )
-    done(
-      one.ok ? ok({ name: one.value.name, points: withLineages(points.sort(comparePoints)), missing }) : one,
-    )
+    points.sort(comparePoints)
+    const one = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
+    if (!one.ok) return done(!vm.ok && one.failure.code === 'NOT_FOUND' ? vm : one)
+    const { id, name } = one.value
+    done(ok({ vm: id, name, points: withLineages(points.filter((each) => each.vm === id)), missing }))
   })
+}
+
+/** Each VM once, under the name in its newest point. A VM that exists has been renamed since, and goes by its present name. */
+function ownersOf(context: Context, points: readonly Summary[]): Named[] {
+  const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
+  const names = new Map(points.map(({ name, vm }) => [vm, name]))
+  return [...names].map(([id, name]) => present.get(id) ?? { id, name, site: homeNameOf(context, id) ?? '' })
 }
 
 /** A host does not know from which snapshot a VM descends that has moved to it. The last point of an earlier epoch does. */

@@ -83,10 +83,13 @@ export function createFrom(
     as,
     host,
     isolated,
+    isTwin = false,
     start,
     replaces,
   }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & {
     readonly host?: string
+    /** Its guest is the same machine as that of the point. */
+    readonly isTwin?: boolean
     readonly replaces?: string
   },
   spec = copiedSpec(specOf(point), as, isolated),
@@ -98,11 +101,18 @@ export function createFrom(
     spec: writeSpec(spec),
     ...(replaces && { replaces }),
     disks: point.disks,
+    host: host ?? config.identity.peer,
+    start,
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }
   job.phase('starting')
   const create = (answer: Done<Answer<'vm.create-from'>>): void =>
-    rpc.callLocal('vm.create-from', { ...terms, host: host ?? config.identity.peer, start }, answer)
+    rpc.callLocal('vm.create-from', { ...terms, ...(isTwin && { twinOf: point.vm }) }, (created) => {
+      // A leader of an older version gives it an id like any other.
+      if (isTwin && !created.ok && created.failure.code === 'UNSUPPORTED')
+        rpc.callLocal('vm.create-from', terms, answer)
+      else answer(created)
+    })
   withWake(context, create, (created) => {
     if (!created.ok) return job.end(created)
     const { id } = created.value

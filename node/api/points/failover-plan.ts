@@ -7,6 +7,8 @@
  *   is lost    can be written                  takeover: the same id under a new epoch, on another host of the site. Needs `--force`
  *   is lost    lacks only that host's vote     the same, after a new generation of that log (failover-site.ts)
  *   is lost    cannot, or lacks the VM         fork: a new VM, at a holder of the point. Also with `--as`
+ *
+ * Each is refused while a twin of the VM runs, such as an earlier fork.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -23,11 +25,12 @@ import { homeOf, peersOfSite } from '../../state/mesh.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, findTarget, findVm, uniqueNameOf, hostAsleep } from '../lookup.ts'
+import { connectedOf, findTarget, findVm, fullNameOf, uniqueNameOf, hostAsleep } from '../lookup.ts'
 import { showPeers } from '../show.ts'
 import { learnHosts } from '../vms/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
+import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
 import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { sleeperFor } from '../sleep/placement.ts'
@@ -96,12 +99,17 @@ export function planFailover(context: Context, order: Order, done: Done<Failover
   if (!target.ok) return done(target)
   findPoints(context, order.name, false, (found) => {
     if (!found.ok) return done(found)
-    const listed = findVm(context, order.name)
-    const id = listed.ok ? listed.value.id : (found.value.points[0] as Found).vm
+    const id = found.value.vm
+    const listed = findVm(context, id)
     const siteId = listed.ok ? listed.value.siteId : homeOf(mesh.state, id).site
     const catalog = found.value
+    const planned: typeof done = (plan) => {
+      if (!plan.ok) return done(plan)
+      const name = fullNameOf(plan.value)
+      checkNoTwinRuns(context, { id, name }, (alone) => done(alone.ok ? plan : alone))
+    }
     askSite(context, { site: siteId, vm: id, silent: catalog.missing }, (homes) =>
-      decide(context, order, { id, siteId, catalog, homes, target: target.value }, done),
+      decide(context, order, { id, siteId, catalog, homes, target: target.value }, planned),
     )
   })
 }

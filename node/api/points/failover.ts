@@ -23,6 +23,7 @@ import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { isHostLost } from '../vms/list.ts'
+import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { choose, findPoints } from './catalog.ts'
 import { createFrom, whyNotNamed } from './copy.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
@@ -68,8 +69,13 @@ export const FAILOVER = {
       runJob(context, { kind: 'failover', subject: chosen.value.name }, done, (job) =>
         fetchPoint(context, job, chosen.value, (fetched) => {
           if (!fetched.ok) return job.end(fetched)
-          if (fork === undefined) withCurrent(context, ['site'], () => takeOver(context, job, fetched.value))
-          else makeFork(context, job, fetched.value, { as: fork, start })
+          // Another command may have brought it back during the download.
+          checkNoTwinRuns(context, { id: name, name: fetched.value.name }, (alone) => {
+            if (!alone.ok) return job.end(alone)
+            if (fork === undefined)
+              withCurrent(context, ['site'], () => takeOver(context, job, fetched.value))
+            else makeFork(context, job, fetched.value, { as: fork, start })
+          })
         }),
       )
     })
@@ -169,7 +175,7 @@ function makeFork(
     context,
     { ...job, end },
     point,
-    { as, isolated: false, start, ...(isTied && { replaces: point.vm }) },
+    { as, isolated: false, isTwin: true, start, ...(isTied && { replaces: point.vm }) },
     forkedSpec(point.vm, specOf(point), as, names),
   )
 }

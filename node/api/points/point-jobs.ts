@@ -1,6 +1,6 @@
 /** What the jobs on recovery points share: their record, the download of a point, and the waits for a VM's disks and for its start. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { newUlid, type VmId } from '../../../protocols/ids.ts'
+import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { until } from '../../base/tasks.ts'
@@ -96,24 +96,35 @@ export function captureSoon(
 
 /** Brings all of a point to this peer, where it stays until the job ends. */
 export function fetchPoint(context: Context, job: PointJob, found: Found, done: Done<Point>): void {
-  const { config, jobs, retention } = context
-  readPoint(context, found, (read) => {
-    if (!read.ok) return done(read)
-    if (job.isCancelled()) return done(cancelled('the download of the recovery point'))
-    const point = read.value
-    const holders = found.holders.map(({ peer }) => peer).filter((peer) => peer !== config.identity.peer)
-    for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
-    let isRunning = true
-    const download = context.pull(
-      { images: contentOf(point.disks, point), onWait: jobs.onWait(job.id), holders, purpose: 'replicas' },
-      (cost) => jobs.progress(job.id, { ...cost, phase: 'pulling' }),
-      (pulled) => {
-        isRunning = false
-        done(pulled.ok ? ok(point) : pulled)
-      },
-    )
-    job.atEnd(() => void (isRunning && download.cancel()))
-  })
+  const holders = found.holders
+    .map(({ peer }) => peer)
+    .filter((peer) => peer !== context.config.identity.peer)
+  readPoint(context, found, (read) =>
+    read.ok ? pullPoint(context, job, read.value, holders, done) : done(read),
+  )
+}
+
+/** The same from peers that have its images. */
+export function pullPoint(
+  context: Context,
+  job: PointJob,
+  point: Point,
+  holders: PeerId[],
+  done: Done<Point>,
+): void {
+  const { jobs, retention } = context
+  if (job.isCancelled()) return done(cancelled('the download of the recovery point'))
+  for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
+  let isRunning = true
+  const download = context.pull(
+    { images: contentOf(point.disks, point), onWait: jobs.onWait(job.id), holders, purpose: 'replicas' },
+    (cost) => jobs.progress(job.id, { ...cost, phase: 'pulling' }),
+    (pulled) => {
+      isRunning = false
+      done(pulled.ok ? ok(point) : pulled)
+    },
+  )
+  job.atEnd(() => void (isRunning && download.cancel()))
 }
 
 /** Refuses a point whose spec has a key that this version does not know. */

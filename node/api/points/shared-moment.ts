@@ -15,7 +15,7 @@ import { type Stage, STAGES } from '../../drivers/moment.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost, refuse } from '../forwarding.ts'
-import { findVm } from '../lookup.ts'
+import { withVms } from '../vms/resolver.ts'
 import { cancelled, type PointJob, runJob } from './point-jobs.ts'
 
 /** Without a question for so long, the leading peer is dead or cut off. */
@@ -101,17 +101,18 @@ export function join({ points, ports }: Context, vm: VmId, group: string): Membe
 
 export const SHARED_MOMENT = {
   'vm.snapshot.group'(context, { params: { names, ...terms }, done }) {
-    const vms = names.map((name) => must(findVm(context, name)))
-    const twice = vms.find(({ id }, at) => vms.findIndex((each) => each.id === id) < at)
-    if (twice !== undefined) refuse({ code: 'USAGE', why: `${twice.name} is named twice` })
-    const time = new Date(context.ports.clock.wallMs()).toISOString()
-    const { snapshot = `snap-${time.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}` } = terms
-    const subject = vms.map(({ name }) => name).join(',')
-    runJob(context, { kind: 'snapshot', subject: subject.slice(0, 200) }, done, (job) =>
-      lead(context, job, vms, { ...terms, snapshot, group: job.id }, (led) =>
-        job.end(led.ok ? ok({ snapshot, guests: led.value }) : led),
-      ),
-    )
+    withVms(context, names, done, (vms) => {
+      const twice = vms.find(({ id }, at) => vms.findIndex((each) => each.id === id) < at)
+      if (twice !== undefined) refuse({ code: 'USAGE', why: `${twice.name} is named twice` })
+      const time = new Date(context.ports.clock.wallMs()).toISOString()
+      const { snapshot = `snap-${time.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}` } = terms
+      const subject = vms.map(({ name }) => name).join(',')
+      runJob(context, { kind: 'snapshot', subject: subject.slice(0, 200) }, done, (job) =>
+        lead(context, job, vms, { ...terms, snapshot, group: job.id }, (led) =>
+          job.end(led.ok ? ok({ snapshot, guests: led.value }) : led),
+        ),
+      )
+    })
   },
 
   'point.meet'(context, call) {

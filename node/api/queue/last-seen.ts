@@ -3,7 +3,7 @@
  * a digest they are on disk, so they outlast restarts, and they have every VM with its spec.
  */
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
 import { all } from '../../base/tasks.ts'
 import type { Answer, CallOf } from '../../rpc/operations.ts'
@@ -12,7 +12,8 @@ import { openIn, type Queued, versionOf } from '../../state/queue.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { type FoundImage, searchImage } from '../images/search.ts'
-import { findVm } from '../lookup.ts'
+import { findVm, splitName } from '../lookup.ts'
+import { resolveVm } from '../vms/resolver.ts'
 import { askSite, findSite, type Site } from '../sites/ask-site.ts'
 import { showLastSeen } from '../vms/list.ts'
 import { diskSizesOf, shownSpec } from '../vms/show.ts'
@@ -30,17 +31,20 @@ const SEARCH_MS = 15_000
 
 export const LAST_SEEN = {
   'queue.look'(context, call) {
-    const { params, done } = call
-    const target = targetOf(context, params.name)
-    if (target === undefined || target.site.id === context.config.identity.site) return done(ok({}))
-    // Also if the site is back: a command must not overtake those that wait.
-    if (waitingFor(context, target).length > 0) return describe(context, target, call)
-    if (params.ifQueued) return done(ok({}))
-    const answered: Done<unknown> = (outcome) =>
-      !outcome.ok && outcome.failure.code === 'PEER_UNREACHABLE'
-        ? describe(context, target, call)
-        : done(ok({}))
-    askSite(context, target.site, ['vm.find', { name: target.vm }], answered, { timeoutMs: ANSWER_MS })
+    const { name: typed } = call.params
+    const { name, site } = splitName(typed)
+    if (site !== undefined) {
+      const known = findVm(context, typed)
+      const vm = known.ok && known.value.id === name ? known.value.name : name
+      return look(context, { site: findSite(context, site), vm }, call)
+    }
+    resolveVm(context, typed, (found) => {
+      // Without a VM the command goes on as without --queue, and says why it finds none.
+      if (found.kind !== 'found')
+        return call.done(found.failure.code === 'NOT_FOUND' ? ok({}) : failed(found.failure))
+      const { vm } = found
+      look(context, { site: { id: vm.siteId, name: vm.site }, vm: vm.name }, call)
+    })
   },
 
   'queue.seen'(context, { params: { site, vm: typed }, done }) {
@@ -55,15 +59,17 @@ export const LAST_SEEN = {
   },
 } satisfies Handlers
 
-/** Undefined for a name without a site that this peer has not heard of. @throws GodwitError */
-function targetOf(context: Context, typed: string): Target | undefined {
-  const found = findVm(context, typed)
-  const slash = typed.indexOf('/')
-  if (slash >= 0 && !(found.ok && found.value.id === typed.slice(slash + 1)))
-    return { site: findSite(context, typed.slice(0, slash)), vm: typed.slice(slash + 1) }
-  if (!found.ok && found.failure.code === 'NOT_FOUND') return undefined
-  const { name, site } = must(found)
-  return { site: findSite(context, site), vm: name }
+function look(context: Context, target: Target, call: CallOf<'queue.look'>): void {
+  const { params, done } = call
+  if (target.site.id === context.config.identity.site) return done(ok({}))
+  // Also if the site is back: a command must not overtake those that wait.
+  if (waitingFor(context, target).length > 0) return describe(context, target, call)
+  if (params.ifQueued) return done(ok({}))
+  const answered: Done<unknown> = (outcome) =>
+    !outcome.ok && outcome.failure.code === 'PEER_UNREACHABLE'
+      ? describe(context, target, call)
+      : done(ok({}))
+  askSite(context, target.site, ['vm.find', { name: target.vm }], answered, { timeoutMs: ANSWER_MS })
 }
 
 const waitingFor = ({ agreement }: Context, { site, vm }: Target): Queued[] =>

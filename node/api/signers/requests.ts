@@ -158,6 +158,8 @@ export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
     const rules = (grant && context.points.ruleOf(grant).backups) ?? []
     return insideUnless(rules.some(({ via }) => meansPeer(context, via, from)))
   },
+  // It is asked by a job, which cannot sign.
+  'backup.revive': () => 'inside',
   // A drill would run the other site's guest here.
   'backup.tend': (context, { name, rule }, from) =>
     insideUnless(rule.drill === undefined && isAtHome(context, name, from)),

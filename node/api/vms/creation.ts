@@ -22,6 +22,7 @@ import { whyNotAutomatic } from './automatic-failover.ts'
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnHosts } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
+import { twinId } from '../../vm/twins.ts'
 import { findPeer, nameOfPeer, hostAsleep } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
@@ -56,6 +57,7 @@ type Order = {
   readonly required?: PeerId
   /** Of a fork: the VM whose place it takes in groups by site. The mesh may have lost its majority with that VM's site. */
   readonly replaces?: VmId | undefined
+  readonly twinOf?: VmId | undefined
   readonly start: boolean
   readonly dryRun?: boolean
   readonly queued?: Ticket | undefined
@@ -88,14 +90,14 @@ export const VM_CREATION = {
   },
 
   'vm.create-from'(context, call) {
-    const { disks, host, origin, replaces, spec, start } = call.params
+    const { disks, host, origin, replaces, spec, start, twinOf } = call.params
     committedAtLeader(context, call, () => {
       const [unknown] = unsupportedIn({ spec })
       if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
       const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
       create(
         context,
-        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, replaces, start },
+        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, replaces, start, twinOf },
         call.done,
       )
     })
@@ -153,7 +155,8 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
     const text = writeSpec(userData === undefined ? spec : withoutUserData(spec))
     const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
     const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
-    const vm = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const fresh = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const vm = order.twinOf === undefined ? fresh : twinId(fresh, order.twinOf)
     const { level, state } = agreement.site
     const over = overQuota(state, { id: vm, name: spec.name, spec: text, disks }, level)
     if (over !== undefined && replaces === undefined) return done(failed(over))

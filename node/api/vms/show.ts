@@ -7,7 +7,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { atSite } from '../forwarding.ts'
-import { find, findReportedVm } from '../lookup.ts'
+import { find, reportedVms } from '../lookup.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
 import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
@@ -49,9 +49,10 @@ export const diskSizesOf = (vm: SiteVm): number[] =>
 
 /** A VM that has moved, and that no site reports yet. */
 function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {
-  const reported = findReportedVm(context, name)
+  const known = reportedVms(context)
+  const reported = find('vm', name, known, context.config.identity.siteName)
   if (reported.ok || reported.failure.code !== 'NOT_FOUND') return undefined
-  const all = arrivingVms(context, () => false).map((each) => ({
+  const all = arrivingVms(context, (vm) => known.some(({ id }) => id === vm)).map((each) => ({
     ...showArriving(context, each),
     move: each.move,
   }))

@@ -10,12 +10,14 @@ export const BACKUPS: Readonly<Record<string, View>> = {
   backup: view<BackupView>('id', [
     'id',
     'name',
+    { key: 'site', value: (v) => v.site || null },
     shownAs(localTime)('time', (v: BackupView) => v.at),
     'snapshot',
     'guest',
     yesNo('scheduled', (v) => v.isScheduled),
     bytes('size', (v) => v.bytes),
     bytes('added', (v) => v.addedBytes),
+    { key: 'project', wide: true, value: (v) => v.project ?? null },
     { key: 'vm', wide: true, value: (v) => v.vm },
   ]),
   'backup-rule': view<BackupRule & { readonly vm: string }>('to', [

@@ -3,9 +3,10 @@ import { resolve } from 'node:path'
 import type { Answer } from '../../rpc/operations.ts'
 import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
-import { agreed, YES } from '../confirmation.ts'
+import { agreed, YES_AT_TERMINAL } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { follow } from '../job-wait.ts'
+import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { readBytes, textOf } from '../text-input.ts'
 import { watch } from '../watch.ts'
@@ -16,10 +17,10 @@ import { limitOf } from '../../vm/runtime-limits.ts'
 
 const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
 const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
-const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name or id that the VM had' }
+const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name, site/name or id that the VM had' }
 const ANY_VM: ArgumentRow = {
   name: 'vm',
-  summary: 'name or id that a VM had; all without it',
+  summary: 'name, site/name or id that a VM had; all without it',
   optional: true,
 }
 const CHECK: OptionRow = {
@@ -76,19 +77,30 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
   {
     name: 'backup restore',
-    summary: 'Bring a VM back from a backup',
+    summary: 'Bring a VM back from a backup, or all that are gone',
     about:
-      'A VM that the mesh has goes back as with vm restore. Any other is created with its name, its MAC addresses and its instance id, ' +
+      'A VM that the mesh has goes back as with vm restore. Any other is created at its site with its name, its MAC addresses and its instance id, ' +
       'so make sure that it does not run in another mesh.',
-    arguments: [PLACE, SAVED_VM],
+    arguments: [PLACE, { ...SAVED_VM, optional: true }],
     options: [
       ...CHOICE_OPTIONS,
       { flags: '--as <name>', summary: 'make a copy under this name, without a network' },
+      { flags: '--all', summary: 'every VM of these backups that the mesh lacks; the others are left alone' },
+      { flags: '--site <site>', summary: 'with --all: only the VMs of this site', complete: 'site' },
+      {
+        flags: '--to <site>',
+        summary: 'create a VM that is gone at this site instead of its own',
+        complete: 'site',
+      },
+      { flags: '--force', summary: 'create it although a silent site may still run it' },
       { flags: '--no-start', summary: 'leave a new VM off' },
       ...ACCESS,
-      YES,
+      YES_AT_TERMINAL,
     ],
-    examples: [['backup restore /mnt/usb web --key-file backup.key', 'the newest, also in a new mesh']],
+    examples: [
+      ['backup restore /mnt/usb web --key-file backup.key', 'the newest, also in a new mesh'],
+      ['backup restore /mnt/usb --all', 'all VMs that are gone, each at its site'],
+    ],
     timeout: '24h',
     run: restoreBackup,
   },
@@ -116,7 +128,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       { flags: '--point <point>', summary: 'delete this one backup: its id, or the name of its snapshot' },
       { flags: '--dry-run', summary: 'only say what would be deleted' },
       ...ACCESS,
-      YES,
+      YES_AT_TERMINAL,
       DETACH,
     ],
     examples: [['backup prune /mnt/usb --keep 7d,4w,6mo --dry-run', 'what this rule would delete']],
@@ -272,8 +284,22 @@ async function list(session: Session): Promise<number> {
 
 async function restoreBackup(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
+  const terms = {
+    ...choiceOf(session),
+    as: session.text('as'),
+    to: session.text('to'),
+    force: session.has('force'),
+    start: session.values['start'] !== false,
+  }
+  const isAll = session.has('all')
+  if (isAll === (session.words['vm'] !== undefined))
+    usage('name either a VM or --all', `godwit backup list ${path}`)
+  if (isAll && (terms.as ?? terms.point) !== undefined) usage('--as and --point are for one VM')
+  if (!isAll && session.text('site') !== undefined) usage('--site needs --all; name one VM as site/name')
+  if (terms.as !== undefined && terms.to !== undefined)
+    usage('--as makes its copy at this site, and takes no --to')
   await open(session, path, false)
-  const terms = { ...choiceOf(session), as: session.text('as'), start: session.values['start'] !== false }
+  if (isAll) return restoreAll(session, path, terms)
   const { job } = await session.get('backup.restore', { path, name: session.word('vm'), ...terms })
   const end = await follow(session, job, { needsCommand: false })
   if ('exit' in end) return end.exit

@@ -3,7 +3,7 @@ import { listed } from '../../base/text.ts'
 import type { RecoveryPlan, RecoveryResult, VmRecovery } from '../../rpc/operations/lost-site.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { agreed, DRY_RUN, YES } from '../confirmation.ts'
+import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanDuration } from '../human.ts'
 import { follow } from '../job-wait.ts'
@@ -37,7 +37,7 @@ export const SITE_RECOVER_COMMAND: Command = {
       repeat: true,
     },
     DRY_RUN,
-    YES,
+    YES_AT_TERMINAL,
     DETACH,
   ],
   examples: [

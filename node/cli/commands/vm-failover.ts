@@ -3,7 +3,7 @@ import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { Command } from '../command.ts'
-import { agreed, DRY_RUN, YES } from '../confirmation.ts'
+import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { runEach } from '../several.ts'
 import { humanDuration } from '../human.ts'
@@ -40,7 +40,7 @@ export const FAILOVER_COMMAND: Command = {
     },
     ...CHOICE_OPTIONS,
     DRY_RUN,
-    YES,
+    YES_AT_TERMINAL,
     DETACH,
   ],
   examples: [

@@ -1,7 +1,7 @@
 /** Commands that list the recovery points of a VM, and make a VM of one. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { agreed, YES } from '../confirmation.ts'
+import { agreed, YES_AT_TERMINAL } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../times.ts'
@@ -26,7 +26,7 @@ export const RESTORE_OPTIONS: readonly OptionRow[] = [
     summary: 'leave the VM as it is, and start a copy under this name, without a network',
   },
   { flags: '--no-memory', summary: 'boot the guest, also if the snapshot has its memory' },
-  YES,
+  YES_AT_TERMINAL,
   DETACH,
 ]
 

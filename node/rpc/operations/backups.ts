@@ -13,6 +13,9 @@ const backupView = z.object({
   id: z.string().describe('of the recovery point'),
   vm: z.string(),
   name: z.string().describe('of the VM at that time'),
+  site: z.string().optional().describe('of the VM at that time; empty if it is unknown'),
+  project: z.string().optional(),
+  dependsOn: z.array(z.string()).optional(),
   at: z.string(),
   snapshot: z.string().describe('its name; empty for a point that is no snapshot'),
   guest: z.string().describe('off, running or frozen when it was made'),
@@ -76,7 +79,13 @@ export const BACKUPS = {
   /** Of a point, or without one of the VM as it is now. */
   'backup.create': { params: ofVm, ...onFiles },
   'backup.restore': {
-    params: ofVm.extend({ as: z.string().max(256).optional(), start: z.boolean().default(true) }),
+    params: ofVm.extend({
+      as: z.string().max(256).optional(),
+      start: z.boolean().default(true),
+      to: typedName.optional().describe('the site at which a VM that is gone comes back, instead of its own'),
+      force: flag.describe('also while a site that may have the VM is silent'),
+      ifGone: flag.describe('leave a VM alone that the mesh has'),
+    }),
     ...onFiles,
   },
   'backup.verify': { params: ofVms, ...onFiles },
@@ -95,6 +104,13 @@ export const BACKUP_QUESTIONS = {
   'backup.capture': {
     params: z.strictObject({ name: vm }),
     answer: shaped(point),
+    askers: 'mesh',
+    changes: true,
+  },
+  /** At the site of a VM that is gone: creates it again from a backup that `holder` has read. `peer` has the job. */
+  'backup.revive': {
+    params: z.strictObject({ point: shaped(point), holder: z.string().max(64), start: z.boolean() }),
+    answer: z.object({ job: z.ulid(), peer: z.string().max(64) }),
     askers: 'mesh',
     changes: true,
   },

@@ -218,6 +218,8 @@ export const POINT_QUESTIONS = {
       start: z.boolean(),
       /** Of a fork with rules by site: the VM of another site that it stands for. */
       replaces: vm.optional(),
+      /** The VM whose machine it is (node/vm/twins.ts). */
+      twinOf: vm.optional(),
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
     askers: 'site',

@@ -1,0 +1,63 @@
+/** `backup restore --all`: brings back each VM of a repository that the mesh lacks. A VM that exists is left alone, so it can be repeated. */
+import { listed } from '../base/text.ts'
+import { stopOrder } from '../reconcile/stop-order.ts'
+import type { BackupView } from '../rpc/operations/backups.ts'
+import { machineOf } from '../vm/twins.ts'
+import { VM } from './commands/arguments.ts'
+import { finish } from './commands/job.ts'
+import { agreed } from './confirmation.ts'
+import { PARTIAL, usage } from './failures.ts'
+import type { Session } from './session.ts'
+import { runEach } from './several.ts'
+
+export async function restoreAll(
+  session: Session,
+  path: string,
+  terms: { readonly atMs?: number | undefined },
+): Promise<number> {
+  const { backups, unreadable } = await session.get('backup.list', { path })
+  const site = session.text('site')
+  const last = lastOfEach(backups.filter(({ at }) => Date.parse(at) <= (terms.atMs ?? Infinity)))
+  const wanted = last.filter((each) => each.site === (site ?? each.site))
+  if (wanted.length === 0) usage(`${path} has no such backups`, `godwit backup list ${path}`)
+  const names = wanted.map((each) => (each.site ? `${each.site}/${each.name}` : each.name))
+  if (!(await agreed(session, `Bring back those of ${listed(names)} that the mesh lacks?`))) return 1
+
+  const restore = async (each: Session): Promise<number> => {
+    const backup = wanted.find(({ vm }) => vm === each.word('vm')) as BackupView
+    const namesakes = last.filter(({ name }) => name === backup.name).map(({ vm }) => vm)
+    if (!backup.site && namesakes.length > 1)
+      usage(
+        `the backups of ${backup.vm} record no site, and several VMs are named ${backup.name}: ${listed(namesakes)}`,
+        `godwit backup restore ${path} ${backup.vm} --to SITE`,
+      )
+    const { job } = await each.get('backup.restore', { path, name: backup.vm, ...terms, ifGone: true })
+    return finish(each, job)
+  }
+  const exit = await runEach(session, { ...VM, several: 'in turn' }, restore, inStartOrder(wanted))
+  const lost = unreadable.filter((record) => !backups.some(({ vm }) => record.includes(vm)))
+  session.warn(lost.map((record) => `${record} is damaged, and its VM has no other backup`))
+  return exit === 0 && lost.length > 0 ? PARTIAL : exit
+}
+
+/** The newest backup of each machine, unless a later VM has taken its name at its site. */
+function lastOfEach(backups: readonly BackupView[]): BackupView[] {
+  const machines = [...Map.groupBy(backups, ({ vm }) => machineOf(vm)).values()].map((own) => ({
+    since: (own[0] as BackupView).at,
+    last: own.at(-1) as BackupView,
+  }))
+  const byName = Map.groupBy(machines, ({ last }) => `${last.site}/${last.name}`)
+  return [...byName.values()].flatMap((namesakes) =>
+    namesakes
+      .map(({ last }) => last)
+      .filter((last) => !last.site || !namesakes.some(({ since }) => since > last.at)),
+  )
+}
+
+/** A VM would lose its dependency on one that is not back yet. */
+const inStartOrder = (backups: readonly BackupView[]): string[] =>
+  [...Map.groupBy(backups, ({ site }) => site).values()].flatMap((own) =>
+    stopOrder(own.map(({ dependsOn = [], name, vm }) => ({ dependsOn, name, vm })))
+      .toReversed()
+      .flatMap((group) => group.map(({ vm }) => vm)),
+  )

@@ -1,0 +1,21 @@
+/**
+ * Twins: VMs whose guests are the same machine, with the same MAC addresses and instance id. A fork, and a VM that comes back from a
+ * backup, is a twin of its original.
+ *
+ * Twins share a part of their ids. So every list, point and backup tells them, also one of another mesh or of an older peer.
+ *
+ *   site-TTTTTTTTTT MMMMMMMMMM RRRRRR    the time of creation; 50 random bits of the machine; 30 random bits of the VM
+ */
+import type { VmId } from '../../protocols/ids.ts'
+
+const MACHINE_START = 19
+const MACHINE_END = 29
+
+/** Equal for twins, and for no other VMs. */
+export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
+
+export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)
+
+/** Turns a new id into that of a twin of `original`. */
+export const twinId = (fresh: VmId, original: VmId): VmId =>
+  fresh.slice(0, MACHINE_START) + machineOf(original) + fresh.slice(MACHINE_END)

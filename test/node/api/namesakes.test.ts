@@ -1,0 +1,172 @@
+/** Which VM a command means where several sites use one name, a site is cut off, or a VM has come back. Command lines on simulated peers. */
+import test, { type ExecutionContext } from 'ava'
+import type { BackupView } from '../../../node/rpc/operations/backups.ts'
+import type { EventView, JobView, VmView } from '../../../node/rpc/views.ts'
+import { simulated } from '../../pairs/simulated.ts'
+import { longSerial } from '../../tier.ts'
+
+type Stage = Parameters<Parameters<typeof simulated>[0]>[0]
+
+function deskOf(t: ExecutionContext, stage: Stage) {
+  /** Returns what the command has printed: its error if it is to fail. */
+  async function run(line: string, exit = 0, peer = 'harbour-1'): Promise<string> {
+    const { code, err, out } = await stage.type({ peer }, line.split(' '))
+    t.is(code, exit, `${line}: ${err}${out}`)
+    return exit === 0 ? out : err
+  }
+  const json = async <T>(line: string): Promise<T> => {
+    const { item, items } = JSON.parse(await run(`${line} -o json`)) as { item?: T; items: T }
+    return item ?? items
+  }
+  return {
+    stage,
+    run,
+    json,
+    backups: (vm: string) => json<BackupView[]>(`backup list /nas ${vm}`),
+    restores: async (vm: string) => (await json<unknown[]>(`vm snapshot list ${vm}`)).length,
+    running: () =>
+      ['harbour', 'hill']
+        .flatMap((site) =>
+          stage.cluster
+            .hostsOf(site)
+            .flatMap(({ hypervisor }) =>
+              [...hypervisor.host.guests.values()].map(({ machine }) => `${site}/${machine.name}`),
+            ),
+        )
+        .toSorted(),
+  }
+}
+
+/** Both sites have a VM `till` with one backup. */
+const withTills =
+  (play: (t: ExecutionContext, desk: ReturnType<typeof deskOf>) => Promise<void>) => (t: ExecutionContext) =>
+    simulated(async (stage) => {
+      const desk = deskOf(t, stage)
+      for (const site of ['harbour', 'hill']) {
+        await desk.run(`vm create till --image guest --nic user --site ${site}`)
+        await desk.run(`vm backup ${site}/till --to /nas`)
+      }
+      await stage.linger()
+      await play(t, desk)
+    })
+
+test.serial(
+  'restore and prune touch only the VM of the site that is named',
+  withTills(async (t, { backups, restores, run }) => {
+    await run('backup restore /nas harbour/till')
+    await run('backup restore /nas till')
+    t.deepEqual([await restores('harbour/till'), await restores('hill/till')], [2, 0])
+    await run('vm backup harbour/till hill/till --to /nas')
+    await run('backup prune /nas harbour/till --keep 5s')
+    t.deepEqual(
+      (await backups('till')).map(({ site }) => site),
+      ['hill', 'harbour', 'hill'],
+    )
+    await run('backup restore /nas nowhere/till', 8)
+  }),
+)
+
+test.serial(
+  'all VMs come back, each at its site, and can go back to an earlier backup',
+  withTills(async (t, { backups, restores, run, running, stage }) => {
+    await run('vm create db --image guest --site hill')
+    t.true((await stage.ask('hill-1', 'vm.set', { name: 'till', changes: { dependsOn: ['db'] } })).ok)
+    await run('vm backup hill/till hill/db --to /nas')
+    for (const vm of ['harbour/till', 'hill/till', 'hill/db']) await run(`vm delete ${vm} --yes`)
+    t.regex(await run('backup restore /nas till', 2), /harbour\/till, hill\/till/)
+    t.notRegex(await run('backup restore /nas --all'), /without/)
+    await run('backup restore /nas --all')
+    t.deepEqual(running(), ['harbour/till', 'hill/db', 'hill/till'])
+    t.is(await restores('hill/till'), 0)
+
+    const macOf = async () => /mac: \S+/.exec(await run('vm show hill/till -o yaml'))?.[0]
+    const mac = await macOf()
+    t.truthy(mac)
+    await run(`backup restore /nas hill/till --point ${(await backups('hill/till'))[0]?.id}`)
+    t.deepEqual([await restores('hill/till'), await macOf()], [1, mac])
+
+    await run('vm rename hill/till front')
+    t.regex(await run('backup restore /nas hill/till', 2), /lives on as hill\/front/)
+  }),
+)
+
+test.serial(
+  'a VM of a site that is cut off comes back only by force, also after a restart',
+  withTills(async (t, { run, running, stage }) => {
+    await run('vm delete harbour/till --yes')
+    stage.cluster.network.cutSite('hill')
+    for (const host of stage.cluster.hostsOf('harbour')) host.cutPower()
+    await Promise.all([1, 2, 3].map((n) => stage.start(`harbour-${n}`)))
+    await stage.linger()
+    t.regex(await run('backup restore /nas hill/till', 4), /cut off or has no majority: hill/)
+    t.deepEqual(running(), ['hill/till'])
+    await run('backup restore /nas hill/till --force')
+    t.deepEqual(running(), ['harbour/till', 'hill/till'])
+  }),
+)
+
+longSerial(
+  'backups without a site go by the log of the mesh, and those of another mesh are listed',
+  withTills(async (t, { backups, run, running, stage }) => {
+    const records = stage.cluster.places.repositories.get('/nas')!.records
+    for (const [key, { site: _site, ...older }] of records) records.set(key, older)
+    t.deepEqual(
+      (await backups('till')).map(({ site }) => site),
+      ['harbour', 'hill'],
+    )
+
+    await run('vm delete harbour/till hill/till --yes')
+    for (const [key, each] of records)
+      records.set(key, { ...each, point: { ...each.point, vm: `else${each.point.vm.slice(4)}` } })
+    const ids = (await backups('till')).map(({ vm }) => vm)
+    for (const line of [
+      'restore /nas till',
+      'restore /nas hill/till',
+      'restore /nas --all',
+      'prune /nas hill/till --keep 1d',
+    ])
+      t.regex(await run(`backup ${line}`, 2), new RegExp(ids.join('.*')))
+    await run(`backup restore /nas ${ids[1]} --to hill`)
+    t.deepEqual(running(), ['hill/till'])
+  }),
+)
+
+longSerial(
+  'the old site of a VM that has moved does not name it',
+  withTills(async (t, { restores, run, stage }) => {
+    await run('vm delete hill/till --yes')
+    await run('vm move till --to hill --mode cold')
+    await stage.linger()
+    for (const peer of ['harbour-1', 'hill-1'])
+      t.regex(await run('vm show harbour/till', 8, peer), /godwit vm show hill\/till/)
+    await run('backup restore /nas harbour/till', 8)
+    await run('backup restore /nas hill/till')
+    t.is(await restores('hill/till'), 1)
+  }),
+)
+
+longSerial(
+  'jobs, events and advice keep the site',
+  withTills(async (t, { json, run, stage }) => {
+    for (const [name, site] of [
+      ['till', 'harbour'],
+      ['harbour/till', 'harbour'],
+      ['hill/till', 'hill'],
+    ])
+      t.is((await json<JobView>(`job show ${name}`)).result['vmSite'], site)
+    await run('vm backup harbour/till --to /nas --detach')
+    await run('job cancel hill/till', 4)
+    await run('vm stop hill/till')
+    t.regex(await run('vm pause hill/till', 4), /hill\/till/)
+
+    const [own, other] = await json<[VmView, VmView]>('vm list')
+    const told = async (name: string): Promise<boolean[]> => {
+      const events = JSON.stringify(await json<EventView[]>(`events --vm ${name}`))
+      return [own, other].map(({ id }) => events.includes(id))
+    }
+    t.deepEqual(await told('till'), [true, false])
+    await run('vm delete harbour/till hill/till --yes')
+    await stage.linger()
+    t.deepEqual(await told('hill/till'), [false, true])
+  }),
+)

@@ -1,0 +1,44 @@
+/** Names and twins of VMs while one of three sites is silent. */
+import test from 'ava'
+import { specNamed } from '../../../simulator/operators.ts'
+import { PointMesh } from '../points/support.ts'
+
+const threeSites = (): PointMesh => new PointMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
+
+test('a name does not become unique because a site is cut off and the others have restarted', (t) => {
+  const mesh = threeSites()
+  for (const site of ['bb', 'cc'])
+    t.true(mesh.typed('aa-1', 'vm.create', { spec: specNamed('till'), site, start: true }).ok)
+  mesh.run(30_000)
+  mesh.cluster.network.cutSite('cc')
+  // Either would pass the last digest of cc on to the other.
+  for (const name of ['aa-1', 'bb-1']) mesh.host(name).cutPower()
+  for (const name of ['aa-1', 'bb-1']) mesh.host(name).start()
+  mesh.run(30_000)
+  for (const method of ['vm.stop', 'point.list', 'queue.look'] as const)
+    t.like(mesh.typed('aa-1', method, { name: 'till' }), { failure: { code: 'VM_UNKNOWN', sites: ['cc'] } })
+  t.is(mesh.guests().length, 2)
+  t.true(mesh.typed('aa-1', 'vm.stop', { name: 'bb/till' }).ok)
+})
+
+test('neither site recover nor a second failover starts a VM beside its fork', (t) => {
+  const mesh = threeSites()
+  const spec = { ...specNamed('db'), protect: { replicas: ['bb'], rpo: '15s' } }
+  t.true(mesh.typed('aa-1', 'vm.create', { spec, start: true }).ok)
+  mesh.run(120_000)
+  mesh.host('aa-1').cutPower()
+  mesh.run(120_000)
+  const { id } = mesh.done('bb-1', 'vm.failover', { name: 'db', as: 'spare' })
+  t.like(mesh.typed('cc-1', 'vm.failover', { name: 'aa/db', to: 'cc' }), {
+    failure: { code: 'TWIN_RUNS', twin: 'bb/spare' },
+  })
+  const order = { name: 'aa', to: 'cc', force: true }
+  t.regex(mesh.ended('cc-1', 'site.recover', order).result['db.detail'] ?? '', /runs already as bb\/spare/)
+  t.deepEqual(
+    mesh.guests().map(({ vm }) => vm),
+    [id],
+  )
+
+  t.true(mesh.typed('bb-1', 'vm.stop', { name: 'spare' }).ok)
+  t.is(mesh.done('cc-1', 'site.recover', order)['db.outcome'], 'ok')
+})
