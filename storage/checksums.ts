@@ -13,8 +13,10 @@ import { crc32 } from 'node:zlib'
 /** MessagePack: the text `sum`, and the type u32. */
 const FIELD = Buffer.from([0xa3, 0x73, 0x75, 0x6d, 0xce])
 const SUM_BYTES = 4
-/** MessagePack: an empty map, and the first byte after all short maps. */
-const [MAP, PAST_MAPS] = [0x80, 0x90]
+/** MessagePack: a map of up to 15 fields has their number in its first byte, and a larger one in the next two. */
+const SHORT_MAP = 0x80
+const SHORT_MAP_FIELDS_MAX = 15
+const LONG_MAP = 0xde
 const DIGITS = /^\d{1,16}$/
 const SUMMED_DIGITS = /^(\d{1,16})\.0{20}(\d{10})$/
 
@@ -25,12 +27,8 @@ export function withSum(at: string, value: Uint8Array): Uint8Array {
   if (value.length === 0 || hasSum(at, value)) return value
   if (isDigits(value))
     return Buffer.from(`${textOf(value)}.${'0'.repeat(20)}${String(sumOf(at, value)).padStart(10, '0')}`)
-  const fields = value[0] ?? 0
-  assert(fields >= MAP && fields < PAST_MAPS - 1, `${at} is no record of up to 14 fields`)
-  const summed = Buffer.alloc(value.length + FIELD.length + SUM_BYTES)
-  summed.set(value)
-  summed[0] = fields + 1
-  summed.set(FIELD, value.length)
+  const { count, fields } = readMap(at, value)
+  const summed = Buffer.concat([mapHeader(count + 1), fields, FIELD, Buffer.alloc(SUM_BYTES)])
   const end = summed.length - SUM_BYTES
   summed.writeUInt32BE(sumOf(at, summed.subarray(0, end)), end)
   return summed
@@ -45,6 +43,19 @@ export function hasSum(at: string, value: Uint8Array): boolean {
   if (end <= FIELD.length || !bytes.subarray(end - FIELD.length, end).equals(FIELD)) return false
   return bytes.readUInt32BE(end) === sumOf(at, bytes.subarray(0, end))
 }
+
+function readMap(at: string, value: Uint8Array): { count: number; fields: Uint8Array } {
+  const [type = 0, high = 0, low = 0] = value
+  if (type === LONG_MAP) return { count: (high << 8) | low, fields: value.subarray(3) }
+  const count = type - SHORT_MAP
+  assert(count >= 0 && count <= SHORT_MAP_FIELDS_MAX, `${at} is no record`)
+  return { count, fields: value.subarray(1) }
+}
+
+const mapHeader = (count: number): Uint8Array =>
+  count <= SHORT_MAP_FIELDS_MAX
+    ? Uint8Array.of(SHORT_MAP + count)
+    : Uint8Array.of(LONG_MAP, count >> 8, count & 0xff)
 
 const sumOf = (at: string, body: Uint8Array): number => crc32(body, crc32(at))
 const textOf = (value: Uint8Array): string =>
