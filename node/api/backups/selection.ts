@@ -69,6 +69,11 @@ export function ofOneVm(
     present === undefined ? near.filter((vm) => wasNamed(vm, name)) : [],
   ]
   const vms = tries.find((each) => each.length > 0) ?? []
+  // The whole id of a backup tells its VM, which may also be a twin of the one that is named.
+  const withPoint = saved
+    .filter((vm) => vms.includes(vm) || (present !== undefined && isSameMachine(vm.id, present.id)))
+    .filter(({ backups }) => backups.some((each) => each.point.id === point?.toUpperCase()))
+  if (withPoint.length === 1) return ok(backupsIn(all, withPoint))
   if (vms.length === 0) {
     const namesakes = saved.filter((vm) => wasNamed(vm, name))
     const siteless = namesakes.filter((vm) => vm.site === '')
@@ -76,10 +81,6 @@ export function ofOneVm(
     const check = `godwit backup list ${path}${namesakes.length > 0 ? ` ${name}` : ''}`
     return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }
-  const withPoint = vms.filter(({ backups }) =>
-    backups.some((each) => each.point.id === point?.toUpperCase()),
-  )
-  if (withPoint.length === 1) return ok(backupsIn(all, withPoint))
   if (vms.every((vm) => own.includes(vm)) || isSuccession(vms)) return ok(backupsIn(all, vms))
   if (own.length > 0 && site !== undefined) return ok(backupsIn(all, own))
   const choices = [...new Set(vms.map(fullNameOf))].slice(0, CHOICES_MAX)
@@ -91,7 +92,12 @@ export function ofOneVm(
 export function chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Outcome<Backup> {
   const found = ofOneVm(context, all, asked)
   if (!found.ok) return found
-  const points = found.value.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
+  // A VM that has come back may have older backups than a namesake which was deleted meanwhile.
+  const present = findVm(context, asked.name)
+  const own = found.value.filter(({ point }) => present.ok && isSameMachine(point.vm, present.value.id))
+  const isNewest = asked.point === undefined && asked.atMs === undefined
+  const candidates = isNewest && own.length > 0 ? own : found.value
+  const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
   const chosen = choose({ name: asked.name, points, missing: [] }, asked)
   if (chosen.ok) return ok(found.value.find(({ point }) => point.id === chosen.value.id) as Backup)
   const { failure } = chosen

@@ -11,7 +11,10 @@ import type { Context, Handlers } from '../context.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { atHost, refuse, SETTLE_MS } from '../forwarding.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import { uniqueNameOf } from '../lookup.ts'
+import { reportedVms, uniqueNameOf } from '../lookup.ts'
+import { answering } from '../../rpc/call.ts'
+import { isSameMachine } from '../../vm/twins.ts'
+import { checkNoTwinRuns } from './resolver.ts'
 import { isHostLost, showVm, wantedNow } from './list.ts'
 import { recordWanted, unlessWaiting } from './without-majority.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -32,7 +35,9 @@ export const VM_POWER = {
       const { force } = call.params
       const start = (): void => setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
       if (force) claim(context, vm)
-      unlessWaiting(context, vm, force, call.done, start)
+      unlessWaiting(context, vm, force, call.done, () =>
+        force ? start() : unlessTwinRuns(context, vm, call.done, start),
+      )
     })
   },
 
@@ -48,7 +53,9 @@ export const VM_POWER = {
     const { kill } = call.params
     atFreeVm(context, call, (vm) => {
       if (wantedNow(context, vm) === 'stopped')
-        return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+        return unlessTwinRuns(context, vm, call.done, () =>
+          setWanted(context, vm, { wanted: 'running', kill: false }, call.done),
+        )
       const done = besideMove(context, vm, call.done)
       const endMs = context.ports.clock.nowMs() + SETTLE_MS
       context.vms.resetFailures(vm.id)
@@ -79,6 +86,13 @@ export const VM_POWER = {
   'vm.resume': (context, call) =>
     onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done)),
 } satisfies Handlers
+
+/** The sites are asked only if one has reported a twin, so that other starts wait for none of them. */
+function unlessTwinRuns(context: Context, vm: SiteVm, done: Done<never>, start: () => void): void {
+  const hasTwin = reportedVms(context).some(({ id }) => id !== vm.id && isSameMachine(id, vm.id))
+  if (!hasTwin || wantedNow(context, vm) === 'running') return start()
+  checkNoTwinRuns(context, vm, (alone) => (alone.ok ? answering(done, start) : done(alone)))
+}
 
 /** An older peer answers with success as soon as it has recorded the command. */
 function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {

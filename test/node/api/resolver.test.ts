@@ -41,4 +41,7 @@ test('neither site recover nor a second failover starts a VM beside its fork', (
 
   t.true(mesh.typed('bb-1', 'vm.stop', { name: 'spare' }).ok)
   t.is(mesh.done('cc-1', 'site.recover', order)['db.outcome'], 'ok')
+  mesh.run(10_000)
+  t.like(mesh.typed('bb-1', 'vm.start', { name: 'spare' }), { failure: { code: 'TWIN_RUNS', twin: 'cc/db' } })
+  t.true(mesh.typed('bb-1', 'vm.start', { name: 'spare', force: true }).ok)
 })
