@@ -779,7 +779,14 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 4,
     say: (f) => `a mesh has at most ${f.max} fleets`,
-    next: () => 'use the name of a fleet that was pruned',
+    next: () => 'godwit fleet list, and godwit fleet delete for one that has no VMs',
+  },
+  FLEET_IN_USE: {
+    retry: false,
+    exit: 4,
+    say: (f) => `fleet ${f.fleet} is in use: site ${f.site} ${f.why}`,
+    next: (f) =>
+      `delete its VMs, or keep them without the fleet: godwit fleet release ${f.fleet} --site ${f.site}`,
   },
   FLEET_CHANGED: {
     retry: true,

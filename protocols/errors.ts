@@ -186,6 +186,7 @@ export type Failure =
   | { code: 'NOT_ALLOWED'; what: string; rights: string; why: string; next?: string }
   | { code: 'PROJECTS_FULL'; max: number }
   // Rollouts
+  | { code: 'FLEET_IN_USE'; fleet: string; site: string; why: string }
   | { code: 'FLEETS_FULL'; max: number }
   | { code: 'FLEET_CHANGED'; fleet: string }
   | { code: 'NO_ROLLOUT'; fleet: string }

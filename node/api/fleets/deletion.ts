@@ -25,7 +25,7 @@ export function deleteFleet(
     : [...heardOf(context, name)].map(([site, heard]) => ({ ...heard, name: site, row: undefined }))
   for (const site of all) {
     const why = whyInUse(site)
-    if (why !== undefined) return done(failed({ code: 'USAGE', why: `site ${site.name} ${why}` }))
+    if (why !== undefined) return done(failed({ code: 'FLEET_IN_USE', fleet: name, site: site.name, why }))
   }
   const { sites: _, ...view } = showFleet(context, fleet)
   if (dryRun) return done(ok(view))
