@@ -78,18 +78,17 @@ export const DRAIN_AND_REMOVE = {
   'peer.votes': (context, { params, done }) => done(ok(votesOf(context, params.name))),
 } satisfies Handlers
 
+/** A command asks this several times a second while VMs and volumes leave, so the stores are searched only after that. */
 function showHeld(context: Context, peer: FoundPeer, done: Done<Answer<'peer.drain'>>): void {
-  findListed(context, peer, ({ vms, volumes }) =>
-    findStored(context, peer.id, {}, (stored) => {
+  findListed(context, peer, ({ vms, volumes }) => {
+    const answer = (copies?: string[]): void => {
       const view = viewOf(context, peer)
-      const copies = stored.ok && stored.value && { copies: stored.value.copies }
-      done(
-        view.ok
-          ? ok({ ...view.value, holds: vms.slice(0, NAMED_MAX), ...keeping(volumes), ...copies })
-          : view,
-      )
-    }),
-  )
+      const held = { holds: vms.slice(0, NAMED_MAX), ...keeping(volumes), ...(copies && { copies }) }
+      done(view.ok ? ok({ ...view.value, ...held }) : view)
+    }
+    if (vms.length + volumes.length > 0) return answer()
+    findStored(context, peer.id, {}, (stored) => answer(stored.ok ? stored.value?.copies : undefined))
+  })
 }
 
 function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<Answer<'peer.drain'>>): void {

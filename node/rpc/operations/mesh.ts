@@ -86,7 +86,9 @@ export const MESH = {
       copies: z
         .array(z.string())
         .optional()
-        .describe('of a dry run: recovery points and images that may be nowhere else'),
+        .describe(
+          'of a dry run without VMs and volumes: recovery points and images that may be nowhere else',
+        ),
       holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
       volumes: z
         .array(z.string())
