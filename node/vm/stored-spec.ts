@@ -31,8 +31,13 @@ const records = new WeakMap<Stored, { readonly text: string; readonly parsed: Pa
 const CACHE_MAX = 256
 const cache = new Map<string, Parsed>()
 
+/** By the whole spec as JSON. To find the defaults takes one parse for each key, and each recovery point writes its VM's spec. */
+const written = new Map<string, string>()
+
 export const writeSpec = (spec: VmSpec): string =>
-  JSON.stringify(omitDefaults(storedSpec, spec, FIRST_RELEASE_KEYS))
+  cached(written, JSON.stringify(spec), () =>
+    JSON.stringify(omitDefaults(storedSpec, spec, FIRST_RELEASE_KEYS)),
+  )
 
 export const specOf = (stored: Stored): VmSpec => parsedOf(stored).spec
 
@@ -58,18 +63,18 @@ export const unsupportedIn = (stored: Stored): readonly string[] => parsedOf(sto
 function parsedOf(stored: Stored): Parsed {
   const last = records.get(stored)
   if (last?.text === stored.spec) return last.parsed
-  const parsed = parseCached(stored.spec)
+  const parsed = cached(cache, stored.spec, parse)
   records.set(stored, { text: stored.spec, parsed })
   return parsed
 }
 
-function parseCached(text: string): Parsed {
-  const cached = cache.get(text)
-  if (cached !== undefined) return cached
-  const parsed = parse(text)
-  if (cache.size >= CACHE_MAX) cache.clear()
-  cache.set(text, parsed)
-  return parsed
+function cached<T>(all: Map<string, T>, text: string, make: (text: string) => T): T {
+  const known = all.get(text)
+  if (known !== undefined) return known
+  const made = make(text)
+  if (all.size >= CACHE_MAX) all.clear()
+  all.set(text, made)
+  return made
 }
 
 /** Removes values that the schema refuses until it accepts the rest, then puts them back where they were. */
