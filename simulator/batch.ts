@@ -4,15 +4,16 @@
  */
 import { availableParallelism } from 'node:os'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
+import { CHAIN } from './chain/kind.ts'
 import type { Kind, Range, Report } from './kind.ts'
 import { PEERS } from './peers.ts'
 import { CORES } from './raft/cores.ts'
 import { STUDY } from './study/seed.ts'
 
-type Runs<Job, Seed extends Report> = Pick<Kind<Job, Seed, unknown>, 'name' | 'run'>
+type Runs<Job, Seed extends Report> = Pick<Kind<Job, Seed, unknown, Promise<Seed> | Seed>, 'name' | 'run'>
 
 /** A function cannot be sent to another thread, so the thread looks up the kind by its name. */
-const KINDS: readonly Runs<never, Report>[] = [PEERS, CORES, STUDY]
+const KINDS: readonly Runs<never, Report>[] = [PEERS, CHAIN, CORES, STUDY]
 
 type Work = { readonly kind: string; readonly job: unknown; readonly seed: number }
 /** Tells this thread's module that it is one of ours: other modules that start threads load this file, too. */
@@ -21,15 +22,15 @@ const OURS = 'simulations'
 const YOUNG_MIB = 192
 
 /** Runs a seed in this thread. */
-export const runHere = <Job, Seed extends Report, Total>(
-  kind: Kind<Job, Seed, Total>,
+export const runHere = <Job, Seed extends Report, Total, Ran>(
+  kind: Kind<Job, Seed, Total, Ran>,
   job: Job,
   seed: number,
-): Seed => kind.run(job, seed, threadCpuMs)
+): Ran => kind.run(job, seed, threadCpuMs)
 
 /** @param onReport Called with the report of each seed, in the order in which they finish. */
 export async function runBatch<Job extends Range, Seed extends Report, Total>(
-  kind: Kind<Job, Seed, Total>,
+  kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,
   job: Job,
   onReport: (report: Seed) => void = () => {},
 ): Promise<Total> {
@@ -44,7 +45,7 @@ export async function runBatch<Job extends Range, Seed extends Report, Total>(
   const threads = Math.min(job.threads ?? availableParallelism(), seeds)
   const end = firstSeed + seeds
   if (threads === 1) {
-    for (let seed = firstSeed; seed < end; seed++) take(runHere(kind, job, seed))
+    for (let seed = firstSeed; seed < end; seed++) take(await runHere(kind, job, seed))
   } else {
     let next = firstSeed
     const lane = async (): Promise<void> => {
@@ -95,7 +96,9 @@ function serve(): void {
   parentPort?.on('message', ({ kind, job, seed }: Work) => {
     const simulation = KINDS.find(({ name }) => name === kind)
     if (simulation === undefined) throw new Error(`no simulation ${kind}`)
-    parentPort?.postMessage(simulation.run(job as never, seed, threadCpuMs))
+    void Promise.resolve(simulation.run(job as never, seed, threadCpuMs)).then((report) =>
+      parentPort?.postMessage(report),
+    )
   })
 }
 

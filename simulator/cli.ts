@@ -2,9 +2,12 @@
  * `npm run simulate -- SCENARIO|raft|planted|swarm [options]`: runs simulations and prints their results. `--help`
  * lists them. Exit status: 0 all seeds held, 1 a seed failed, 2 usage.
  */
+import { readFileSync } from 'node:fs'
 import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander'
 import { watchStreams } from '../node/cli/streams.ts'
 import { runBatch, runHere } from './batch.ts'
+import { CHAIN, shrunk } from './chain/kind.ts'
+import { readScript, type Step } from './chain/script.ts'
 import type { Kind, Range, Report } from './kind.ts'
 import { PEERS } from './peers.ts'
 import { planted } from './planted/cli.ts'
@@ -22,6 +25,7 @@ const SHRUNK_MAX = 3
 
 type Seeds = { seed?: number; seeds?: number; threads?: number; twice?: true; json?: true }
 type PeersOptions = Seeds & { peers?: number; seconds?: number }
+type ChainOptions = Seeds & { shops?: number; script?: Step[]; trace?: true; shrink: boolean }
 type RaftOptions = Seeds & {
   minutes?: number
   scenario?: string
@@ -42,6 +46,18 @@ async function main(args: readonly string[]): Promise<number> {
   const end = async (ends: number | Promise<number>): Promise<void> => void (exit = await ends)
 
   program.commandsGroup('scenarios:')
+  addSeeds(
+    program
+      .command('chain')
+      .summary('an office and its shops: every command and every feature, under all faults'),
+  )
+    .addOption(new Option('--shops <N>', 'number of shops (default and least: 3)').argParser(count))
+    .addOption(
+      new Option('--script <FILE>', 'run the steps in FILE, as printed for a failing seed').argParser(script),
+    )
+    .option('--trace', 'print every command with its end, and what hosts and guests do')
+    .option('--no-shrink', 'do not shrink failing seeds')
+    .action((options: ChainOptions) => end(chain(options)))
   for (const scenario of SCENARIOS) {
     const { name, summary, virtualMs } = scenario
     addSeeds(program.command(name).summary(`${summary} (${scenario.peers} peers, ${virtualMs / 1_000} s)`))
@@ -126,6 +142,14 @@ function minutes(typed: string): number {
   return number
 }
 
+function script(file: string): Step[] {
+  try {
+    return readScript(readFileSync(file, 'utf8'))
+  } catch (error) {
+    throw new InvalidArgumentError((error as Error).message)
+  }
+}
+
 function raftScenario(typed: string): string {
   if (raftScenarioNamed(typed) === undefined)
     throw new InvalidArgumentError('Run `npm run simulate -- raft --help` for the list.')
@@ -151,6 +175,16 @@ async function peers(scenario: Scenario, options: PeersOptions): Promise<number>
   const peakMiB = Math.round(process.resourceUsage().maxRSS / 1_024)
   if (options.json !== true) process.stdout.write(`  peak memory of this process: ${peakMiB} MiB\n`)
   return exit
+}
+
+function chain(options: ChainOptions): Promise<number> {
+  const shops = Math.max(3, options.shops ?? 0)
+  const job = { ...rangeOf(options), shops, script: options.script, isTraced: options.trace === true }
+  return many(CHAIN, job, options, async (failed) => {
+    const stream = options.json === true ? process.stderr : process.stdout
+    for (const report of options.shrink ? failed.slice(0, SHRUNK_MAX) : [])
+      stream.write(await shrunk(job, report))
+  })
 }
 
 /** @returns The exit status: 0 when all peers have the image. */
@@ -185,10 +219,10 @@ async function raft(options: RaftOptions): Promise<number> {
 }
 
 async function many<Job extends Range, Seed extends Report, Total extends { readonly ok: boolean }>(
-  kind: Kind<Job, Seed, Total>,
+  kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,
   job: Job,
   options: Seeds,
-  explainFailed: (failed: readonly Seed[]) => void = () => {},
+  explainFailed: (failed: readonly Seed[]) => Promise<void> | void = () => {},
 ): Promise<number> {
   const isJson = options.json === true
   const print = (report: Seed): void =>
@@ -199,19 +233,19 @@ async function many<Job extends Range, Seed extends Report, Total extends { read
     print(report)
     if (!report.ok) failed.push(report)
   })
-  explainFailed(failed)
+  await explainFailed(failed)
   process.stdout.write(isJson ? `${JSON.stringify(total)}\n` : kind.totalText(total))
   return total.ok ? 0 : 1
 }
 
 /** Runs each seed twice. Different hashes mean that the simulation uses a clock, an order or dice from outside. */
-function twice<Job extends Range, Seed extends Report, Total>(
-  kind: Kind<Job, Seed, Total>,
+async function twice<Job extends Range, Seed extends Report, Total>(
+  kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,
   job: Job,
   print: (report: Seed) => void,
-): number {
+): Promise<number> {
   for (let seed = job.firstSeed; seed < job.firstSeed + job.seeds; seed++) {
-    const [first, second] = [runHere(kind, job, seed), runHere(kind, job, seed)]
+    const [first, second] = [await runHere(kind, job, seed), await runHere(kind, job, seed)]
     print(first)
     if (first.hash !== second.hash) {
       process.stderr.write(`seed ${seed} is not deterministic: ${first.hash}, then ${second.hash}\n`)

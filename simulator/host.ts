@@ -96,6 +96,7 @@ export class SimHost {
   /** Of its configuration. */
   readonly signers: string[] = []
   readonly devices: Record<string, string> = {}
+  budget: { readonly bytes: number; readonly day: number } | undefined
   peer: SimPeer | undefined
   hypervisor: SimHypervisor
   store: SimStore
@@ -187,6 +188,7 @@ export class SimHost {
         raft: { noVote: this.terms.noVote ?? false, uplink: this.terms.uplink ?? '' },
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
         metered: this.terms.metered ?? false,
+        budget: this.budget,
         capacity: { cpus, memoryMiB, diskBytes },
         torrentListen: '',
         guestAccess: 'mesh',

@@ -1,4 +1,4 @@
-/** What the kinds of simulation have in common. There are two: whole peers, and the Raft cores alone. */
+/** What the kinds of simulation have in common. There are three: whole peers, the chain, and the Raft cores alone. */
 
 /** The seeds to run. */
 export type Range = {
@@ -11,11 +11,11 @@ export type Range = {
 /** The part of a seed's report that every kind has. */
 export type Report = { readonly seed: number; readonly ok: boolean; readonly hash: string }
 
-/** A kind of simulation: how to run one seed, sum up many, and print both. */
-export type Kind<Job, Seed extends Report, Total> = {
+/** A kind of simulation: how to run one seed, sum up many, and print both. `Ran` is a promise if it types real command lines. */
+export type Kind<Job, Seed extends Report, Total, Ran = Seed> = {
   readonly name: string
   /** @param cpuMs CPU time of this thread so far. A simulation has no clock of its own. */
-  run(job: Job, seed: number, cpuMs: () => number): Seed
+  run(job: Job, seed: number, cpuMs: () => number): Ran
   total(job: Job, reports: readonly Seed[], wallMs: number): Total
   seedText(report: Seed): string
   totalText(total: Total): string

@@ -1,0 +1,198 @@
+/** One run of a chain: performs commands and faults, writes them down as a script, and shows everything to the checkers. */
+import { writeFileSync } from 'node:fs'
+import { volumesOf } from '../../node/state/volumes.ts'
+import { Addresses } from '../checkers/addresses.ts'
+import type { SimHost } from '../host.ts'
+import { type Ran, Terminals } from '../terminals.ts'
+import type { World } from '../world.ts'
+import { Changes } from './checkers/changes.ts'
+import { Data } from './checkers/data.ts'
+import { Results } from './checkers/results.ts'
+import { Rollouts } from './checkers/rollouts.ts'
+import { checkTwins } from './checkers/twins.ts'
+import { Coverage } from './coverage.ts'
+import { FAULTS } from './faults.ts'
+import { type Flag, Orders } from './orders.ts'
+import { type Line, lineOf, printStep, type Step } from './script.ts'
+import { Shops } from './shops.ts'
+
+export type Finding = {
+  readonly atMs: number
+  readonly rule: string
+  readonly subject: string
+  readonly what: string
+}
+
+/** Between two looks of the checkers. Guests are also looked at whenever one starts or ends. */
+const LOOK_MS = 500
+/** For how long a fault that has ended still explains why a guest is not as a command has left it. */
+const AFTERMATH_MS = 15_000
+
+export class Chain {
+  readonly shops: Shops
+  readonly terminals: Terminals
+  readonly orders: Orders
+  readonly data: Data
+  readonly coverage = new Coverage()
+  readonly script: Step[] = []
+  /** The first of each rule and subject. A run goes on after one. */
+  readonly findings: Finding[] = []
+  readonly #changes: Changes
+  readonly #results: Results
+  readonly #rollouts: Rollouts
+  readonly #addresses = new Addresses()
+  /** The faults that last, by what ends each. */
+  readonly #faults = new Map<() => void, readonly SimHost[]>()
+  /** By site, when its last fault has ended. */
+  readonly #healedMs = new Map<string, number>()
+  #guestChanges = 0
+  #lookedMs = 0
+
+  /** @param folder An empty one, for what commands export. */
+  constructor(world: World, shops: number, folder: string) {
+    this.shops = new Shops(world, shops)
+    this.terminals = new Terminals(world, { cwd: folder, env: { PAY: 'secret' } })
+    this.orders = new Orders(this.shops)
+    this.data = new Data(this.shops, this.orders, this.flag)
+    this.#changes = new Changes(this.shops, this.orders, this.flag)
+    this.#results = new Results(this.shops, this.orders, this.data, this.flag)
+    this.#rollouts = new Rollouts(this.shops, this.flag)
+  }
+
+  readonly flag: Flag = (rule, subject, what) => {
+    if (this.findings.some((each) => each.rule === rule && each.subject === subject)) return
+    this.shops.world.record(`VIOLATION ${rule}: ${subject}: ${what}`)
+    this.findings.push({ atMs: Math.round(this.shops.world.nowMs), rule, subject, what })
+  }
+
+  async type(at: SimHost, typed: Line | string): Promise<Ran> {
+    const line = typeof typed === 'string' ? lineOf(typed) : typed
+    const { world } = this.shops
+    this.#look()
+    this.#note({ ...line, atMs: Math.round(world.nowMs), host: at.terms.name })
+    const order = this.orders.begin(at, line)
+    this.#results.typed(order)
+    const { exchanges, ...ran } = await this.terminals.type(at, line.words, line.stdin)
+    world.record(`exit ${ran.code} of ${order.text}${ran.code === 0 ? '' : `: ${lastWords(ran)}`}`)
+    this.#look()
+    this.orders.end(order, ran.code)
+    this.coverage.typed(exchanges, ran.code)
+    if (ran.err.includes('a bug in godwit'))
+      this.flag('bug', at.terms.name, `${order.text}: ${lastWords(ran)}`)
+    if (ran.code !== 0) return ran
+    // A simulated peer keeps exported disks in memory, and `vm import` looks for their files.
+    for (const { method, params } of exchanges)
+      if (method === 'point.export') writeFileSync((params as { path: string }).path, '')
+    this.#changes.succeeded(order)
+    if (order.vms.values().every(({ site }) => this.#isCalm(site, order.typedMs)))
+      this.#results.succeeded(order)
+    if (order.command === 'peer remove') this.#carryAway(order.rest[0] ?? '')
+    return ran
+  }
+
+  /** Does nothing to a host that is off, or has a fault already. */
+  strike(host: SimHost, name: string, forMs: number): void {
+    const { shops } = this
+    const fault = FAULTS[name]
+    if (fault === undefined)
+      throw new Error(`there is no fault ${name}: use ${Object.keys(FAULTS).join(', ')}`)
+    const struck = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
+    if (!shops.up().includes(host) || [...this.#faults.values()].flat().some((each) => struck.includes(each)))
+      return
+    this.#look()
+    this.#note({ atMs: Math.round(shops.world.nowMs), host: host.terms.name, fault: name, forMs })
+    if (name === 'death') this.#writeOff(host)
+    const undo = fault.strike(host, shops)
+    if (fault.silences !== undefined) for (const each of struck) shops.away.set(each, shops.world.nowMs)
+    const end = (): void => {
+      if (!this.#faults.delete(end)) return
+      this.#healedMs.set(host.terms.site, shops.world.nowMs)
+      undo?.()
+      for (const each of struck) {
+        if (!shops.dead.has(each)) shops.away.delete(each)
+        else if (each.running) each.cutPower()
+      }
+    }
+    this.#faults.set(end, struck)
+    shops.world.after(forMs, end)
+  }
+
+  endFaults(): void {
+    for (const end of this.#faults.keys()) end()
+  }
+
+  /** Runs after every event. */
+  check(): void {
+    const { changes, nowMs } = this.shops.world
+    if (changes !== this.#guestChanges) {
+      this.#guestChanges = changes
+      this.#look()
+      checkTwins(this.shops, this.orders, this.flag)
+    }
+    if (nowMs < this.#lookedMs + LOOK_MS) return
+    this.#lookedMs = nowMs
+    this.#look()
+    this.#results.look()
+    this.#rollouts.look()
+    this.coverage.ran(this.shops.guests())
+    for (const host of this.shops.cluster.hosts) {
+      this.#addresses.check(host)
+      for (const bug of host.bugs.splice(0)) this.flag('bug', host.terms.name, bug)
+    }
+  }
+
+  end(): void {
+    this.#changes.end()
+    this.#results.end()
+  }
+
+  #look(): void {
+    this.orders.look()
+    this.#changes.look()
+    this.data.look()
+  }
+
+  #note(step: Step): void {
+    this.script.push(step)
+    this.shops.world.record(printStep(step).replace(/^\S+ /, ''))
+  }
+
+  #isCalm(site: string, sinceMs: number): boolean {
+    const isStruck = [...this.#faults.values()].flat().some(({ terms }) => terms.site === site)
+    return (
+      !isStruck &&
+      (this.#healedMs.get(site) ?? -Infinity) + AFTERMATH_MS < sinceMs &&
+      !this.shops.recovered.has(site)
+    )
+  }
+
+  /** What only a host that dies has had is nobody's fault. */
+  #writeOff(host: SimHost): void {
+    const { shops } = this
+    shops.dead.add(host)
+    this.#results.died(host)
+    this.data.died(host, (id, volume) => {
+      const vm = shops.vms().get(id)
+      const isPaired = host.node?.context.ports.drivers.pairing.links.of(id)?.state === 'paired'
+      if (vm === undefined || vm.record.deleting || !isPaired || vm.record.pair?.state === 'behind')
+        return false
+      return (
+        volume === undefined || volumesOf(vm.record).some((held) => held.volume === volume && !held.isRemoved)
+      )
+    })
+  }
+
+  /** A host that was removed is switched off for good. Nothing is written off: the removal has said that nothing is lost. */
+  #carryAway(name: string): void {
+    const host = this.shops.cluster.host(name.split('/').at(-1) ?? '')
+    this.shops.dead.add(host)
+    this.shops.away.set(host, this.shops.world.nowMs)
+    if (host.running) host.cutPower()
+  }
+}
+
+const lastWords = ({ err, out }: Ran): string =>
+  (err.includes('godwit: ') ? err.slice(err.indexOf('godwit: ')) : err + out)
+    .replaceAll(/\S*godwit-chain-\w+/g, '.')
+    .replaceAll(/\s+/g, ' ')
+    .slice(0, 400)

@@ -1,0 +1,87 @@
+/** A command changes nothing but what it names, and what it has set stays until another command changes it. */
+import { type Aspects, aspectsOf } from '../aspects.ts'
+import type { Flag, Order, Orders } from '../orders.ts'
+import type { Shops, Vm } from '../shops.ts'
+
+export class Changes {
+  readonly #shops: Shops
+  readonly #orders: Orders
+  readonly #flag: Flag
+  readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
+  #lookedMs = 0
+
+  constructor(shops: Shops, orders: Orders, flag: Flag) {
+    this.#shops = shops
+    this.#orders = orders
+    this.#flag = flag
+  }
+
+  look(): void {
+    for (const vm of this.#shops.vms().values()) {
+      const before = this.#last.get(vm.id)
+      if (before?.vm === vm) continue
+      const aspects = aspectsOf(vm)
+      this.#last.set(vm.id, { vm, aspects })
+      if (before === undefined || this.#isExempt(before.vm)) continue
+      for (const key of Object.keys({ ...before.aspects, ...aspects })) {
+        const [from = '', to = ''] = [before.aspects[key], aspects[key]]
+        if (from !== to && !this.#isAllowed(before.vm, vm, key, to))
+          this.#flag('unasked change', vm.address, `${key} went from "${from}" to "${to}"`)
+      }
+    }
+    this.#lookedMs = this.#shops.world.nowMs
+  }
+
+  /** Once all is calm, each VM is as the last command that has succeeded has left it. */
+  end(): void {
+    for (const [id, { aspects, vm }] of this.#last) {
+      if (this.#isExempt(vm) || this.#shops.stateOf(vm.site) === undefined) continue
+      const isThere = this.#shops.vms().has(id)
+      if (!isThere && !this.#orders.mayDestroy(id, 'disk 0'))
+        this.#flag('unasked change', vm.address, 'it is in no log')
+      for (const order of isThere ? this.#orders.about(id) : []) this.#checkSet(order, vm, aspects)
+    }
+  }
+
+  succeeded(order: Order): void {
+    // A host starts and stops its VMs without a majority, and the log learns of that later.
+    if (order.sets?.['wanted'] !== undefined) return
+    for (const id of order.vms.keys()) {
+      const vm = this.#shops.vms().get(id)
+      if (vm !== undefined && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
+    }
+  }
+
+  #checkSet(order: Order, vm: Vm, aspects: Aspects): void {
+    if (order.end !== 'done' || order.isLasting === true || order.vms.size > 1) return
+    const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
+    for (const [key, value] of Object.entries(order.sets ?? {})) {
+      const found = aspects[key] ?? ''
+      if (found !== value && !others.some((other) => allows(other, key, found)))
+        this.#flag('false success', vm.address, `${key} is "${found}" after ${order.text}`)
+    }
+  }
+
+  #isAllowed(before: Vm, vm: Vm, key: string, value: string): boolean {
+    // A takeover by lease needs no command.
+    if (
+      key === 'host' &&
+      before.record.pair?.standby === vm.host.terms.id &&
+      vm.record.origin?.takeover?.how === 'lease'
+    )
+      return true
+    // The log may learn much later of a start, a stop, or an arrival from another site.
+    const isLate = key === 'wanted' || before.site !== vm.site
+    return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))
+  }
+
+  #isExempt({ site, spec }: Vm): boolean {
+    return this.#shops.recovered.has(site) || isDrill(spec)
+  }
+}
+
+/** A drill creates its own VM, and deletes it again. */
+export const isDrill = ({ name }: { readonly name: string }): boolean => name.includes('drill')
+
+const allows = ({ sets, touches }: Order, key: string, value: string): boolean =>
+  sets?.[key] === value || touches?.test(key) === true

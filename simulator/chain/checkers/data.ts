@@ -1,0 +1,210 @@
+/**
+ * Each disk and volume has the data that it should have. Guests write numbered stamps, each of which follows the one that they found. A
+ * guest must find the last stamp that was acknowledged, or one that follows it. Only a command that says so may take a disk back, and then
+ * only to an earlier state of the same disk.
+ */
+import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
+import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
+import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
+import type { SimHost } from '../../host.ts'
+import type { Flag, Orders } from '../orders.ts'
+import type { Guest, Shops } from '../shops.ts'
+import { isDrill } from './changes.ts'
+
+/** No image has data in this chunk, and the smallest blank disk has it. */
+const CHUNK = 3
+/** Between two writes of a guest. It also writes as soon as it runs. */
+const WRITE_MS = 3_000
+
+export type Stamp = {
+  readonly number: number
+  readonly after: Stamp | undefined
+  readonly disk: Disk
+  readonly atMs: number
+}
+
+type Disk = {
+  /** Where a guest has had it last. */
+  vm: string
+  name: string
+  slot: number
+  host: SimHost
+  /** The site that has it, which a move of a stopped holder changes too. */
+  site: string
+  seenMs: number
+  readonly volume: string | undefined
+  /** The stamp that the next guest has to find. */
+  last: Stamp | undefined
+  /** Its only copy was on a host that has died. */
+  isLost: boolean
+}
+
+export class Data {
+  readonly #shops: Shops
+  readonly #orders: Orders
+  readonly #flag: Flag
+  readonly #stamps: Stamp[] = []
+  readonly #disks = new Set<Disk>()
+  readonly #epochs = new Map<string, Epoch>()
+  readonly #writtenMs = new WeakMap<object, number>()
+
+  constructor(shops: Shops, orders: Orders, flag: Flag) {
+    this.#shops = shops
+    this.#orders = orders
+    this.#flag = flag
+  }
+
+  get writes(): number {
+    return this.#stamps.length
+  }
+
+  look(): void {
+    const { nowMs } = this.#shops.world
+    const vms = this.#shops.vms()
+    for (const disk of this.#disks) {
+      const holder = vms.get(disk.vm)
+      if (holder?.spec.disks.some(({ volume }) => volume === disk.volume) === true) disk.site = holder.site
+    }
+    for (const guest of this.#shops.guests()) {
+      // What a guest writes after an operator has forced a newer one is promised to nobody.
+      if (compareEpochs(guest.epoch, this.#epochs.get(guest.vm) ?? guest.epoch) < 0 || isDrill(guest.spec))
+        continue
+      this.#epochs.set(guest.vm, guest.epoch)
+      if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
+      this.#writtenMs.set(guest.life, nowMs)
+      for (const disk of slotted(guest.spec))
+        if (disk.media !== 'cdrom' && !(isContainer(guest.spec) && disk.slot === IMAGE_SLOT))
+          this.#use(guest, disk)
+    }
+  }
+
+  /** The last acknowledged stamp on the VM's first disk. */
+  lastOf(vm: string): Stamp | undefined {
+    return this.#disks.values().find((disk) => disk.vm === vm && disk.slot === 0)?.last
+  }
+
+  /** Writes off what no other host has. */
+  died(host: SimHost, hasCopy: (vm: string, volume: string | undefined) => boolean): void {
+    for (const disk of this.#disks) {
+      const free = this.#shops.stateOf(disk.site)?.volumes?.find(({ name }) => name === disk.volume)
+      const holder = this.#shops.vms().get(disk.vm)
+      if (free !== undefined) disk.isLost ||= free.host === host.terms.id
+      else if (disk.host === host || holder?.host === host) disk.isLost ||= !hasCopy(disk.vm, disk.volume)
+    }
+  }
+
+  /** The disks that no guest has had since that time, although no command has destroyed them. */
+  unseenSince(sinceMs: number): Disk[] {
+    return [...this.#disks].filter(
+      (disk) => disk.seenMs < sinceMs && disk.last !== undefined && !this.#mayBeGone(disk),
+    )
+  }
+
+  #use(guest: Guest, { image = '', readOnly, slot, volume }: SlottedDisk): void {
+    const { host, spec, vm } = guest
+    const content = host.hypervisor.read(vm, slot, CHUNK)
+    const found =
+      this.#stamps[Number(/^stamp (\d+)/.exec(Buffer.from(content?.subarray(0, 32) ?? []).toString())?.[1])]
+    const here = { vm, name: spec.name, slot, host, site: host.terms.site, seenMs: this.#shops.world.nowMs }
+    const known = this.#diskOf(guest, slot, volume, found)
+    // The updates of a fleet replace its system.
+    const isSystem = /^(system|broken)/.test(image) || (spec.name.startsWith('till') && slot === 1)
+    const fault = isSystem ? undefined : this.#faultOf(guest, { slot, volume }, known, found)
+    if (fault !== undefined)
+      this.#flag(
+        fault,
+        `${here.site}/${spec.name}`,
+        `${volume ?? `disk ${slot}`} has ${describe(found)} on ${host.terms.name}, after ${describe(known?.last)}`,
+      )
+    const disk: Disk = Object.assign(known ?? { volume }, here, { last: known?.last, isLost: false })
+    if (known === undefined || !follows(found, known.last)) disk.last = found
+    this.#disks.add(disk)
+    if (readOnly === true) return
+    const stamp = { number: this.#stamps.length, after: found, disk, atMs: here.seenMs }
+    this.#stamps.push(stamp)
+    host.hypervisor.write(vm, slot, CHUNK, Buffer.from(`stamp ${stamp.number} `), () => {
+      if (follows(stamp, disk.last)) disk.last = stamp
+    })
+  }
+
+  #diskOf(
+    { host, vm }: Guest,
+    slot: number,
+    volume: string | undefined,
+    found: Stamp | undefined,
+  ): Disk | undefined {
+    const all = [...this.#disks].filter((disk) => disk.volume === volume)
+    if (volume === undefined) return all.find((disk) => disk.vm === vm && disk.slot === slot)
+    const near = all.filter((disk) => disk.site === host.terms.site)
+    const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
+    // A volume may come back under another name, when its own is taken. Its data is then accounted for.
+    if (known === undefined && found !== undefined && follows(found, found.disk.last))
+      found.disk.seenMs = this.#shops.world.nowMs
+    return known
+  }
+
+  #faultOf(
+    { host, vm }: Guest,
+    { slot, volume }: Pick<Disk, 'slot' | 'volume'>,
+    known: Disk | undefined,
+    found: Stamp | undefined,
+  ): string | undefined {
+    const other = found?.disk.volume
+    if (volume !== undefined && found !== undefined && volume.split('-')[0] !== other?.split('-')[0])
+      return 'data of another'
+    if (known === undefined || follows(found, known.last)) return undefined
+    if (known.isLost || this.#orders.mayDestroy(known.vm, nameOf(known))) return undefined
+    if (!this.#mayGoBack(vm, known.seenMs) && !this.#mayGoBack(known.vm, known.seenMs))
+      return found === undefined ? 'blank disk' : 'lost write'
+    // A point may be older than the first write. But a volume that the point lacks must not be made anew.
+    if (found === undefined)
+      return volume !== undefined && host.disks.shelf.vms.get(vm)?.[slot]?.standsFor !== undefined
+        ? 'blank disk'
+        : undefined
+    return slot === 0 && !isRelated(found, known) ? 'data of another' : undefined
+  }
+
+  #mayGoBack(vm: string, sinceMs: number): boolean {
+    const isForced = this.#orders
+      .about(vm)
+      .some(({ command, forces }) => forces === true && command === 'vm start')
+    // The guest that a restore replaces may run on for a while, and one that was given up until its host is back.
+    const lastMs = ({ forces }: { forces?: boolean }): number => (forces === true ? 0 : sinceMs - WRITE_MS)
+    return (
+      isForced ||
+      this.#orders
+        .about(vm)
+        .some(
+          (order) => order.goesBack === true && (order.end === 'unknown' || order.endedMs >= lastMs(order)),
+        )
+    )
+  }
+
+  #mayBeGone(disk: Disk): boolean {
+    if (disk.isLost || this.#orders.mayDestroy(disk.vm, nameOf(disk))) return true
+    // An earlier state may lack a disk that was added. A volume outlives even that.
+    return disk.volume === undefined && disk.slot > 0 && this.#mayGoBack(disk.vm, disk.seenMs)
+  }
+}
+
+export const nameOf = ({ site, slot, volume }: Disk): string =>
+  volume === undefined ? `disk ${slot}` : `volume ${site}/${volume}`
+
+/** Whether `stamp` is `earlier`, or was written on top of it. */
+export function follows(stamp: Stamp | undefined, earlier: Stamp | undefined): boolean {
+  if (earlier === undefined) return true
+  let at = stamp
+  while (at !== undefined && at.number > earlier.number) at = at.after
+  return at === earlier
+}
+
+/** Whether the stamp was written to this disk, or to one from which it was copied. */
+function isRelated(stamp: Stamp, disk: Disk): boolean {
+  for (let at = disk.last; at !== undefined; at = at.after) if (at.disk === stamp.disk) return true
+  return stamp.disk === disk
+}
+
+export const describe = (stamp: Stamp | undefined): string =>
+  stamp === undefined
+    ? 'no data'
+    : `the write at ${(stamp.atMs / 1_000).toFixed(1)} s to ${nameOf(stamp.disk)} of ${stamp.disk.site}/${stamp.disk.name}`

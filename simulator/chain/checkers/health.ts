@@ -1,0 +1,55 @@
+/** What is wrong with each VM in truth: it does not run as wanted, or is not protected as asked. */
+import { parseSpan } from '../../../node/vm/protection.ts'
+import type { Shops, Vm } from '../shops.ts'
+import { isDrill } from './changes.ts'
+
+export type Ailment = { readonly vm: Vm; readonly what: string }
+
+export function ailmentsOf(shops: Shops): Ailment[] {
+  return [...shops.vms().values()].flatMap((vm) => {
+    const what = whyNotAsWanted(shops, vm) ?? whyUnprotected(shops, vm)
+    return what === undefined ? [] : { vm, what }
+  })
+}
+
+function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
+  const { deleting, move, wanted } = vm.record
+  const guest = shops.guestOf(vm)
+  if (isDrill(vm.spec)) return 'is left from a drill'
+  if (deleting) return 'is not deleted'
+  if (move !== undefined) return 'is in a move'
+  if (shops.dead.has(vm.host)) return 'is on a dead host'
+  if (wanted === 'stopped') return guest && 'runs although it was stopped'
+  if (guest === undefined) return 'does not run'
+  if (guest.isPaused) return 'is paused'
+  return undefined
+}
+
+function whyUnprotected(shops: Shops, vm: Vm): string | undefined {
+  const { host, id, record, spec } = vm
+  if (record.wanted === 'stopped') return undefined
+  const { backups = [], remoteRpo, replicas = [], rpo } = spec.protect ?? {}
+  const isRecent = (atMs: number, within = '1m'): boolean =>
+    shops.world.clock().wallMs() - atMs < 2 * (parseSpan(within)?.ms ?? 0)
+  if (rpo === '0' && host.node?.context.ports.drivers.pairing.links.of(id)?.state !== 'paired')
+    return 'has no copy in sync'
+  if (rpo === '0' && spec.failover === 'automatic' && record.pair?.state !== 'armed') return 'is not armed'
+  for (const holder of replicas) {
+    const hosts = shops.cluster.hosts.filter(({ terms: { name, site } }) =>
+      [name, site, `${site}/${name}`].includes(holder),
+    )
+    // With a synchronous copy, a holder of its own site is only the preferred standby.
+    if (rpo === '0' && hosts[0]?.terms.site === vm.site) continue
+    const held = hosts.flatMap((each) =>
+      each === host ? [] : (each.node?.context.points.holdings.of(id) ?? []),
+    )
+    if (!held.some(({ point }) => isRecent(point.atMs, rpo === '0' ? remoteRpo : rpo)))
+      return `has no recent replica at ${holder}`
+  }
+  for (const { every, to } of backups)
+    if (
+      !shops.cluster.places.backupsIn(to).some(({ point }) => point.vm === id && isRecent(point.atMs, every))
+    )
+      return `has no recent backup in ${to}`
+  return undefined
+}

@@ -1,0 +1,154 @@
+/** Success means that it happened: what is true of guests, disks and backups when a command exits with 0, and what stays of it. */
+import type { SimHost } from '../../host.ts'
+import type { Flag, Order, Orders } from '../orders.ts'
+import { PLACES, type Shops, type Vm } from '../shops.ts'
+import { type Data, describe, follows, type Stamp } from './data.ts'
+
+/** A recovery point or a backup that has to stay. `what` is as in `destroys` of meanings.ts. */
+type Kept = { readonly vm: Vm; readonly what: string; holders: readonly SimHost[] }
+
+export class Results {
+  readonly #shops: Shops
+  readonly #orders: Orders
+  readonly #data: Data
+  readonly #flag: Flag
+  /** What the VM of each command had written when it was typed. */
+  readonly #before = new Map<Order, Stamp | undefined>()
+  /** By the id of the point. */
+  readonly #points = new Map<string, Kept>()
+  readonly #backups = new Map<string, Vm>()
+
+  constructor(shops: Shops, orders: Orders, data: Data, flag: Flag) {
+    this.#shops = shops
+    this.#orders = orders
+    this.#data = data
+    this.#flag = flag
+  }
+
+  typed(order: Order): void {
+    for (const id of order.vms.keys()) this.#before.set(order, this.#data.lastOf(id))
+  }
+
+  /** For a command that no fault has met. */
+  succeeded(order: Order): void {
+    const [id = '', ...more] = order.vms.keys()
+    const vm = this.#shops.vms().get(id)
+    if (vm === undefined || more.length > 0) return
+    const isAlone = this.#orders
+      .about(id, order.typedMs)
+      .every((other) => other === order || other.endedMs < order.typedMs - STRAGGLING_MS)
+    const fault = isAlone && this.#faultOf(order, vm)
+    if (fault !== false) this.#flag('false success', vm.address, `${fault} after ${order.text}`)
+  }
+
+  /** Notes the snapshots, history and backups that exist. No rule of the chain lets one expire within a run. */
+  look(): void {
+    for (const vm of this.#shops.vms().values())
+      for (const { keepMs = Infinity, point, role } of vm.host.node?.context.points.holdings.of(vm.id) ??
+        []) {
+        const isNamed = /^s\d+$/.test(point.snapshot ?? '')
+        if (role === 'own' && (isNamed || (point.cause === 'schedule' && keepMs > HOUR_MS)))
+          this.#points.set(point.id, {
+            vm,
+            what: isNamed ? `snapshot ${point.snapshot}` : 'history',
+            holders: [vm.host],
+          })
+      }
+    const present = new Map(
+      PLACES.flatMap((path) =>
+        this.#shops.cluster.places.backupsIn(path).map(({ point }) => [`${path} ${point.id}`, point.vm]),
+      ),
+    )
+    for (const [key, vm] of this.#backups)
+      if (!present.has(key) && !this.#orders.mayDestroy(vm.id, 'backups'))
+        this.#flag('last copy', vm.address, `its backup ${key} is gone`)
+    for (const [key, id] of present) {
+      const vm = this.#shops.vms().get(id)
+      if (vm !== undefined) this.#backups.set(key, vm)
+    }
+  }
+
+  died(host: SimHost): void {
+    for (const [id, { holders }] of this.#points) if (holders.includes(host)) this.#points.delete(id)
+  }
+
+  end(): void {
+    for (const [id, { vm, what }] of this.#points) {
+      // The snapshots of a group are deleted again if one of them fails.
+      const isWithdrawn =
+        this.#orders
+          .about(vm.id)
+          .every(({ end, rest }) => end !== 'done' || `snapshot ${rest[1]}` !== what) && what !== 'history'
+      const isHeld = this.#shops
+        .up()
+        .some(({ node }) => node?.context.points.holdings.of(vm.id).some(({ point }) => point.id === id))
+      if (!isHeld && !isWithdrawn && !this.#orders.mayDestroy(vm.id, what))
+        this.#flag('last copy', vm.address, `its ${what} is gone`)
+    }
+  }
+
+  #faultOf(order: Order, vm: Vm): string | false {
+    const { command, flag, rest } = order
+    const guest = this.#shops.guestOf(vm)
+    switch (command) {
+      case 'vm start':
+      case 'vm restart':
+        return guest === undefined && 'no guest runs'
+      case 'vm stop':
+        return guest !== undefined && 'its guest runs'
+      case 'vm pause':
+        return guest?.isPaused === false && 'its guest is not paused'
+      case 'vm move':
+        return (
+          !['auto', vm.site, vm.host.terms.name, `${vm.site}/${vm.host.terms.name}`].includes(
+            flag('to') ?? 'auto',
+          ) && `it is on ${vm.host.terms.name}`
+        )
+      case 'vm snapshot create':
+        return (
+          vm.host.node?.context.points.holdings.of(vm.id).some(({ point }) => point.snapshot === rest[1]) ===
+            false && 'its host lacks the snapshot'
+        )
+      case 'vm backup':
+        return (
+          order.sets === undefined &&
+          !this.#shops.cluster.places.backupsIn(flag('to') ?? '').some(({ point }) => point.vm === vm.id) &&
+          'there is no backup'
+        )
+      case 'vm copy':
+        return this.#lacks(this.#shops.vmAt(`${vm.site}/${rest[1]}`), order, order)
+      case 'vm snapshot restore':
+        return this.#lacks(
+          vm,
+          this.#orders
+            .about(vm.id)
+            .find((made) => made.command === 'vm snapshot create' && made.rest[1] === rest[1]),
+          order,
+        )
+      default:
+        return false
+    }
+  }
+
+  /** The VM goes on from what was written when `saving` was typed, and has nothing from between that command and `using`. */
+  #lacks(vm: Vm | undefined, saving: Order | undefined, using: Order): string | false {
+    if (vm === undefined) return 'there is no such VM'
+    if (saving?.end !== 'done' || saving.vms.size > 1 || this.#shops.guestOf(vm) === undefined) return false
+    const [id = ''] = saving.vms.keys()
+    if (
+      this.#orders
+        .about(id, saving.typedMs - STRAGGLING_MS)
+        .some((other) => other.goesBack === true && other.typedMs < saving.endedMs)
+    )
+      return false
+    let found = this.#data.lastOf(vm.id)
+    const saved = this.#before.get(saving)
+    if (!follows(found, saved)) return `it lacks ${describe(saved)}`
+    while (found !== undefined && found.atMs >= using.typedMs) found = found.after
+    return found !== undefined && found.atMs > saving.endedMs && `it still has ${describe(found)}`
+  }
+}
+
+/** For how long a command whose end is unknown is taken to work on. */
+const STRAGGLING_MS = 30_000
+const HOUR_MS = 3_600_000

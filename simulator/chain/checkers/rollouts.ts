@@ -1,0 +1,35 @@
+/** A broken revision of the fleet stays in its first wave. Every revision has the same first wave, so only one site ever gets one. */
+import type { Flag } from '../orders.ts'
+import { FLEET, type Shops } from '../shops.ts'
+
+export class Rollouts {
+  readonly #shops: Shops
+  readonly #flag: Flag
+  /** The sites at which a VM has first run a broken system, by the number of the newest revision at that time. */
+  readonly #pilots = new Map<number, string>()
+  readonly #broken = new Set<string>()
+
+  constructor(shops: Shops, flag: Flag) {
+    this.#shops = shops
+    this.#flag = flag
+  }
+
+  look(): void {
+    for (const { host, spec, vm } of this.#shops.guests()) {
+      if (spec.name !== FLEET || this.#broken.has(vm) || !host.disks.isBroken(vm)) continue
+      this.#broken.add(vm)
+      // A VM that comes back from a point may bring a broken system along.
+      if (host.disks.renewalOf(vm) === undefined) continue
+      const { site } = host.terms
+      const revision = host.node?.context.agreement.mesh.state.fleets?.[FLEET]?.revisions.at(-1)?.number ?? 0
+      const pilot = this.#pilots.get(revision) ?? site
+      this.#pilots.set(revision, pilot)
+      if (pilot !== site)
+        this.#flag(
+          'broken revision spreads',
+          `${site}/${FLEET}`,
+          `revision ${revision} has failed at ${pilot} before`,
+        )
+    }
+  }
+}

@@ -1,0 +1,36 @@
+/** No machine runs twice unless an operator has forced that. A VM that came back under a new id is the same machine, with its MAC address. */
+import { macOf } from '../../../node/network/mac.ts'
+import type { Flag, Orders } from '../orders.ts'
+import type { Guest, Shops } from '../shops.ts'
+
+/** After a suspend the old guest of a VM that was taken over may run this long, and loses no write. */
+const WAKING_MS = 1_000
+
+export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
+  const isWaking = ({ host }: Guest): boolean =>
+    shops.world.nowMs - (shops.wokeMs.get(host) ?? -Infinity) <= WAKING_MS
+  const guests = shops.guests().filter((guest) => !isWaking(guest))
+  for (const machineOf of [({ vm }: Guest): string => vm, macOfGuest])
+    for (const twins of Map.groupBy(guests, machineOf).values()) {
+      if (twins.length < 2 || twins.filter((guest) => !isGivenUp(orders, guest)).length < 2) continue
+      const where = twins.map(({ host, spec }) => `${spec.name} on ${host.terms.name}`)
+      flag('runs twice', `${twins[0]?.host.terms.site}/${twins[0]?.spec.name}`, where.join(' and '))
+    }
+}
+
+const macs = new WeakMap<object, string>()
+
+function macOfGuest({ life, spec, vm }: Guest): string {
+  if (spec.nics.length === 0) return vm
+  const mac = macs.get(life) ?? spec.nics[0]?.mac ?? macOf(vm, 0)
+  macs.set(life, mac)
+  return mac
+}
+
+/** Whether an operator has given up the VM at this site, or has moved it here after that. */
+function isGivenUp(orders: Orders, { host, vm }: Guest): boolean {
+  const about = orders.about(vm)
+  const forced = about.filter(({ forces }) => forces)
+  if (forced.some(({ vms }) => vms.get(vm)?.site === host.terms.site)) return true
+  return forced.length > 0 && about.some(({ command }) => command === 'vm move' || command === 'peer drain')
+}

@@ -1,0 +1,301 @@
+/**
+ * What the operators of a chain type. Every operation that changes something is reached by some row, which
+ * test/simulations/chain.test.ts checks. What a command may change, and what its success promises, is in meanings.ts.
+ */
+import { freeVolumes } from '../../node/state/volumes.ts'
+import { slotted } from '../../node/vm/disk-slots.ts'
+import { isContainer } from '../../node/vm/runtimes.ts'
+import type { SimHost } from '../host.ts'
+import type { Random } from '../random.ts'
+import { piped } from './script.ts'
+import { FLEET, OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
+import { drawSpec, fleetFile } from './traits.ts'
+
+export type Desk = {
+  readonly shops: Shops
+  readonly dice: Random
+  /** Where the command is typed. */
+  readonly at: SimHost
+  /** The VM that the operator is busy with, and how the command names it. It may have been deleted. */
+  readonly vm: Vm
+  readonly name: string
+  readonly till: Record<string, unknown>
+  /** A name that was never used. */
+  readonly fresh: (prefix: string) => string
+}
+
+/** How often it is typed, relative to the others of its table; and the line, unless there is nothing to type it about. */
+export type Row = readonly [weight: number, draw: (desk: Desk) => string | false | undefined]
+
+/** Every site has VMs of these names. */
+export const NAMES = ['db', 'web', 'app']
+/** More of them add cost, and meet less often. */
+const VMS_PER_SITE = 2.5
+
+const maybe = ({ dice }: Desk, flags: string, chance = 0.3): string => (dice.chance(chance) ? flags : '')
+const anyHost = ({ dice, shops }: Desk): string => dice.pick(shops.cluster.hosts).terms.name
+const neighbour = ({ dice, shops, vm }: Desk): string => dice.pick(shops.cluster.hostsOf(vm.site)).terms.name
+const anySite = ({ dice, shops }: Desk): string => dice.pick(shops.sites)
+const place = ({ dice }: Desk): string => dice.pick(['/nas', ...PLACES])
+const hasRoom = ({ shops }: Desk): boolean => shops.vms().size < VMS_PER_SITE * shops.sites.length
+const meshOf = ({ at }: Desk) => at.node?.context.agreement.mesh.state
+const otherVms = ({ shops, vm }: Desk): Vm[] => [...shops.vms().values()].filter(({ id }) => id !== vm.id)
+
+function withOne<T>({ dice }: Desk, all: readonly T[], line: (one: T) => string): string | false {
+  return all.length > 0 && line(dice.pick(all))
+}
+
+const volumesIn = ({ vm }: Desk): string[] => vm.spec.disks.flatMap(({ volume }) => volume ?? [])
+const pointsOf = ({ shops, vm }: Desk) =>
+  shops
+    .up()
+    .flatMap(({ node }) => node?.context.points.holdings.of(vm.id) ?? [])
+    .map(({ point }) => point)
+const snapshotsOf = (desk: Desk): string[] => pointsOf(desk).flatMap(({ snapshot }) => snapshot ?? [])
+const placesOf = ({ shops, vm }: Desk): string[] =>
+  PLACES.filter((path) =>
+    shops.cluster.places.backupsIn(path).some(({ point }) => point.name === vm.record.name),
+  )
+const freeAt = (shops: Shops, site: string): string[] =>
+  freeVolumes(shops.stateOf(site) ?? { vms: {} }).map(({ name }) => name)
+
+type Supply = Pick<Desk, 'dice' | 'fresh' | 'shops'>
+
+function someVolume({ dice, fresh, shops }: Supply, site: string): string {
+  const free = freeAt(shops, site)
+  return free.length > 0 && dice.chance(0.8) ? dice.pick(free) : fresh('v')
+}
+
+export function creation(supply: Supply, site: string, name: string): string {
+  const { dice } = supply
+  const spec = drawSpec({ dice, name, site, volume: () => someVolume(supply, site) })
+  if (dice.chance(0.2)) return `apply --yes ${piped({ vm: name, site, ...spec })}`
+  return `vm create --site ${site} --yes ${piped({ name, ...spec })}`
+}
+
+export function revision(
+  { dice, shops, till }: Pick<Desk, 'dice' | 'shops' | 'till'>,
+  images: readonly string[],
+): string {
+  return `apply --yes --republish ${piped(fleetFile(till, dice.pick(images), shops.sites.slice(1)))}`
+}
+
+export const ON_A_VM: readonly Row[] = [
+  [3, (d) => `vm start ${d.name}`],
+  [2, (d) => `vm stop ${d.name} ${maybe(d, '--kill')}`],
+  [4, (d) => `vm restart ${d.name} ${maybe(d, '--kill')}`],
+  [0.5, (d) => `vm reset ${d.name}`],
+  [0.5, (d) => `vm pause ${d.name}`],
+  [10, (d) => d.shops.guestOf(d.vm)?.isPaused === true && `vm resume ${d.name}`],
+  [1, (d) => `vm set ${d.name} --cpus ${1 + d.dice.below(4)}`],
+  [1, (d) => `vm set ${d.name} --tag ${d.fresh('t')}`],
+  [0.5, (d) => `vm set ${d.name} --forward ${8_080 + d.dice.below(4)}:80`],
+  [0.5, (d) => `vm set ${d.name} --require host!=${neighbour(d)}`],
+  [1, (d) => !isContainer(d.vm.spec) && `vm set ${d.name} --cdrom ${d.dice.pick(['disc', 'system-1'])}`],
+  [1, (d) => !isContainer(d.vm.spec) && `vm set ${d.name} --add-disk base ${maybe(d, '--now', 0.5)}`],
+  [0.7, (d) => `vm set ${d.name} --disk-size 0=${1 + d.dice.below(3)}MiB --now`],
+  [
+    0.7,
+    (d) => withOne(d, slotted(d.vm.spec).slice(2), ({ slot }) => `vm set ${d.name} --remove-disk ${slot}`),
+  ],
+  [3, (d) => isContainer(d.vm.spec) && `vm set ${d.name} --image ${d.dice.pick(['app-1', 'app-2'])}`],
+  [
+    3,
+    (d) =>
+      volumesIn(d).length < 2 &&
+      `vm set ${d.name} --volume ${someVolume(d, d.vm.site)}${isContainer(d.vm.spec) ? `:/${d.fresh('m')}` : ''}`,
+  ],
+  [3, (d) => withOne(d, volumesIn(d), (name) => `vm set ${d.name} --remove-volume ${name}`)],
+  [0.5, (d) => `vm rename ${d.name} ${d.dice.pick(['db', 'web', 'mail'])}`],
+  [1, (d) => d.vm.record.name === FLEET && `vm seal ${d.name} --secret pay=env:PAY --for ${OFFICE}`],
+  [4, (d) => `vm move ${d.name} --to ${neighbour(d)} --mode ${d.dice.pick(['auto', 'live', 'cold'])} --yes`],
+  [
+    3,
+    (d) =>
+      `vm move ${d.name} --to ${d.dice.pick([anySite(d), anyHost(d), 'auto'])} ${maybe(d, '--mode cold')} --yes`,
+  ],
+  [
+    0.7,
+    (d) =>
+      withOne(
+        d,
+        otherVms(d).filter(({ site }) => site === d.vm.site),
+        ({ address }) => `vm move ${d.name} ${address} --to auto --yes`,
+      ),
+  ],
+  [3, (d) => `vm snapshot create ${d.name} ${d.fresh('s')}`],
+  [
+    0.5,
+    (d) =>
+      withOne(d, otherVms(d), ({ address }) => `vm snapshot create ${d.name},${address} ${d.fresh('s')}`),
+  ],
+  [4, (d) => withOne(d, snapshotsOf(d), (snapshot) => `vm snapshot restore ${d.name} ${snapshot} --yes`)],
+  [1, (d) => withOne(d, snapshotsOf(d), (snapshot) => `vm snapshot delete ${d.name} ${snapshot} --yes`)],
+  [
+    2,
+    (d) =>
+      withOne(
+        d,
+        pointsOf(d),
+        ({ atMs }) => `vm restore ${d.name} --at ${new Date(atMs + 1_000).toISOString()} --yes`,
+      ),
+  ],
+  [0.7, (d) => hasRoom(d) && `vm copy ${d.name} ${d.dice.pick(['db', 'web', 'twin'])}`],
+  [
+    0.3,
+    (d) =>
+      hasRoom(d) &&
+      `vm restore ${d.name} --at ${new Date(d.shops.world.clock().wallMs()).toISOString()} --as old --yes`,
+  ],
+  [1, (d) => `vm protect ${d.name} --every ${20 + d.dice.below(30)}s`],
+  [
+    1.5,
+    (d) =>
+      `vm protect ${d.name} --replica ${d.dice.pick([neighbour(d), neighbour(d), anySite(d)])} --rpo 45s --failover manual`,
+  ],
+  [
+    2.5,
+    (d) =>
+      `vm protect ${d.name} --rpo 0 --failover ${d.dice.pick(['automatic', 'automatic', 'manual'])} --detach`,
+  ],
+  [0.3, (d) => `vm protect ${d.name} --off`],
+  [1, (d) => d.at.terms.site === OFFICE && `vm replica delete ${d.name} --yes`],
+  [3, (d) => `vm backup ${d.name} --to ${place(d)} --plain`],
+  [
+    1.5,
+    (d) =>
+      `vm backup ${d.name} --to ${d.dice.pick(PLACES)} --plain ${d.dice.pick(['--every 1m', '--every 2m', '--off'])}`,
+  ],
+  [3, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
+  [
+    1,
+    (d) => withOne(d, placesOf(d), (path) => `backup prune ${path} ${d.vm.address} --keep 5s --plain --yes`),
+  ],
+  [
+    0.5,
+    (d) => withOne(d, placesOf(d), (path) => `backup drill ${path} ${d.vm.address} --check selftest --plain`),
+  ],
+  [1, (d) => `vm delete ${d.name} --yes`],
+  [1, (d) => `peer drain ${d.vm.host.terms.name} ${maybe(d, '--move-vms', 0.8)}`],
+  [
+    4,
+    (d) =>
+      d.vm.record.name === FLEET && revision(d, ['system-1', 'system-2', 'system-3', 'broken', 'broken']),
+  ],
+  [
+    2,
+    (d) =>
+      d.vm.record.name === FLEET &&
+      `fleet ${d.dice.pick(['hold', 'resume', 'resume', 'reset --yes'])} ${FLEET} --site ${d.vm.site}`,
+  ],
+]
+
+/** For a VM whose host has been silent for a while. */
+export const ON_A_LOST_VM: readonly Row[] = [
+  [5, (d) => `vm failover ${d.vm.address} --force --yes`],
+  [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
+  [1, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
+  [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
+  [2, (d) => `vm set ${d.vm.address} --cpus ${1 + d.dice.below(4)} --queue --expires 2m`],
+  [
+    4,
+    (d) =>
+      d.shops.cluster.hostsOf(d.vm.site).every((host) => d.shops.away.has(host)) &&
+      `site recover ${d.vm.site} --to ${d.at.terms.site} --force --yes`,
+  ],
+]
+
+export const ON_A_DELETED_VM: readonly Row[] = [
+  [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
+  [1, (d) => creation(d, d.vm.site, d.dice.pick(NAMES))],
+]
+
+const drained = (desk: Desk): string[] =>
+  Object.values(meshOf(desk)?.peers ?? {}).flatMap(({ draining, name }) => (draining ? name : []))
+
+export const ON_THE_MESH: readonly Row[] = [
+  [4, (d) => hasRoom(d) && creation(d, anySite(d), d.dice.pick(NAMES))],
+  [8, (d) => withOne(d, drained(d), (name) => `peer drain ${name} --undo ${maybe(d, '--move-back')}`)],
+  [
+    6,
+    (d) =>
+      d.shops.dead.size === 0 &&
+      withOne(
+        d,
+        drained(d).filter((name) => name.startsWith('harbour')),
+        (name) => `peer remove ${name} --yes`,
+      ),
+  ],
+  [1, (d) => `peer label ${anyHost(d)} rack=${1 + d.dice.below(2)}`],
+  [2, (d) => `peer sleep ${d.dice.pick([neighbour(d), 'harbour-3'])}`],
+  [
+    8,
+    (d) =>
+      withOne(
+        d,
+        d.shops.cluster.hosts.filter(({ power }) => power.isOff),
+        ({ terms }) => `peer wake ${terms.name}`,
+      ),
+  ],
+  [1, (d) => `rebalance --site ${d.vm.site} --even --cold`],
+  [
+    1,
+    (d) =>
+      `policy apply --site ${d.vm.site} ${piped({ mode: d.dice.pick(['recommend', 'confirm', 'auto']), even: d.dice.chance(0.5) })}`,
+  ],
+  [
+    1,
+    (d) =>
+      withOne(
+        d,
+        d.shops.sites.filter((site) => d.shops.stateOf(site)?.policies),
+        (site) => `policy rollback --site ${site}`,
+      ),
+  ],
+  [1, (d) => `raft transfer --group site/${d.vm.site} --to ${neighbour(d)}`],
+  [0.5, (d) => `raft transfer --to ${anyHost(d)}`],
+  [0.5, (d) => `site witness hill ${d.dice.pick([`${OFFICE}-1`, 'cove-1', '--remove'])}`],
+  [0.5, (d) => `site protect ${d.dice.pick(['--every 40s', '--off'])}`],
+  [0.5, () => 'site overdraw cove'],
+  [0.5, (d) => `site recover ${d.vm.site} --to ${OFFICE} --drill --yes`],
+  [2, (d) => revision(d, ['system-1', 'system-2', 'system-3', 'broken'])],
+  [1.5, (d) => `fleet ${d.dice.pick(['pause', 'resume', 'resume', 'rollback --yes'])} ${FLEET}`],
+  [1, (d) => `volume create ${d.vm.site}/${d.fresh('v')} --size 1MiB ${maybe(d, '--image base', 0.7)}`],
+  [1.5, (d) => withOne(d, freeAt(d.shops, d.vm.site), (name) => `volume delete ${d.vm.site}/${name} --yes`)],
+  [0.5, (d) => `backup verify ${place(d)} --plain`],
+  [1, () => 'image prune --yes'],
+  [1, (d) => withOne(d, d.at.disks.keptCopies(), ({ name }) => `image kept ${name} --delete --yes`)],
+  [
+    4,
+    (d) =>
+      withOne(
+        d,
+        d.shops
+          .up()
+          .flatMap(({ node }) => node?.context.jobs.list() ?? [])
+          .filter(({ state }) => state === 'running'),
+        ({ id }) => `job cancel ${id} --yes`,
+      ),
+  ],
+  [1, (d) => withOne(d, Object.keys(meshOf(d)?.tokens ?? {}).slice(-1), (id) => `token revoke ${id}`)],
+]
+
+/** Commands that make sense in this order, at one peer. */
+export const ERRANDS: readonly (readonly string[])[] = [
+  [
+    'image import extra /extra --format raw',
+    'image verify extra',
+    'image export extra extra.raw',
+    'image rename extra spare',
+    'image rm spare --yes',
+  ],
+  ['vm export harbour/db exported --format raw', 'vm import exported imported', 'vm delete imported --yes'],
+  ['image pull disc', 'image pin disc', 'image unpin disc'],
+  ['project create lab', 'project set retail --cpus 900', 'project delete lab --yes'],
+  ['network create lab --subnet 10.178.0.0/16', 'network rule default lab deny', 'network delete lab --yes'],
+  ['network rule add shop deny --from shop --to shop --port 23', 'network rule remove shop 1'],
+  ['network publish shop sales:80 --port 9080', 'network unpublish shop 9080'],
+  ['network route shop', 'network route shop --remove'],
+  ['network join shop laptop --host office-1 --endpoint 192.0.2.1', 'network leave shop laptop --yes'],
+  ['token create', 'token create --role viewer', 'token create --role admin'],
+]

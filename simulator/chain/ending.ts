@@ -1,0 +1,223 @@
+/**
+ * What follows the faults. Whatever is wrong then, `status` has to name, and what it advises has to lead out.
+ *
+ *   calm ──▶ status names all ──▶ its advice is typed ──▶ a host of armed VMs loses power ──▶ every disk is read
+ */
+import { optionsOf } from '../../node/cli/command.ts'
+import { COMMANDS } from '../../node/cli/commands.ts'
+import type { ProblemView } from '../../node/rpc/views.ts'
+import { volumeIn } from '../../node/state/volumes.ts'
+import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
+import type { SimHost } from '../host.ts'
+import type { Chain } from './chain.ts'
+import { nameOf } from './checkers/data.ts'
+import { type Ailment, ailmentsOf } from './checkers/health.ts'
+import { recoverLog } from './faults.ts'
+import { type Line, piped } from './script.ts'
+import { OFFICE, type Vm } from './shops.ts'
+
+const POLL_MS = 5_000
+/** For peers to find each other again, and for commands to end. */
+const CALM_MS = 25_000
+/** For how long something may be wrong before `status` says so. Another site learns of it with the next digest. */
+const UNNAMED_MS = 90_000
+/** The time that a piece of advice gets, and all of it together. */
+const ADVICE_MS = { each: 20_000, all: 120_000 }
+/** A lease, a start, and the VMs that a VM depends on. */
+const TAKEOVER_MS = 60_000
+const READ_MS = 90_000
+
+export async function ending(chain: Chain): Promise<void> {
+  const { shops, terminals } = chain
+  chain.endFaults()
+  for (const host of shops.cluster.hosts) if (!shops.dead.has(host)) host.power.pressButton()
+  await terminals.sleep(CALM_MS)
+  await checkNamed(chain)
+  for (const host of shops.dead) await bury(chain, host)
+  if (await followAdvice(chain)) await pullPlug(chain)
+  if (chain.findings.length === 0) await readEverything(chain)
+  chain.end()
+}
+
+const officeOf = ({ shops }: Chain): SimHost => shops.cluster.host(`${OFFICE}-1`)
+
+/** Each ailment passes, or `status` names it at the office and at its own site. */
+async function checkNamed(chain: Chain): Promise<void> {
+  const { shops } = chain
+  let unnamed = ailmentsOf(shops).flatMap((ailment) =>
+    [officeOf(chain), ...shops.up(ailment.vm.site).slice(-1)].map((at) => ({ ...ailment, at })),
+  )
+  await until(chain, UNNAMED_MS, async () => {
+    const lasting = new Set(ailmentsOf(shops).map(({ vm, what }) => vm.id + what))
+    unnamed = unnamed.filter(({ vm, what }) => lasting.has(vm.id + what))
+    for (const host of new Set(unnamed.map(({ at }) => at))) {
+      const problems = await problemsAt(chain, host)
+      unnamed = unnamed.filter(({ at, vm }) => at !== host || !problems.some((problem) => names(problem, vm)))
+    }
+    return unnamed.length === 0
+  })
+  for (const { at, ...ailment } of unnamed)
+    chain.flag(
+      'status is silent',
+      ailment.vm.address,
+      `at ${at.terms.name}, although it ${explained(ailment)}`,
+    )
+}
+
+/** Only an operator can know that a host never returns. These are the manual's steps for that. */
+async function bury(chain: Chain, host: SimHost): Promise<void> {
+  const { shops, terminals } = chain
+  const { id, name, site } = host.terms
+  const office = officeOf(chain)
+  const [survivor] = shops.up(site)
+  const stranded = (): Vm[] => [...shops.vms().values()].filter((vm) => vm.host === host)
+  if (shops.cluster.leader('mesh') === undefined) recoverLog(shops, office, MESH_GROUP)
+  if (
+    survivor !== undefined &&
+    shops.up(site).every(({ node }) => node?.context.agreement.site.role !== 'leader')
+  )
+    recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
+  await terminals.sleep(CALM_MS)
+  if (survivor === undefined) await type(chain, office, `site recover ${site} --to ${OFFICE} --force --yes`)
+  else {
+    for (const { address } of stranded()) await type(chain, survivor, `vm failover ${address} --force --yes`)
+    for (const { address } of stranded()) await type(chain, survivor, `vm delete ${address} --force --yes`)
+  }
+  if (office.node?.context.agreement.mesh.state.peers[id] !== undefined)
+    await type(chain, office, `peer remove ${name} --force --yes`)
+  if (survivor !== undefined) return
+  await type(chain, office, `site remove ${site} --force --yes`)
+  shops.close(site)
+}
+
+/** @returns Whether all VMs are well. */
+async function followAdvice(chain: Chain): Promise<boolean> {
+  const { shops } = chain
+  const office = officeOf(chain)
+  const endMs = shops.world.nowMs + ADVICE_MS.all
+  while (ailmentsOf(shops).length > 0 && shops.world.nowMs < endMs) {
+    const ailing = ailmentsOf(shops)
+    const problems = (await problemsAt(chain, office)).filter((problem) =>
+      ailing.some(({ vm }) => names(problem, vm)),
+    )
+    await Promise.all(problems.map((problem) => takeAdvice(chain, problem)))
+    await until(chain, ADVICE_MS.each, () => ailmentsOf(shops).length < ailing.length)
+  }
+  const [left, problems] = [ailmentsOf(shops), await problemsAt(chain, office)]
+  for (const ailment of left) {
+    const said = problems
+      .filter((problem) => names(problem, ailment.vm))
+      .map(({ kind, next, text }) => `${kind}: ${text} (${next.join(' ')})`)
+    chain.flag(
+      said.length === 0 ? 'status is silent' : 'no way out',
+      ailment.vm.address,
+      `it ${explained(ailment)}; ${said.join('; ')}`,
+    )
+  }
+  return left.length === 0
+}
+
+async function takeAdvice(chain: Chain, { next: [program, ...words], on }: ProblemView): Promise<void> {
+  const at = chain.shops.up().find(({ terms }) => terms.name === on.split('/').at(-1)) ?? officeOf(chain)
+  const command = COMMANDS.find(({ name }) => `${words.join(' ')} `.startsWith(`${name} `))
+  if (command?.name === 'raft recover')
+    return recoverLog(
+      chain.shops,
+      at,
+      words.includes('--group') ? (words[words.indexOf('--group') + 1] ?? '') : MESH_GROUP,
+    )
+  // Any other command that works on a host would work on the real one.
+  if (program !== 'godwit' || command?.worksOn !== undefined) return
+  const asks = command !== undefined && optionsOf(command).some(({ flags }) => flags.includes('--yes'))
+  await type(chain, at, { words: asks ? [...words, '--yes'] : words })
+}
+
+/** *Armed* means that the standby starts the VM. */
+async function pullPlug(chain: Chain): Promise<void> {
+  const { shops } = chain
+  const armed = [...shops.vms().values()].filter(
+    ({ record, spec }) =>
+      record.pair?.state === 'armed' && record.wanted === 'running' && spec.dependsOn.length === 0,
+  )
+  if (armed.length === 0) return
+  const { host } = shops.world.random('plug').pick(armed)
+  const down = (): Vm[] =>
+    armed.filter((vm) => vm.host === host && !shops.guests().some((guest) => guest.vm === vm.id))
+  chain.strike(host, 'power-cut', 2 * TAKEOVER_MS)
+  await until(chain, TAKEOVER_MS, () => down().length === 0)
+  for (const vm of down())
+    chain.flag(
+      'armed in vain',
+      vm.address,
+      explained({ vm: shops.vms().get(vm.id) ?? vm, what: `does not run without ${host.terms.name}` }),
+    )
+  chain.endFaults()
+  await chain.terminals.sleep(2 * POLL_MS)
+}
+
+/** Gives a guest to each disk and volume that has none, so that the checker of data sees them all. */
+async function readEverything(chain: Chain): Promise<void> {
+  const { data, shops } = chain
+  const sinceMs = shops.world.nowMs
+  await chain.terminals.sleep(POLL_MS)
+  await until(chain, READ_MS, async () => {
+    const lines = data.unseenSince(sinceMs).flatMap(({ site, vm, volume }) => {
+      const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
+      const holder =
+        volume === undefined
+          ? shops.vms().get(vm)
+          : shops
+              .vms()
+              .values()
+              .find((each) => each.site === site && volumeIn(each.record, volume))
+      if (holder !== undefined) return `vm restart ${holder.address} --kill`
+      const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]
+      return free === undefined
+        ? []
+        : `vm create --site ${site} ${piped({ name: `read-${volume}`, disks, project: free.project || undefined })}`
+    })
+    await Promise.all([...new Set(lines)].map((line) => type(chain, officeOf(chain), line)))
+    if (data.unseenSince(sinceMs).length > 0) await followAdvice(chain)
+    return data.unseenSince(sinceMs).length === 0
+  })
+  for (const disk of data.unseenSince(sinceMs))
+    chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
+}
+
+async function problemsAt({ terminals }: Chain, host: SimHost): Promise<ProblemView[]> {
+  const { out } = await terminals.type(host, ['status', '--json'])
+  return out === '' ? [] : (JSON.parse(out) as { item: { problems: ProblemView[] } }).item.problems
+}
+
+/** By the VM's name, or as a problem of its whole host or site. */
+function names(
+  { kind, level, next, text, title }: ProblemView,
+  { address, host, record, site }: Vm,
+): boolean {
+  // These report what has happened, and not that something is wrong.
+  if (kind === 'taken-over' || kind === 'recovered-site') return false
+  const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next]
+  if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
+  const isOfPlace = level === 'act' && /host|site|disk|line/.test(kind)
+  return (
+    isOfPlace && [site, host.terms.name, `${site}/${host.terms.name}`].some((name) => words.includes(name))
+  )
+}
+
+function explained({ vm: { host, id }, what }: Ailment): string {
+  const view = host.node?.context.vms.view(id)
+  return `${what} (${host.terms.name}: ${view?.state} ${view?.why})`
+}
+
+async function type(chain: Chain, at: SimHost, line: Line | string): Promise<void> {
+  await Promise.race([chain.type(at, line), chain.terminals.sleep(ADVICE_MS.each)])
+}
+
+async function until(
+  { shops, terminals }: Chain,
+  ms: number,
+  holds: () => Promise<boolean> | boolean,
+): Promise<void> {
+  const endMs = shops.world.nowMs + ms
+  while (!(await holds()) && shops.world.nowMs < endMs) await terminals.sleep(POLL_MS)
+}

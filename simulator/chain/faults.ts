@@ -1,0 +1,138 @@
+/** What goes wrong in a chain. A fault strikes one host, or its whole site, and returns what ends it. */
+import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
+import type { SimHost } from '../host.ts'
+import { byHand } from '../scenarios/operators/interventions.ts'
+import type { Shops } from './shops.ts'
+
+type Fault = {
+  /** How often it strikes, relative to the others. */
+  readonly weight: number
+  /** The hosts that the others no longer hear. */
+  readonly silences?: 'host' | 'site'
+  strike(host: SimHost, shops: Shops): (() => void) | void
+}
+
+/** A tenth of a core. */
+const SLOWNESS = 10
+const DAY_MS = 86_400_000
+
+export const FAULTS: Readonly<Record<string, Fault>> = {
+  'power-cut': { weight: 6, silences: 'host', strike: cutPower },
+  blackout: {
+    weight: 2,
+    silences: 'site',
+    strike(host, shops) {
+      const ends = shops.up(host.terms.site).map(cutPower)
+      return () => ends.forEach((end) => end())
+    },
+  },
+  death: { weight: 1, silences: 'host', strike: (host) => host.cutPower() },
+  kill: {
+    weight: 2,
+    silences: 'host',
+    strike(host) {
+      host.kill()
+      return () => start(host)
+    },
+  },
+  restart: { weight: 1, strike: (host) => host.stop(() => start(host)) },
+  stall: {
+    weight: 1,
+    silences: 'host',
+    strike({ peer }) {
+      peer?.life.pause()
+      return () => peer?.life.resume()
+    },
+  },
+  suspend: {
+    weight: 0.5,
+    silences: 'host',
+    strike(host, { wokeMs, world }) {
+      const wake = host.suspend()
+      return () => {
+        wokeMs.set(host, world.nowMs)
+        wake()
+      }
+    },
+  },
+  slow: { weight: 2, strike: (host) => host.slow(SLOWNESS) },
+  cable: { weight: 2, silences: 'host', strike: unplug },
+  'line-down': {
+    weight: 3,
+    silences: 'site',
+    strike({ terms }, { cluster: { network } }) {
+      network.cutSite(terms.site)
+      return () => network.heal(terms.site)
+    },
+  },
+  'one-way': {
+    weight: 0.5,
+    strike(host, { cluster: { hosts, network } }) {
+      const { id } = (hosts.at(hosts.indexOf(host) - 1) as SimHost).terms
+      network.cutOneWay(host.terms.id, id)
+      return () => network.healPair(host.terms.id, id)
+    },
+  },
+  'clock-jump': {
+    weight: 0.5,
+    strike({ peer }) {
+      peer?.life.jump(2 * DAY_MS)
+      return () => peer?.life.jump(-2 * DAY_MS)
+    },
+  },
+  'disk-full': { weight: 1, strike: (host) => host.fillDisk() },
+  unmounted: {
+    weight: 1,
+    strike: (host) => host.unmountDisks(),
+  },
+  'guests-crash': {
+    weight: 1,
+    strike: ({ hypervisor }) => hypervisor.runningGuests().forEach(({ vm }) => hypervisor.crashGuest(vm)),
+  },
+  'nas-down': {
+    weight: 0.5,
+    strike(_, { cluster: { places } }) {
+      places.isDown = true
+      return () => (places.isDown = false)
+    },
+  },
+  // An operator takes the others for lost, and they are not.
+  'site-log-recovered': {
+    weight: 0.3,
+    silences: 'host',
+    strike(host, shops) {
+      recoverLog(shops, host, siteGroupOf({ siteName: host.terms.site }))
+      return unplug(host, shops)
+    },
+  },
+  'mesh-log-recovered': {
+    weight: 0.2,
+    silences: 'host',
+    strike(host, shops) {
+      recoverLog(shops, host, MESH_GROUP)
+      return unplug(host, shops)
+    },
+  },
+}
+
+/** `godwit raft recover`, which works on the folder of a stopped peer. */
+export function recoverLog(shops: Shops, host: SimHost, group: string): void {
+  if (group !== MESH_GROUP) shops.recovered.add(host.terms.site)
+  byHand(host, (up) => host.recover(group, up))
+}
+
+function cutPower(host: SimHost): () => void {
+  host.cutPower()
+  return () => start(host)
+}
+
+/** A host that was going to sleep stays asleep. */
+function start(host: SimHost): void {
+  if (!host.power.isOff) host.start()
+}
+
+function unplug({ terms }: SimHost, { cluster: { hosts, network } }: Shops): () => void {
+  const others = hosts.map((each) => each.terms.id).filter((id) => id !== terms.id)
+  for (const id of others) network.cut(terms.id, id)
+  return () => others.forEach((id) => network.healPair(terms.id, id))
+}

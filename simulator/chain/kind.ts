@@ -1,0 +1,70 @@
+/** The chain as a kind of simulation: one seed, the sum of a batch, and both as text. */
+import type { Kind, Range } from '../kind.ts'
+import type { Finding } from './chain.ts'
+import { leftOut } from './coverage.ts'
+import { type ChainReport, runChain, type Terms } from './run.ts'
+import { printStep } from './script.ts'
+import { shrink } from './shrink.ts'
+
+type Total = {
+  readonly ok: boolean
+  readonly seeds: number
+  readonly failed: readonly number[]
+  /** Operations that never succeeded, and keys that no guest had. */
+  readonly leftOut: readonly string[]
+  readonly commands: number
+  readonly cpuMs: number
+}
+
+export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>> = {
+  name: 'chain',
+  run: runChain,
+  total: (_, reports) => ({
+    ok: reports.every(({ ok }) => ok),
+    seeds: reports.length,
+    failed: reports.flatMap(({ ok, seed }) => (ok ? [] : seed)).toSorted((a, b) => a - b),
+    leftOut: leftOut(new Set(reports.flatMap(({ reached }) => reached))),
+    commands: reports.reduce((sum, { counts }) => sum + counts.commands, 0),
+    cpuMs: reports.reduce((sum, { cpuMs }) => sum + cpuMs, 0),
+  }),
+  seedText: ({ atMs, counts, cpuMs, findings, hash, ok, seed, trace }) =>
+    lines([
+      ...trace,
+      `seed ${seed} ${ok ? 'held' : 'FAILED'}  ${seconds(atMs)} virtual s in ${seconds(cpuMs)} s of CPU, ${counts.commands} commands ` +
+        `(${counts.succeeded} succeeded), ${counts.faults} faults, ${counts.writes} writes, hash ${hash.slice(0, 16)}`,
+      ...findings.map((finding) => `  ${printFinding(finding)}`),
+    ]),
+  totalText(total) {
+    const { commands, cpuMs, failed, ok, seeds } = total
+    if (seeds === 1) return ''
+    return lines([
+      `${ok ? 'held' : 'FAILED'}: ${seeds - failed.length} of ${seeds} seeds, ${commands} commands in ${seconds(cpuMs)} s of CPU`,
+      ...(ok ? [] : [`  failed: ${failed.join(' ')}`]),
+      ...(total.leftOut.length === 0 ? [] : [`  never reached: ${total.leftOut.join(' ')}`]),
+    ])
+  },
+}
+
+/** The shortest script found that breaks the first rule that a seed has broken. */
+export async function shrunk(
+  { shops }: Terms,
+  { findings: [first], script, seed }: ChainReport,
+): Promise<string> {
+  if (first === undefined) return ''
+  const small = await shrink(
+    script,
+    first,
+    async (steps) => (await runChain({ shops, script: steps }, seed, () => 0)).findings,
+  )
+  return lines([
+    `# ${small.script.length} of ${script.length} steps, after ${small.tries} runs: npm run simulate -- chain --shops ${shops} --seed ${seed} --script FILE`,
+    ...small.script.map(printStep),
+    `# ${printFinding(small.finding).split('\n')[0]}`,
+  ])
+}
+
+export const printFinding = ({ atMs, rule, subject, what }: Finding): string =>
+  `${seconds(atMs)} s, ${rule}: ${subject}: ${what}`
+
+const seconds = (ms: number): string => (ms / 1_000).toFixed(1)
+const lines = (all: readonly string[]): string => all.map((line) => `${line}\n`).join('')

@@ -1,0 +1,183 @@
+/**
+ * What a command line says that it does, as the manual has it. The checkers go by this table and never by the product's code. A command
+ * without a row may change nothing of any VM.
+ */
+import { FLEET, type Vm } from './shops.ts'
+
+/** The arguments after the command's name, and the value of a flag: empty for a switch. */
+export type Args = { readonly rest: readonly string[]; readonly flag: (name: string) => string | undefined }
+
+export type Meaning = {
+  /** The VMs that it is about: by their names, or all that pass a test. */
+  readonly about: readonly string[] | ((vm: Vm) => boolean)
+  /** Aspects of those VMs (aspects.ts) that have this value after its success. */
+  readonly sets?: Readonly<Record<string, string>>
+  /** Aspects that it may change besides. */
+  readonly touches?: RegExp
+  /** Its effects may come long after its success. */
+  readonly isLasting?: boolean
+  /** It takes their disks back to an earlier state. */
+  readonly goesBack?: boolean
+  /** It gives up the guests that they have, which may run on beside new ones. */
+  readonly forces?: boolean
+  /** What it may destroy: `disk 2`, `volume data`, `snapshot s1`, `history`, `replicas`, `backups`. */
+  readonly destroys?: RegExp
+}
+
+const ALL = /./
+/** What a recovery point brings back. */
+const HARDWARE =
+  /^(?!exists|name|host|wanted|tag |services|labels|placement|dependsOn|failover|protect\.|backup )/
+const DISKS = /^(disks|volume )/
+
+const first = ({ rest }: Args): string[] => rest.slice(0, 1)
+const hostNamed =
+  (name = '') =>
+  (vm: Vm): boolean =>
+    name.split('/').at(-1) === vm.host.terms.name
+/** A host is named after its site. */
+const besideHost =
+  (name = '') =>
+  (vm: Vm): boolean =>
+    name.split('/').at(-1)?.startsWith(`${vm.site}-`) === true
+const atSite =
+  (site: string | undefined) =>
+  (vm: Vm): boolean =>
+    site === undefined || vm.site === site
+const tillsAt =
+  (site: string | undefined) =>
+  (vm: Vm): boolean =>
+    vm.record.name === FLEET && atSite(site)(vm)
+const restore = (about: string[], { flag }: Args): Meaning =>
+  flag('as') === undefined ? { about, touches: HARDWARE, goesBack: true } : { about }
+const rollout = (): Meaning => ({ about: tillsAt(undefined), touches: /^(disks|cloudInit)/, isLasting: true })
+const takenByFleet = ({ flag }: Args): Meaning => ({
+  about: tillsAt(flag('site')),
+  touches: ALL,
+  isLasting: true,
+  destroys: /^disk [2-9]/,
+})
+const balanced = ({ flag }: Args): Meaning => ({
+  about: atSite(flag('site')),
+  touches: /^host/,
+  isLasting: true,
+})
+
+/** Of `vm set` and `vm protect`. */
+const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>> = {
+  cpus: (cpus) => ({ sets: { cpus } }),
+  tag: (tag) => ({ sets: { [`tag ${tag}`]: 'yes' }, touches: /^tag / }),
+  forward: () => ({ touches: /^nics/ }),
+  require: () => ({ touches: /^placement/ }),
+  cdrom: () => ({ touches: /^disks/ }),
+  image: () => ({ touches: /^disks/, destroys: /^disk 1$/ }),
+  'disk-size': () => ({ touches: /^disks/ }),
+  'add-disk': () => ({ touches: /^disks/ }),
+  'remove-disk': (slot) => ({ touches: DISKS, destroys: new RegExp(`^disk ${slot}$`) }),
+  volume: (volume) => ({ sets: { [`volume ${volume.split(':')[0]}`]: 'yes' } }),
+  'remove-volume': (volume) => ({ sets: { [`volume ${volume}`]: '' } }),
+  every: (every) => ({ sets: { 'protect.every': every } }),
+  rpo: (rpo) => ({ sets: { 'protect.rpo': rpo === 'off' ? '' : rpo }, touches: /^(protect\.|failover)/ }),
+  replica: () => ({ touches: /^protect\./ }),
+  'no-replicas': () => ({ touches: /^protect\./ }),
+  failover: (failover) => ({ sets: { failover } }),
+  off: () => ({ touches: /^(protect\.|failover|backup )/ }),
+}
+
+function changed(args: Args): Meaning {
+  const parts = Object.entries(FLAGS).flatMap(([name, meaning]) => {
+    const value = args.flag(name)
+    return value === undefined ? [] : meaning(value)
+  })
+  return parts.reduce<Meaning>((all, part) => ({ ...part, ...all, sets: { ...all.sets, ...part.sets } }), {
+    about: first(args),
+    isLasting: args.flag('queue') !== undefined,
+  })
+}
+
+const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
+  'vm start': ({ flag, rest }) => ({
+    about: rest,
+    sets: { wanted: 'running' },
+    forces: flag('force') !== undefined,
+  }),
+  'vm restart': ({ rest }) => ({ about: rest, sets: { wanted: 'running' } }),
+  'vm stop': ({ rest }) => ({ about: rest, sets: { wanted: 'stopped' } }),
+  'vm pause': ({ rest }) => ({ about: rest }),
+  'vm set': changed,
+  'vm protect': changed,
+  'vm seal': (args) => ({ about: first(args), touches: /^cloudInit/ }),
+  'vm rename': (args) => ({ about: first(args), sets: { name: args.rest[1] ?? '' } }),
+  'vm move': ({ rest }) => ({ about: rest, touches: /^host/ }),
+  'vm copy': (args) => ({ about: first(args) }),
+  'vm delete': ({ flag, rest }) => ({
+    about: rest,
+    sets: { exists: '' },
+    touches: ALL,
+    destroys: /^(disk|snapshot|history)/,
+    forces: flag('force') !== undefined,
+  }),
+  'vm snapshot create': ({ rest }) => ({ about: rest[0]?.split(',') ?? [] }),
+  'vm snapshot restore': (args) => restore(first(args), args),
+  'vm snapshot delete': (args) => ({
+    about: first(args),
+    destroys: new RegExp(`^snapshot ${args.rest[1]}$`),
+  }),
+  'vm restore': (args) => restore(first(args), args),
+  'vm replica delete': (args) => ({ about: first(args), destroys: /^replicas/ }),
+  'vm backup': ({ flag, rest }) => {
+    const every = flag('off') ?? flag('every')
+    // A VM that had the rule of its site gets a copy of it.
+    return {
+      about: rest,
+      ...(every !== undefined && { sets: { [`backup ${flag('to')}`]: every }, touches: /^protect\.every/ }),
+    }
+  },
+  'backup restore': (args) => restore(args.rest.slice(1), args),
+  'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
+  'vm failover': ({ flag, rest }) => ({
+    about: rest.length > 0 ? rest : hostNamed(flag('host')),
+    touches: new RegExp(`^host|${HARDWARE.source}`),
+    goesBack: true,
+    forces: true,
+  }),
+  'site recover': ({ flag, rest }) =>
+    flag('drill') === undefined
+      ? { about: atSite(rest[0]), touches: ALL, goesBack: true, forces: true }
+      : { about: [] },
+  'volume delete': ({ rest }) => ({ about: () => true, destroys: new RegExp(`^volume (.*/)?${rest[0]}$`) }),
+  'peer drain': ({ flag, rest }) => ({
+    about: flag('move-back') === undefined ? hostNamed(rest[0]) : () => true,
+    touches: /^host/,
+  }),
+  'peer sleep': ({ rest }) => ({ about: besideHost(rest[0]), touches: /^host/ }),
+  rebalance: balanced,
+  'policy apply': balanced,
+  'fleet rollback': rollout,
+  'fleet reset': takenByFleet,
+  'fleet adopt': takenByFleet,
+}
+
+export function meaningOf(
+  words: readonly string[],
+  stdin = '{}',
+): Meaning & Args & { readonly command: string } {
+  const command = Object.keys(MEANINGS).find((name) => `${words.join(' ')} `.startsWith(`${name} `))
+  const after = words.slice(command?.split(' ').length ?? 2)
+  const flagsAt = after.findIndex((word) => word.startsWith('-'))
+  const args: Args = {
+    rest: flagsAt < 0 ? after : after.slice(0, flagsAt),
+    flag: (name) =>
+      words.includes(`--${name}`)
+        ? (words[words.indexOf(`--${name}`) + 1] ?? '').replace(/^-.*/, '')
+        : undefined,
+  }
+  const meaning = words[0] === 'apply' ? applied(stdin) : MEANINGS[command ?? '']?.(args)
+  if (args.flag('dry-run') !== undefined) return { ...args, command: 'dry run', about: [] }
+  return { ...args, command: command ?? words.slice(0, 2).join(' '), about: [], ...meaning }
+}
+
+function applied(stdin: string): Meaning {
+  const { site, vm } = JSON.parse(stdin) as { site?: string; vm?: unknown }
+  return typeof vm === 'string' ? { about: [`${site}/${vm}`], touches: /^(?!exists|name|host)/ } : rollout()
+}

@@ -1,0 +1,94 @@
+/** The commands that were typed, which VMs each has named, and how it has ended. The checkers ask here what was allowed. */
+import type { SimHost } from '../host.ts'
+import { meaningOf } from './meanings.ts'
+import { type Line, printLine } from './script.ts'
+import type { Shops, Vm } from './shops.ts'
+
+export type Order = ReturnType<typeof meaningOf> & {
+  readonly text: string
+  readonly at: SimHost
+  readonly typedMs: number
+  /** The VMs that it has named at any time until its end, each as it was then. */
+  readonly vms: Map<string, Vm>
+  /** `unknown`: it may have had its effect, or may still have it. */
+  end: 'none' | 'done' | 'refused' | 'unknown'
+  endedMs: number
+}
+
+/** What a checker reports to. `subject` is the address of a VM, or the name of a host. */
+export type Flag = (rule: string, subject: string, what: string) => void
+
+/** Exit statuses that say that nothing was done: invalid, denied, not found. */
+const REFUSALS = new Set([2, 3, 8])
+
+export class Orders {
+  readonly all: Order[] = []
+  readonly #shops: Shops
+  /** Every VM under every address that it has had. */
+  readonly #known = new Map<string, Vm>()
+  #seen: ReadonlyMap<string, Vm> | undefined
+
+  constructor(shops: Shops) {
+    this.#shops = shops
+  }
+
+  begin(at: SimHost, line: Line): Order {
+    const times = { typedMs: this.#shops.world.nowMs, endedMs: Infinity }
+    const order: Order = {
+      ...meaningOf(line.words, line.stdin),
+      ...times,
+      text: printLine({ words: line.words }),
+      at,
+      vms: new Map(),
+      end: 'none',
+    }
+    this.all.push(order)
+    this.#resolve(order)
+    return order
+  }
+
+  end(order: Order, code: number): void {
+    order.endedMs = this.#shops.world.nowMs
+    if (code === 0) order.end = 'done'
+    else order.end = REFUSALS.has(code) && order.vms.size <= 1 ? 'refused' : 'unknown'
+  }
+
+  /** A name may come to mean another VM while its command runs. */
+  look(): void {
+    const vms = this.#shops.vms()
+    if (vms === this.#seen) return
+    this.#seen = vms
+    for (const vm of vms.values()) this.#known.set(`${vm.id} ${vm.address}`, vm)
+    for (const order of this.all) if (order.end === 'none' || order.isLasting === true) this.#resolve(order)
+  }
+
+  /** Those that have named the VM, and may have had an effect since that time. */
+  about(vm: string, sinceMs = 0): Order[] {
+    return this.all.filter(
+      ({ end, endedMs, isLasting, vms }) =>
+        vms.has(vm) && end !== 'refused' && (endedMs >= sinceMs || end === 'unknown' || isLasting === true),
+    )
+  }
+
+  mayDestroy(vm: string, what: string): boolean {
+    const orders = what.startsWith('volume ')
+      ? this.all.filter(({ end }) => end !== 'refused')
+      : this.about(vm)
+    return orders.some(({ destroys }) => destroys?.test(what) === true)
+  }
+
+  #resolve({ about, at, command, vms }: Order): void {
+    const present = [...this.#shops.vms().values()]
+    // Backups and replicas outlive their VM, and keep the name that it had.
+    const former = [...this.#known.values()]
+    const named = (name: string): Vm[] => {
+      const isMeant = ({ address, id }: Vm): boolean =>
+        [id, address].includes(name) || address === `${at.terms.site}/${name}`
+      const found = present.filter(isMeant)
+      if (found.length > 0 && !/^(backup prune|vm replica)/.test(command)) return found
+      return former.filter((vm) => isMeant(vm) || vm.record.name === name)
+    }
+    for (const vm of typeof about === 'function' ? present.filter(about) : about.flatMap(named))
+      if (!vms.has(vm.id)) vms.set(vm.id, vm)
+  }
+}

@@ -1,0 +1,131 @@
+/**
+ * The scenario `chain`: an office and its shops with every feature at once (docs/TESTING.md).
+ *
+ *   the mesh forms ──▶ a week, drawn by the seed (week.ts) or read from a script ──▶ the ending (ending.ts)
+ */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { must } from '../../protocols/outcome.ts'
+import { stackOf, Violation } from '../scenario.ts'
+import { World } from '../world.ts'
+import { Chain, type Finding } from './chain.ts'
+import { ending } from './ending.ts'
+import type { Step } from './script.ts'
+import { OFFICE, PLACES, sourceOf } from './shops.ts'
+import { Week } from './week.ts'
+
+export type Terms = {
+  readonly shops: number
+  /** In place of the week that the seed draws. */
+  readonly script?: readonly Step[] | undefined
+  readonly isTraced?: boolean
+}
+
+export type ChainReport = {
+  readonly seed: number
+  readonly ok: boolean
+  readonly hash: string
+  readonly findings: readonly Finding[]
+  readonly atMs: number
+  readonly cpuMs: number
+  readonly counts: {
+    readonly commands: number
+    readonly succeeded: number
+    readonly faults: number
+    readonly writes: number
+  }
+  /** See coverage.ts. */
+  readonly reached: readonly string[]
+  /** The week, if it has failed. */
+  readonly script: readonly Step[]
+  readonly trace: readonly string[]
+}
+
+/** The week begins at this virtual time, unless the mesh takes longer to form. */
+const OPENING_MS = 20_000
+/** Far more than a week and all waits of its ending. */
+const RUN_MS_MAX = 3_600_000
+const TRACE_LINES_MAX = 100_000
+
+export async function runChain(
+  { isTraced = false, script, shops }: Terms,
+  seed: number,
+  cpuMs: () => number,
+): Promise<ChainReport> {
+  const before = cpuMs()
+  const world = new World(seed, TRACE_LINES_MAX)
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-chain-'))
+  const chain = new Chain(world, shops, folder)
+  let week = chain.script
+  const play = async (): Promise<void> => {
+    await prepare(chain)
+    await (script === undefined ? new Week(chain).live() : replay(chain, script))
+    week = [...week]
+    world.record('the week is over')
+    await ending(chain)
+  }
+  try {
+    await chain.terminals.drive(play(), RUN_MS_MAX, () => chain.check())
+  } catch (error) {
+    if (error instanceof Violation) chain.flag(error.rule, 'mesh', error.message)
+    else chain.flag('exception', 'mesh', stackOf(error))
+  }
+  rmSync(folder, { recursive: true })
+  const ok = chain.findings.length === 0
+  const faults = week.filter((step) => 'fault' in step).length
+  const commands = week.length - faults
+  const succeeded = chain.orders.all.slice(0, commands).filter(({ end }) => end === 'done').length
+  return {
+    seed,
+    ok,
+    hash: world.hash(),
+    findings: chain.findings,
+    atMs: Math.round(world.nowMs),
+    cpuMs: Math.round(cpuMs() - before),
+    counts: { commands, succeeded, faults, writes: chain.data.writes },
+    reached: [...chain.coverage.reached],
+    script: ok ? [] : week,
+    trace: isTraced ? world.trace.filter((line) => !line.includes(' net ')) : [],
+  }
+}
+
+/** What every script can count on. */
+async function prepare({ shops: { cluster, sites, world }, terminals }: Chain): Promise<void> {
+  const type = async (site: string, line: string): Promise<void> => {
+    const { code, err } = await terminals.type(cluster.host(`${site}-1`), line.split(' '))
+    if (code !== 0) throw new Error(`${line}: ${err}`)
+  }
+  const imported = (site: string, names: readonly string[]): Promise<void>[] =>
+    names.map((name) => type(site, `image import ${name} ${sourceOf(name)}`))
+  await terminals.wait((done) => cluster.form(done))
+  await terminals.sleep(OPENING_MS / 2)
+  await Promise.all([
+    ...sites.flatMap((site) =>
+      imported(site, ['base', 'disc', 'system-1', 'kernel-x86-64', 'app-1', 'app-2']),
+    ),
+    ...imported(OFFICE, ['system-2', 'system-3', 'broken']),
+    ...cluster.hosts.map(({ terms }) => type(terms.site, `peer label ${terms.name} floor=shop`)),
+    type(OFFICE, 'project create retail --cpus 1000'),
+    type(OFFICE, 'network create shop --subnet 10.177.0.0/16'),
+  ])
+  for (const path of PLACES)
+    cluster.ask(
+      cluster.host(`${OFFICE}-1`),
+      'backup.open',
+      { path, plain: true, writes: true, isNew: true },
+      must,
+    )
+  await terminals.sleep(OPENING_MS - world.nowMs)
+}
+
+async function replay(chain: Chain, script: readonly Step[]): Promise<void> {
+  const { cluster, world } = chain.shops
+  for (const step of script) {
+    if (step.atMs > world.nowMs) await chain.terminals.sleep(step.atMs - world.nowMs)
+    if ('fault' in step) chain.strike(cluster.host(step.host), step.fault, step.forMs)
+    else void chain.type(cluster.host(step.host), step)
+  }
+  const endMs = Math.max(0, ...script.map((step) => step.atMs + ('fault' in step ? step.forMs : 0)))
+  await chain.terminals.sleep(endMs - world.nowMs)
+}

@@ -1,0 +1,194 @@
+/** The hosts of a chain, and what an observer sees of them who may look everywhere: guests, disks and the logs of the sites. */
+import type { SiteState, SiteVm } from '../../node/state/site.ts'
+import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
+import type { VmSpec } from '../../node/vm/spec.ts'
+import { specOf } from '../../node/vm/stored-spec.ts'
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import { Cluster } from '../cluster.ts'
+import { simGuestImage } from '../guest.ts'
+import type { SimHost } from '../host.ts'
+import { realKeys } from '../peer-keys.ts'
+import type { World } from '../world.ts'
+
+export const OFFICE = 'office'
+export const FLEET = 'till'
+/** Folders that all hosts have mounted. */
+export const PLACES = ['/nas', '/usb']
+/** Files that every host has. Guests of `broken` fail every check, and those of `app` are containers. */
+const FILES = [
+  'base',
+  'disc',
+  'extra',
+  'system-1',
+  'system-2',
+  'system-3',
+  'broken',
+  'kernel-x86-64',
+  'app-1',
+  'app-2',
+]
+export const sourceOf = (image: string): string =>
+  image.startsWith('app') ? `docker://registry.example/${image}:1` : `/${image}`
+/** Shops of three, two and one hosts. A larger chain repeats them. */
+const SHOPS = ['harbour', 'hill', 'cove']
+const CHUNK_BYTES = 4_096
+
+/** A VM as the log of its site has it. `address` is `site/name`. */
+export type Vm = {
+  readonly id: string
+  readonly address: string
+  readonly site: string
+  readonly host: SimHost
+  readonly spec: VmSpec
+  readonly record: SiteVm
+}
+
+/** `life` differs after each boot and each move. */
+export type Guest = {
+  readonly vm: string
+  readonly host: SimHost
+  readonly epoch: Epoch
+  readonly spec: VmSpec
+  readonly life: object
+  readonly isPaused: boolean
+}
+
+export class Shops {
+  readonly world: World
+  readonly cluster: Cluster
+  readonly sites: readonly string[]
+  /** Hosts that a fault keeps from the others, and since when. */
+  readonly away = new Map<SimHost, number>()
+  /** Hosts that never return. */
+  readonly dead = new Set<SimHost>()
+  /** Sites whose log an operator has recovered or restored, so that it may lack what was committed. */
+  readonly recovered = new Set<string>()
+  /** When each host last woke from a suspend. */
+  readonly wokeMs = new Map<SimHost, number>()
+  readonly #logs = new Map<string, { generation: number; index: number; state: SiteState; vms: Vm[] }>()
+  #vms = new Map<string, Vm>()
+
+  constructor(world: World, shops: number) {
+    const sites = [{ name: OFFICE, peers: 1 }]
+    for (let at = 0; at < shops; at++)
+      sites.push({ name: `${SHOPS[at % 3]}${at < 3 ? '' : Math.floor(at / 3)}`, peers: 3 - (at % 3) })
+    const size = { bytes: 8 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 1 }
+    const images = new Map(
+      FILES.map((name, seed) => [
+        sourceOf(name),
+        simGuestImage({ ...size, seed, isBroken: name === 'broken' }),
+      ]),
+    )
+    this.world = world
+    this.sites = sites.map(({ name }) => name)
+    this.cluster = new Cluster(world, { sites, cpus: 64, memoryMiB: 65_536, images, keysOf: realKeys })
+    for (const host of this.cluster.hosts) {
+      // Not every host of a site can start every VM.
+      const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
+      const hardware = ['x86-64', 'arm64', 'tpm', 'secure-boot']
+      host.abilities = {
+        arch: 'x86_64',
+        machines: [1, 2, 3],
+        uefi: true,
+        v2: true,
+        cpuLevels: [...CPU_LEVELS.keys()],
+        hardware,
+        bridges,
+        vlans: bridges,
+      }
+      host.devices['printer'] = 'usb:04b8:0202'
+      if (host.terms.site === 'cove') host.budget = { bytes: 2 ** 50, day: 1 }
+    }
+  }
+
+  /** Hosts at which an operator can type. */
+  up(site?: string): SimHost[] {
+    const hosts = site === undefined ? this.cluster.hosts : this.cluster.hostsOf(site)
+    return hosts.filter(({ power, running }) => running && !power.isOff)
+  }
+
+  hostOf(id: string | undefined): SimHost | undefined {
+    return this.cluster.hosts.find(({ terms }) => terms.id === id)
+  }
+
+  /** The newest state that any host of the site has had. */
+  stateOf(site: string): SiteState | undefined {
+    this.#readLogs()
+    return this.#logs.get(site)?.state
+  }
+
+  /** By id. The same map is returned until a log changes. Of a VM in two logs, the record with the higher epoch counts. */
+  vms(): ReadonlyMap<string, Vm> {
+    this.#readLogs()
+    return this.#vms
+  }
+
+  vmAt(address: string): Vm | undefined {
+    return this.vms()
+      .values()
+      .find((vm) => vm.address === address)
+  }
+
+  /** The guests that run, whatever the peers believe. */
+  guests(): Guest[] {
+    return this.cluster.hosts.flatMap((host) =>
+      host.hypervisor.runningGuests().flatMap(({ epoch, vm }) => {
+        const life = host.hypervisor.host.guests.get(vm)
+        if (life === undefined) return []
+        return { vm, host, epoch, spec: life.machine.spec, life, isPaused: life.paused !== undefined }
+      }),
+    )
+  }
+
+  guestOf({ host, id }: Vm): Guest | undefined {
+    return this.guests().find((guest) => guest.vm === id && guest.host === host)
+  }
+
+  /** Forgets the log of a site that has no host left. */
+  close(site: string): void {
+    this.#logs.delete(site)
+    this.#vms = new Map([...this.#vms].filter(([, vm]) => vm.site !== site))
+  }
+
+  #readLogs(): void {
+    let hasChanged = false
+    for (const { node, terms } of this.cluster.hosts) {
+      if (node === undefined) continue
+      const { site } = terms
+      const { appliedIndex: index, generation, role, state } = node.context.agreement.site
+      const known = this.#logs.get(site)
+      // Of two rival generations the higher one does not always win.
+      const isNewer =
+        known?.generation === generation
+          ? index > known.index
+          : role === 'leader' && this.#isFollowed(site, generation)
+      if (!isNewer) continue
+      const vms = Object.values(state.vms).map((record) => {
+        const host = this.hostOf(record.host) as SimHost
+        return {
+          id: record.id,
+          address: `${site}/${record.name}`,
+          site,
+          host,
+          spec: specOf(record),
+          record: { ...record },
+        }
+      })
+      this.#logs.set(site, { generation, index, state, vms })
+      hasChanged = true
+    }
+    if (!hasChanged) return
+    const all = [...this.#logs.values()].flatMap(({ vms }) => vms)
+    this.#vms = new Map(
+      all.toSorted((a, b) => compareEpochs(a.record.epoch, b.record.epoch)).map((vm) => [vm.id, vm]),
+    )
+  }
+
+  #isFollowed(site: string, generation: number): boolean {
+    const hosts = this.up(site)
+    return (
+      2 * hosts.filter(({ node }) => node?.context.agreement.site.generation === generation).length >
+      hosts.length
+    )
+  }
+}

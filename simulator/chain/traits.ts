@@ -1,0 +1,160 @@
+/** What the VMs of a chain can have. Every key of a spec is in some row, which test/simulations/chain.test.ts checks. */
+import type { Random } from '../random.ts'
+import { FLEET, OFFICE } from './shops.ts'
+
+type Keys = Record<string, unknown>
+/** `volume` names a volume of the site, a free one or a new one. */
+type Terms = {
+  readonly dice: Random
+  readonly name: string
+  readonly site: string
+  readonly volume: () => string
+}
+
+const BACKUPS = { to: '/nas', via: `${OFFICE}/${OFFICE}-1`, every: '1m' }
+
+/** Each returns keys of a spec. Lists are joined, and so are maps. */
+type Trait = (terms: Terms) => Keys
+
+const OF_ALL: readonly Trait[] = [
+  () => ({ cpus: 2, project: 'retail', labels: { floor: 'shop' } }),
+  () => ({ nics: [{ kind: 'network', network: 'shop', rateMbit: 10 }], tags: ['shop'], services: ['sales'] }),
+  () => ({
+    health: {
+      checks: ['selftest'],
+      interval: '20s',
+      timeout: '5s',
+      failures: 3,
+      startPeriod: '1m',
+      restarts: 2,
+    },
+  }),
+  () => ({ protect: { every: '30s', keep: '1h,7d' } }),
+  ({ site }) => ({ protect: { replicas: [site === OFFICE ? 'hill' : OFFICE], rpo: '1m' } }),
+  ({ dice }) => ({
+    protect: {
+      backups: [{ ...BACKUPS, keep: '1h,7d', ...(dice.chance(0.2) && { drill: '1h', check: 'selftest' }) }],
+    },
+  }),
+  ({ dice }) => ({
+    placement: {
+      require: ['rack != 9'],
+      prefer: [{ if: 'rack = 1', weight: 100 }],
+      apart: [
+        { group: 'spread', by: 'host', ...dice.pick([{ weight: 50 }, { max: 3, exceptFailover: true }]) },
+      ],
+      together: [{ group: 'shop', by: 'site', weight: 20 }],
+      otherSites: dice.chance(0.3),
+    },
+  }),
+  ({ dice, name }) => (name === 'web' && dice.chance(0.3) ? { dependsOn: ['db'] } : {}),
+  ({ dice }) => (dice.chance(0.1) ? { autostart: false } : {}),
+]
+
+const standby: Trait = ({ dice, site }) => {
+  // A shop of one host has no standby, and few operators ask for one there.
+  if (/^(cove|office)/.test(site) && dice.chance(0.9)) return {}
+  const remote = site !== OFFICE && dice.chance(0.5) && { replicas: [OFFICE], remoteRpo: '1m' }
+  return { protect: { rpo: '0', ...remote }, failover: dice.pick(['automatic', 'automatic', 'manual']) }
+}
+
+const OF_MACHINES: readonly Trait[] = [
+  standby,
+  ({ volume }) => ({ disks: [{ volume: volume(), image: 'base', sizeMiB: 1 }] }),
+  () => ({ disks: [{ image: 'base', bus: 'scsi' }] }),
+  () => ({ disks: [{ image: 'disc', media: 'cdrom' }], boot: 'disk' }),
+  ({ dice }) => ({ firmware: 'uefi', tpm: true, watchdog: true, secureBoot: dice.chance(0.3) }),
+  ({ dice }) => ({
+    ...dice.pick([{}, {}, { os: 'windows' }]),
+    uuid: `00000000-0000-4000-8000-${1e11 + dice.below(1e11)}`,
+  }),
+  ({ dice }) => ({ nics: [{ kind: 'user', model: 'e1000e', forwards: [`${8_080 + dice.below(4)}:80`] }] }),
+  ({ dice }) => {
+    const addresses = {
+      address: '192.0.2.10/24',
+      gateway: '192.0.2.1',
+      address6: '2001:db8::10/64',
+      gateway6: '2001:db8::1',
+    }
+    return dice.chance(0.4)
+      ? { nics: [{ kind: 'bridge', bridge: 'br0', vlan: 7, ...addresses, nameServers: ['192.0.2.1'] }] }
+      : {}
+  },
+  ({ name }) => ({
+    cloudInit: {
+      userData: `#cloud-config\nhostname: ${name}\n`,
+      metaData: 'local-hostname: shop',
+      networkConfig: 'version: 2',
+    },
+  }),
+  // These rule out much else.
+  ({ dice }) => (dice.chance(0.1) ? { arch: 'arm64', os: 'other', secureBoot: false, watchdog: false } : {}),
+  ({ dice }) =>
+    dice.chance(0.15)
+      ? { failover: 'manual', ...dice.pick([{ policy: 'pinned' }, { devices: ['printer'] }]) }
+      : {},
+]
+
+const OF_CONTAINERS: readonly Trait[] = [
+  ({ dice, volume }) => ({
+    disks: [{ volume: volume(), sizeMiB: 1, mount: '/srv', readOnly: dice.chance(0.2) }],
+  }),
+  () => ({
+    container: {
+      entrypoint: ['/app'],
+      command: ['serve'],
+      env: { MODE: 'shop' },
+      user: 'app',
+      workdir: '/srv',
+      system: false,
+    },
+  }),
+  (terms) => (terms.dice.chance(0.5) ? { isolation: 'vm', ...standby(terms) } : {}),
+]
+
+/** A VM named `app` is a container. */
+export function drawSpec(terms: Terms): Keys {
+  const { dice, name } = terms
+  const share = dice.pick([0.3, 0.6, 1])
+  const [least, traits] =
+    name === 'app'
+      ? [{ runtime: 'container', disks: [{ image: 'app-1' }, { sizeMiB: 64 }] }, OF_CONTAINERS]
+      : [{ disks: [{ image: 'base' }], nics: [{ kind: 'user' }] }, OF_MACHINES]
+  return [...OF_ALL, ...traits]
+    .filter(() => dice.chance(share))
+    .map((trait) => trait(terms))
+    .reduce(joined, least)
+}
+
+/** What every revision of the fleet has. */
+export function drawTill(dice: Random): Keys {
+  const traits: Keys[] = [
+    { nics: [{ kind: 'network', network: 'shop' }] },
+    { disks: [{ volume: 'sales', image: 'base', sizeMiB: 1 }] },
+    { protect: { replicas: [OFFICE], rpo: '1m' } },
+    { protect: { backups: [BACKUPS] } },
+    { tpm: true },
+    { cloudInit: { userData: '#cloud-config\npassword: ${secret.pay}\n' } },
+  ]
+  const share = dice.pick([0.5, 1])
+  return traits.filter(() => dice.chance(share)).reduce(joined, {})
+}
+
+/** A simulated guest counts on its first disk, so that has the data, and the second has the system. */
+export const fleetFile = (till: Keys, image: string, sites: readonly string[]): Keys => ({
+  fleet: FLEET,
+  sites,
+  ...('cloudInit' in till && { secrets: { pay: { env: 'PAY' } } }),
+  vm: joined({ disks: [{ image: 'base' }, { image, replace: true }], nics: [{ kind: 'user' }] }, till),
+  update: { waves: [1, '100%'], checks: ['selftest'], deadline: '40s', bake: '3s' },
+})
+
+function joined(one: Keys, other: Keys): Keys {
+  const all = { ...one }
+  for (const [key, value] of Object.entries(other)) {
+    const had = all[key]
+    if (Array.isArray(had)) all[key] = [...new Set([...(had as unknown[]), ...(value as unknown[])])]
+    else all[key] = typeof had === 'object' ? joined(had as Keys, value as Keys) : value
+  }
+  return all
+}

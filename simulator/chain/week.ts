@@ -1,0 +1,192 @@
+/**
+ * Draws the week of a seed. Several operators work at the same time. Each keeps to one VM for a run of commands, and the faults go for the
+ * hosts of those VMs, because the faults of the product lie where several things happen to one VM.
+ */
+import type { SimHost } from '../host.ts'
+import type { Random } from '../random.ts'
+import type { Chain } from './chain.ts'
+import {
+  creation,
+  type Desk,
+  ERRANDS,
+  NAMES,
+  ON_A_DELETED_VM,
+  ON_A_LOST_VM,
+  ON_A_VM,
+  ON_THE_MESH,
+  revision,
+  type Row,
+} from './commands.ts'
+import { FAULTS } from './faults.ts'
+import { isDrill } from './checkers/changes.ts'
+import { FLEET, OFFICE, type Vm } from './shops.ts'
+import { drawTill } from './traits.ts'
+
+/** A week lasts this many virtual ms, and until this many commands are typed. */
+const LEAST = { ms: 80_000, commands: 110 }
+/** An operator goes on in another terminal when a command takes longer. */
+const PATIENCE_MS = 6_000
+/** From this silence on, the product takes a host for lost. */
+const LOST_MS = 20_000
+const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
+/** Rows may have nothing to be typed about. */
+const DRAWS_MAX = 20
+
+export class Week {
+  readonly #chain: Chain
+  readonly #dice: Random
+  readonly #till: Record<string, unknown>
+  /** Each seed leaves some rows out, so that the others meet more often. */
+  readonly #omitted: ReadonlySet<Row>
+  /** The VM of each operator. */
+  readonly #busyWith: Vm[] = []
+  #names = 0
+  #typed = 0
+  #endMs = Infinity
+
+  constructor(chain: Chain) {
+    const dice = chain.shops.world.random('week')
+    const share = dice.pick([0, 0.3, 0.6])
+    this.#chain = chain
+    this.#dice = dice
+    this.#till = drawTill(dice)
+    this.#omitted = new Set([...ON_A_VM, ...ON_THE_MESH].filter(() => dice.chance(share)))
+  }
+
+  async live(): Promise<void> {
+    const { shops } = this.#chain
+    await this.#openShops()
+    this.#endMs = shops.world.nowMs + LEAST.ms
+    const operators = shops.sites.slice(1).map((_, number) => this.#operate(number))
+    await Promise.all([...operators, this.#administer(), this.#rescue(), this.#strike()])
+  }
+
+  get #isOver(): boolean {
+    return this.#chain.shops.world.nowMs >= this.#endMs && this.#typed >= LEAST.commands
+  }
+
+  async #openShops(): Promise<void> {
+    const { shops, terminals } = this.#chain
+    const dice = this.#dice
+    const supply = { shops, dice, till: this.#till, fresh: this.#fresh }
+    const office = shops.cluster.host(`${OFFICE}-1`)
+    const lines = [revision(supply, ['system-1'])]
+    if (dice.chance(0.8)) lines.push(`site witness hill ${OFFICE}-1`)
+    for (const site of shops.sites)
+      for (const name of NAMES)
+        if (dice.chance(name === 'db' && site !== OFFICE ? 0.9 : 0.15))
+          lines.push(creation(supply, site, name))
+    await Promise.all(lines.map((line) => this.#type(office, line)))
+    await terminals.sleep(12_000)
+    for (const site of ['harbour', 'hill'])
+      if (dice.chance(0.6))
+        await this.#type(office, `vm protect ${site}/${FLEET} --rpo 0 --failover automatic --detach`)
+  }
+
+  async #operate(number: number): Promise<void> {
+    const dice = this.#dice
+    const { shops, terminals } = this.#chain
+    while (!this.#isOver) {
+      let vm = this.#someVm()
+      for (let left = dice.pick([2, 8, 20]); left > 0 && vm !== undefined && !this.#isOver; left--) {
+        vm = shops.vms().get(vm.id) ?? shops.vmAt(vm.address) ?? vm
+        this.#busyWith[number] = vm
+        const rows = shops.vms().has(vm.id) ? ON_A_VM : ON_A_DELETED_VM
+        const typed = [this.#typeOne(rows, vm)]
+        if (dice.chance(0.2)) {
+          await terminals.sleep(dice.below(dice.pick([10, 100, 1_000])))
+          typed.push(this.#typeOne(rows, vm))
+        }
+        await Promise.all(typed)
+        await terminals.sleep(dice.pick([0, 300, 2_000, 6_000]))
+        if (shops.away.has(vm.host)) left -= 5
+      }
+      await terminals.sleep(100)
+    }
+  }
+
+  async #administer(): Promise<void> {
+    const dice = this.#dice
+    while (!this.#isOver) {
+      const vm = this.#someVm()
+      const at = this.#someTerminal(vm)
+      if (dice.chance(0.15) || vm === undefined)
+        for (const line of dice.pick(ERRANDS)) await this.#type(at, line)
+      else await this.#typeOne(ON_THE_MESH, vm)
+      await this.#chain.terminals.sleep(dice.below(6_000))
+    }
+  }
+
+  async #rescue(): Promise<void> {
+    const { shops, terminals } = this.#chain
+    while (!this.#isOver) {
+      await terminals.sleep(1_000 + this.#dice.below(6_000))
+      const lost = [...shops.vms().values()].filter(
+        ({ host }) => shops.world.nowMs - (shops.away.get(host) ?? Infinity) > LOST_MS,
+      )
+      if (lost.length > 0) await this.#typeOne(ON_A_LOST_VM, this.#dice.pick(lost))
+    }
+  }
+
+  async #strike(): Promise<void> {
+    const dice = this.#dice
+    const { shops, terminals } = this.#chain
+    const gapMs = (3 * dice.pick([15_000, 30_000, 50_000])) / (shops.sites.length - 1)
+    const faults = Object.entries(FAULTS).map(([name, { weight }]) => [weight, name] as const)
+    for (let nextMs = shops.world.nowMs + dice.below(gapMs); !this.#isOver; await terminals.sleep(100)) {
+      if (shops.world.nowMs < nextMs) continue
+      nextMs += dice.below(gapMs)
+      const vm: Vm | undefined = dice.pick(this.#busyWith)
+      const host =
+        dice.pick([vm?.host, vm?.host, shops.hostOf(vm?.record.pair?.standby), undefined]) ??
+        dice.pick(shops.cluster.hosts)
+      const fault = weighted(dice, faults)
+      // The chain keeps its office, and loses one host at most.
+      if (fault === 'death' && (host.terms.site === OFFICE || shops.dead.size > 0)) continue
+      this.#chain.strike(host, fault, dice.pick(FAULTS_LAST_MS))
+    }
+  }
+
+  async #typeOne(rows: readonly Row[], vm: Vm): Promise<void> {
+    const dice = this.#dice
+    const at = this.#someTerminal(vm)
+    const name = at.terms.site === vm.site && dice.chance(0.5) ? vm.record.name : vm.address
+    const desk: Desk = { shops: this.#chain.shops, dice, at, vm, name, till: this.#till, fresh: this.#fresh }
+    const kept = rows.filter((row) => !this.#omitted.has(row))
+    for (let draws = 0; draws < DRAWS_MAX; draws++) {
+      const line = weighted(dice, kept)(desk)
+      if (typeof line === 'string') return this.#type(at, line)
+    }
+  }
+
+  async #type(at: SimHost, line: string): Promise<void> {
+    this.#typed++
+    await Promise.race([this.#chain.type(at, line), this.#chain.terminals.sleep(PATIENCE_MS)])
+  }
+
+  /** Those of larger shops are chosen more often, because more can happen to them. */
+  #someVm(): Vm | undefined {
+    const { shops } = this.#chain
+    const vms = [...shops.vms().values()].filter(({ spec }) => !isDrill(spec))
+    return vms.length === 0
+      ? undefined
+      : weighted(
+          this.#dice,
+          vms.map((vm) => [shops.cluster.hostsOf(vm.site).length, vm]),
+        )
+  }
+
+  #someTerminal(vm: Vm | undefined): SimHost {
+    const { shops } = this.#chain
+    const heard = (site?: string): SimHost[] => shops.up(site).filter((host) => !shops.away.has(host))
+    const groups = [heard(OFFICE), heard(vm?.site), heard(), shops.up()].filter(({ length }) => length > 0)
+    return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)
+  }
+
+  readonly #fresh = (prefix: string): string => `${prefix}${++this.#names}`
+}
+
+function weighted<T>(dice: Random, rows: readonly (readonly [number, T])[]): T {
+  let left = dice() * rows.reduce((sum, [weight]) => sum + weight, 0)
+  return (rows.find(([weight]) => (left -= weight) < 0) ?? rows[0])?.[1] as T
+}

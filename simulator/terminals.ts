@@ -1,0 +1,156 @@
+/**
+ * Runs the real command line against simulated peers. Only its connection and its clock are replaced.
+ *
+ * Invariant: one thing goes on at a time. The world stands still while a command works, and waits end one after the other, in the order
+ * in which the world has ended them. So a run repeats exactly, however long a command takes to load its modules.
+ */
+import { setImmediate as turn } from 'node:timers/promises'
+import { VERSION } from '../node/base/version.ts'
+import type { Io } from '../node/cli/invocation.ts'
+import { runCli } from '../node/cli/program.ts'
+import type { Node } from '../node/compose.ts'
+import { checkParams } from '../node/control/answer.ts'
+import type { Answered, ControlClient } from '../node/control/client.ts'
+import { CONTROL_MAJOR } from '../node/control/protocol.ts'
+import { isMethod } from '../node/rpc/operations.ts'
+import type { Failure } from '../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../protocols/outcome.ts'
+import { spelled } from '../protocols/phrases.ts'
+import type { SimHost } from './host.ts'
+import type { World } from './world.ts'
+
+export type Ran = { readonly code: number; readonly out: string; readonly err: string }
+export type Exchange = {
+  readonly method: string
+  readonly params: unknown
+  readonly outcome: Outcome<Answered>
+}
+
+/** A command that runs, and how many of its calls wait for the world. */
+type Running = { waits: number; readonly exchanges: Exchange[] }
+
+/** The end of a wait is noticed within this many virtual ms. */
+const STEP_MS = 2
+
+export class Terminals {
+  readonly #shell: Pick<Io, 'cwd' | 'env'>
+  readonly #world: World
+  readonly #running = new Set<Running>()
+  readonly #ended: (() => void)[] = []
+  /** Requests without an answer, each with what tells it that its peer has ended. */
+  readonly #open = new Set<{ host: SimHost; node: Node; lose(): void }>()
+
+  constructor(world: World, shell: Pick<Io, 'cwd' | 'env'> = { cwd: '/', env: {} }) {
+    this.#shell = shell
+    this.#world = world
+  }
+
+  /** Runs the world, and `check` after each event, until `play` has ended. It may await only the methods of this class. */
+  async drive<T>(play: Promise<T>, untilMs: number, check: () => void): Promise<T> {
+    const world = this.#world
+    const state = { isOver: false }
+    const end = (): void => void (state.isOver = true)
+    play.then(end, end)
+    for (await turn(); !state.isOver; await turn()) {
+      if (this.#running.values().some(({ waits }) => waits === 0)) continue
+      while (this.#ended.length === 0) {
+        if (world.nowMs > untilMs) throw new Error('a command does not end')
+        world.run(world.nowMs + STEP_MS, check)
+        for (const request of this.#open) if (request.host.node !== request.node) request.lose()
+      }
+      this.#ended.shift()?.()
+    }
+    return play
+  }
+
+  async type(host: SimHost, words: readonly string[], stdin = ''): Promise<Ran & { exchanges: Exchange[] }> {
+    const command: Running = { waits: 0, exchanges: [] }
+    const printed = { out: '', err: '' }
+    const io: Io = {
+      out: (text) => void (printed.out += text),
+      err: (text) => void (printed.err += text),
+      readAll: () => Promise.resolve(Buffer.from(stdin)),
+      readLine: () => Promise.resolve(stdin),
+      stdinTty: false,
+      stdoutTty: false,
+      stderrTty: false,
+      columns: 80,
+      env: { HOME: '/nonexistent', ...this.#shell.env },
+      cwd: this.#shell.cwd,
+      nowMs: () => this.#world.clock().wallMs(),
+      sleep: (ms) => this.#wait(command, (done) => void this.#world.after(ms, done)),
+      onInterrupt: () => () => {},
+      stopped: () => new Promise(() => {}),
+      connect: () => this.connect(host, command),
+    }
+    // Two commands that are typed together take turns as well.
+    await this.sleep(0)
+    this.#running.add(command)
+    const code = await runCli(words, io)
+    this.#running.delete(command)
+    return { code, ...printed, exchanges: command.exchanges }
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.wait((done) => void this.#world.after(ms, done))
+  }
+
+  /** Waits for a callback of the world. */
+  wait<T = void>(begin: (done: (value: T) => void) => void): Promise<T> {
+    return this.#wait({ waits: 0 }, begin)
+  }
+
+  connect(host: SimHost, command: Running = { waits: 0, exchanges: [] }): Outcome<ControlClient> {
+    const { node, terms } = host
+    const lost = failed({ code: 'DAEMON_UNREACHABLE', socket: terms.name })
+    if (node === undefined) return lost
+    return ok({
+      hello: { version: VERSION, protocol: CONTROL_MAJOR, peer: terms.name },
+      isClosed: () => host.node !== node,
+      close: () => {},
+      ask: (method, params, afterMs) =>
+        this.#wait(command, (done) => {
+          const timer = this.#world.after(afterMs, () =>
+            end(failed({ code: 'TIMEOUT', what: method, afterMs })),
+          )
+          const request = { host, node, lose: () => end(lost) }
+          const end: typeof done = (outcome) => {
+            if (!this.#open.delete(request)) return
+            timer.cancel()
+            command.exchanges.push({ method, params, outcome })
+            done(overSocket(outcome))
+          }
+          this.#open.add(request)
+          // A peer that is stalled or slow reads its socket late.
+          const life = host.node === node ? host.peer?.life : undefined
+          life?.clock.after(0, () => this.#answer(node, method, overSocket(params), end))
+        }),
+    })
+  }
+
+  #answer(node: Node, method: string, params: unknown, done: (outcome: Outcome<Answered>) => void): void {
+    if (!isMethod(method)) return done(failed({ code: 'UNSUPPORTED', what: method }))
+    const checked = checkParams(method, params)
+    if (!checked.ok) return done(checked)
+    const asOf = new Date(this.#world.clock().wallMs()).toISOString()
+    node.ask(method, checked.value, (outcome) =>
+      done(
+        outcome.ok ? ok({ value: outcome.value ?? null, asOf }) : failed(spelled(outcome.failure) as Failure),
+      ),
+    )
+  }
+
+  #wait<T>(waiter: { waits: number }, begin: (done: (value: T) => void) => void): Promise<T> {
+    waiter.waits++
+    return new Promise((resolve) =>
+      begin((value) =>
+        this.#ended.push(() => {
+          waiter.waits--
+          resolve(value)
+        }),
+      ),
+    )
+  }
+}
+
+const overSocket = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T
