@@ -99,7 +99,7 @@ async function openAll(
   const keys = must(await readFrameKeys(config.store.keyFiles))
   const chunks = must(await openChunkStore(folder('chunks'), { keys }))
   closers.push(() => chunks.close())
-  const manifests = must(await openManifestStore(folder('manifests')))
+  const manifests = must(await openManifestStore(folder('manifests'), folder('chunks')))
   const lists = must(await openBlockLists(folder('manifests')))
   const boot = must(await nextBoot(store))
   const journal = openJournal({ folder: folder('journal'), seed: seedOf(privateKey), boot })

@@ -35,7 +35,9 @@ export function bucketObjects(place: string, login: Login = {}, signal?: AbortSi
       if (error instanceof GodwitError || signal?.aborted) throw error
       const { serviceCode, status } = error as { serviceCode?: string; status?: number }
       if (serviceCode === 'NoSuchBucket') throw noBucket()
-      if (status !== undefined && expected.includes(status)) return undefined
+      // A proxy that has lost its server answers 404 too.
+      const isForeign = status === 404 && serviceCode !== 'NoSuchKey'
+      if (status !== undefined && expected.includes(status) && !isForeign) return undefined
       const code = /^\w{1,64}$/.exec(serviceCode ?? '')?.[0] ?? ''
       const why = status === undefined ? 'does not answer as S3 does' : `answers ${status} ${code}`.trim()
       throw unusable(place, `${server} ${why}`, ADVICE[code] ?? ADVICE[status ?? ''])
@@ -134,11 +136,22 @@ async function send(
       timer.refresh()
     }
     const range = answer.headers['content-range']
-    const head = { status: answer.statusCode ?? 500, ...(range && { headers: { 'content-range': range } }) }
-    return new Response(bytes === 0 ? null : Buffer.concat(parts), head)
+    // The client reads the code of a refusal only under exactly this type.
+    const passed = { 'content-type': 'application/xml', ...(range && { 'content-range': range }) }
+    const head = { status: answer.statusCode ?? 500, headers: passed }
+    const content = Buffer.concat(parts)
+    if (url.searchParams.has('list-type') && head.status === 200 && !isWholePage(content.toString()))
+      throw new Error('its list of objects is incomplete')
+    return new Response(bytes === 0 ? null : content, head)
   } catch (error) {
     throw silence.signal.aborted ? silent : error
   } finally {
     clearTimeout(timer)
   }
 }
+
+/** A page of a list has its end, and says that it is the last or names the next. The client takes any other text for the last page. */
+const isWholePage = (xml: string): boolean =>
+  xml.trimEnd().endsWith('</ListBucketResult>') &&
+  (xml.includes('<IsTruncated>false<') ||
+    (xml.includes('<IsTruncated>true<') && /<NextContinuationToken>[^<]/.test(xml)))

@@ -49,6 +49,7 @@ export function folderObjects(root: string): Objects {
 
   async function create(name: string, content: Uint8Array): Promise<void> {
     await mkdir(root, FOLDER_MODE).catch(unless('EEXIST'))
+    await makeFolder(join(root, 'points'))
     const path = join(root, name)
     const draft = `${path}.${randomBytes(8).toString('hex')}${PARTIAL}`
     await writeWhole(draft, (file) => file.writeFile(content), FILE_MODE)
@@ -74,9 +75,14 @@ export function folderObjects(root: string): Objects {
     }
   }
 
-  async function list(folder: string): Promise<Listed[]> {
-    const names = (await readdir(join(root, folder), { recursive: true }).catch(unless('ENOENT'))) ?? []
-    const found = await mapAtOnce(names, async (name) => {
+  async function list(folder: string, mustExist = false): Promise<Listed[]> {
+    const names = await readdir(join(root, folder), { recursive: true }).catch(unless('ENOENT'))
+    if (names === undefined && mustExist) {
+      await checkMounted()
+      const next = `put it back; if it is lost for good: mkdir ${join(root, folder)}`
+      throw unusable(root, `its folder ${folder} is missing`, next)
+    }
+    const found = await mapAtOnce(names ?? [], async (name) => {
       const file = await stat(join(root, folder, name)).catch(unless('ENOENT'))
       return file?.isFile() ? [{ name: folder + name, bytes: file.size, changedMs: file.mtimeMs }] : []
     })
@@ -88,7 +94,7 @@ export function folderObjects(root: string): Objects {
     put: (name, content) => described(put(name, content)),
     create: (name, content) => described(create(name, content)),
     get: (name, range) => described(get(name, range)),
-    list: (folder) => described(list(folder)),
+    list: (folder, mustExist) => described(list(folder, mustExist)),
     // Synced, because a pack may be deleted only once no record that needs it can come back.
     remove: (name) =>
       described(

@@ -67,7 +67,8 @@ async function take(
 ): Promise<Lock & { others(): Promise<string[]> }> {
   const write = async (): Promise<string> => {
     const name = `locks/${kind}-${peer}-${run}-${randomName()}`
-    await objects.put(name, Buffer.from('\n'))
+    // An empty file needs no block, so a full disk can be swept. Not every bucket takes an empty object.
+    await objects.put(name, Buffer.from(objects.place.startsWith('/') ? '' : '\n'))
     return name
   }
   let own = await write()

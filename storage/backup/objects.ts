@@ -15,8 +15,8 @@ export type Objects = {
   create(name: string, content: Uint8Array): Promise<void>
   /** Undefined if there is none. Fewer bytes than the range has if the object ends early. */
   get(name: string, range?: Range): Promise<Buffer | undefined>
-  /** All objects below a folder such as `packs/`. */
-  list(folder: string): Promise<Listed[]>
+  /** All objects below a folder such as `packs/`. With `mustExist`, a place that has real folders throws if this one is missing. */
+  list(folder: string, mustExist?: boolean): Promise<Listed[]>
   /** Also done if there is none. */
   remove(name: string): Promise<void>
 }

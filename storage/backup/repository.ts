@@ -53,7 +53,7 @@ export type Drill = Of<typeof drill>
 
 /** Of a record once it is unpacked. A spec and the groups of the largest disks take less. */
 const RECORD_BYTES_MAX = 16 * 1024 ** 2
-const RECORD = /^points\/[0-9a-z]{8}-[0-9A-Z]{26}\/[0-9A-Z]{26}$/
+export const RECORD = /^points\/[0-9a-z]{8}-[0-9A-Z]{26}\/[0-9A-Z]{26}$/
 
 export const randomName = (): string => randomBytes(16).toString('hex')
 

@@ -4,13 +4,13 @@
  *   lock ─▶ mark what the records need ─▶ copy it out of packs that are much unused ─▶ new index ─▶ delete the old index and packs
  *
  * Invariant: a pack is deleted only after all that is needed of it was written to another and read back. Nothing is deleted if a record,
- * a group or a part cannot be read, because what it needs is not known.
+ * a group or a part cannot be read, because what it needs is not known; nor if a second list has a record that was not read.
  */
 import { PARTIAL } from '../files/durable.ts'
 import type { Task } from './backups.ts'
 import type { Blob } from './blob-table.ts'
 import { type Lock, lockToSweep, type Owner } from './locks.ts'
-import { damaged, mapAtOnce } from './objects.ts'
+import { damaged, mapAtOnce, unusable } from './objects.ts'
 import {
   baseIdOf,
   type Pack,
@@ -22,15 +22,15 @@ import {
   suspectName,
   writeIndex,
 } from './packs.ts'
-import { readBackups, type Repository } from './repository.ts'
+import { type Backup, nameOf, readBackups, RECORD, type Repository } from './repository.ts'
 import { changed, idsIn, readParts, rowOf } from './trees.ts'
 
 /** A pack of which less is needed is copied. So a repository is at most a fifth larger than it has to be. */
 const NEEDED_SHARE_MIN = 5 / 6
 /** Packs that are deleted after one look at the lock. */
 const DELETE_BATCH = 64
-/** Packs that are copied before they are deleted, which bounds the room that a sweep needs: 256 MiB. */
-const COPY_BATCH = 32
+/** What is copied before its packs are deleted. Within these bounds it is what the sweep has freed so far: the disk may have no more room. */
+const COPY_BYTES = { min: 1024 ** 2, max: 256 * 1024 ** 2 }
 
 /** @returns the bytes that it has freed; undefined if the repository is in use. */
 export async function sweep(repository: Repository, owner: Owner, task: Task): Promise<number | undefined> {
@@ -75,8 +75,12 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
   const sparse = uses.filter(
     ({ bytes, pack, rows }) => rows.length > 0 && !pack.isSuspect && bytes < NEEDED_SHARE_MIN * pack.bytes,
   )
-  for (let at = 0; at < sparse.length; at += COPY_BATCH) {
-    const batch = sparse.slice(at, at + COPY_BATCH)
+  sparse.sort((a, b) => a.bytes - b.bytes)
+  while (sparse.length > 0) {
+    const freed = bytesOf([...gone]) - bytesOf(packer.written)
+    let room = Math.min(COPY_BYTES.max, Math.max(COPY_BYTES.min, freed))
+    const fitting = sparse.filter(({ bytes }) => (room -= bytes) >= 0)
+    const batch = sparse.splice(0, Math.max(1, fitting.length))
     const blobs = batch.flatMap(({ rows }) => rows.map((row): Blob => index.blobs.at(row)))
     for await (const run of readBlobs(repository, index, blobs))
       for (const { blob, frame } of run) {
@@ -93,20 +97,18 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
   const files = await mapAtOnce(['packs/', 'index/', 'points/'], (folder) => objects.list(folder))
   const left = files.flat().filter(({ name }) => LEFT.test(name) && name.endsWith(PARTIAL))
   await mapAtOnce(left, ({ name }) => objects.remove(name))
-  const bytesOf = (all: readonly { bytes: number }[]): number =>
-    all.reduce((sum, { bytes }) => sum + bytes, 0)
   return bytesOf([...gone, ...left]) - bytesOf(packer.written)
 }
+
+const bytesOf = (all: readonly { bytes: number }[]): number => all.reduce((sum, { bytes }) => sum + bytes, 0)
 
 /** Files that a kill has left. The folder may also have files of the operator. */
 const LEFT = /\/([0-9a-f]{32}|[0-9A-Z]{26})\.\d+-\d+\./
 
 /** For each row of the index whether a backup needs it, if only as the base of a patch. */
 async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
-  const { index, repository } = reader
-  const { backups, unreadable } = await readBackups(repository)
-  if (unreadable.length > 0)
-    throw damaged(repository.objects.place, `${unreadable[0]} has changed, so no space is freed`)
+  const { index } = reader
+  const backups = await allBackups(reader)
   const isNeeded = new Uint8Array(index.blobs.size)
   const isRead = new Uint8Array(index.blobs.size)
   for (const group of new Set(backups.flatMap(({ images }) => images.flatMap(({ groups }) => groups)))) {
@@ -123,4 +125,18 @@ async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
     if (base !== undefined) isNeeded[base] = 1
   }
   return isNeeded
+}
+
+/** Under the lock no record is added, but another host may delete one. So a record that was not found is gone only if no later list has it. */
+async function allBackups({ index, repository }: Reader): Promise<readonly Backup[]> {
+  const { objects } = repository
+  const { backups, unreadable } = await readBackups(repository)
+  if (unreadable.length > 0)
+    throw damaged(objects.place, `${unreadable[0]} has changed, so no space is freed`)
+  const read = new Set(backups.map(nameOf))
+  const listed = await objects.list('points/', index.packs.length > 0)
+  const missed = listed.find(({ name }) => RECORD.test(name) && !read.has(name))
+  if (missed === undefined) return backups
+  const why = `it lists ${missed.name} but did not return it, so no space is freed`
+  throw unusable(objects.place, why, `godwit backup prune ${objects.place}`)
 }

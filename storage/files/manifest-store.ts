@@ -52,6 +52,7 @@ import {
   type SharedHead,
   sharedPages,
 } from './shared-manifests.ts'
+import { pairFolders } from './store-marks.ts'
 
 /** Suffix of incomplete manifests. */
 const DRAFT = '.draft'
@@ -67,12 +68,14 @@ const READ_BYTES = 256 * 1024
 /** Parts read before other work gets a turn: a millisecond. */
 const WALK_PARTS = 64
 
-export async function openManifestStore(folder: string): Promise<Outcome<ManifestStore>> {
+/** @param chunks The folder of the chunks that these manifests keep. */
+export async function openManifestStore(folder: string, chunks?: string): Promise<Outcome<ManifestStore>> {
   try {
     const images = await namesIn(folder, FILE, (file) => file.endsWith(PARTIAL))
     await removeOldDrafts(folder)
     const store = new FileManifestStore(folder, images)
     await store.countReferences()
+    if (chunks !== undefined) store.whyIncomplete = await pairFolders(chunks, folder)
     return ok(store)
   } catch (error) {
     return failed(fileFailure(error, folder))
@@ -80,6 +83,7 @@ export async function openManifestStore(folder: string): Promise<Outcome<Manifes
 }
 
 class FileManifestStore implements ManifestStore {
+  whyIncomplete: ManifestStore['whyIncomplete']
   readonly #folder: string
   readonly #images: Set<ImageId>
   readonly #pages = new PageCache()

@@ -4,6 +4,7 @@
  * A chunk is stored and sent as a zstd frame. A frame is stored only if its content matches the chunk's id. Chunks of
  * zeros are never stored, requested or sent.
  */
+import type { Failure } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { ChunkNames } from './chunk-names.ts'
@@ -92,6 +93,8 @@ export type Scrubbed = {
 }
 
 export type ManifestStore = {
+  /** Why `list` may lack images whose chunks are here. */
+  readonly whyIncomplete?: Failure | undefined
   /** Images with a manifest here, whether or not all of their chunks are, in order. */
   list(): ImageId[]
   /** Whether `list` has the image. */

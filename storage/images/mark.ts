@@ -4,7 +4,7 @@
  */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
-import { ok, type Done, type Outcome } from '../../protocols/outcome.ts'
+import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
 import { inOrder } from '../../protocols/tasks.ts'
 import { ChunkNames } from './chunk-names.ts'
 import type { ManifestStore } from './chunk-store.ts'
@@ -19,6 +19,7 @@ export function markChunks(
   done: Done<ChunkNames>,
   without: ReadonlySet<ImageId> = new Set(),
 ): void {
+  if (manifests.whyIncomplete !== undefined) return done(failed(manifests.whyIncomplete))
   const marked = new ChunkNames()
   const seen: Seen = new Set()
   let damage: Outcome<never> | undefined

@@ -158,3 +158,17 @@ test('another key, a marker that was made plain, and a later version are refused
   await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":2}'))
   await t.throwsAsync(openRepository(objects, KEY), { message: /version 2 of the format/ })
 })
+
+test('a sweep deletes nothing when a record is not returned, or is missing from one list', async (t) => {
+  const { host, repository } = await made(t)
+  const record = nameOf(await saved(repository, host, await pointOf(host, ['a', 'b'])))
+  const { objects } = repository
+  const { get, list } = objects
+  objects.get = (name, range) => (name === record ? Promise.resolve(undefined) : get(name, range))
+  await t.throwsAsync(sweep(repository, CRANE, TASK), { message: /did not return it/ })
+  objects.get = get
+  let lists = 0
+  objects.list = (folder) => (folder === 'points/' && lists++ === 0 ? Promise.resolve([]) : list(folder))
+  await t.throwsAsync(sweep(repository, CRANE, TASK), { message: /did not return it/ })
+  t.deepEqual(await whole(repository), [1])
+})
