@@ -9,7 +9,7 @@ const MODEL = /^(virtio|e1000.*|rtl8139|vmxnet3|ne2k_\w+|pcnet|i8255\w+)$/
 /** Bytes by the name of each device in a backup. */
 type Devices = ReadonlyMap<string, number>
 
-/** @param devices Without a backup, the file of a disk is named by its volume. */
+/** @param devices Without a backup, the file of a disk is named by its volume, as STORAGE:NAME. */
 export function proxmoxVm(text: string, devices?: Devices): ForeignVm {
   const vm = new ForeignVm()
   const config = readConfig(text, vm)
@@ -52,7 +52,7 @@ export function proxmoxVm(text: string, devices?: Devices): ForeignVm {
 function fileOf(key: string, drive: Settings, devices: Devices | undefined): string | undefined {
   const volume = drive.take('file') ?? drive.take('volume') ?? ''
   drive.skip('backup', 'format', 'size')
-  if (devices === undefined) return volume.replace(/^[\w.-]+:/, '') || refuse(`${key} names no volume`)
+  if (devices === undefined) return /^([\w.-]+:)?$/.test(volume) ? refuse(`${key} names no volume`) : volume
   return [`drive-${key}`, `drive-${key}-backup`].find((name) => devices.has(name))
 }
 

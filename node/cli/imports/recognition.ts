@@ -81,15 +81,31 @@ async function sizeOf(path: string, { format }: ForeignDisk): Promise<number> {
   return inspect('qcow2', head).kind === 'disk' ? Number(head.readBigUInt64BE(24)) : 0
 }
 
-async function find(named: string, { file, folders }: Places): Promise<string | undefined> {
-  const isInside = (path: string): boolean => folders.some((folder) => path.startsWith(join(folder, '/')))
-  const candidates = [named, basename(named)].flatMap((name) =>
-    folders.map((folder) => resolve(folder, name)),
-  )
-  for (const path of candidates.filter(isInside)) {
-    // The volumes of LVM and ZFS are links to devices.
-    const found = await stat(path).catch(() => undefined)
-    if (found?.isFile() || found?.isBlockDevice()) return path
+/** Proxmox numbers disks for each storage. Of several files with one name, that in a folder with the name of the storage counts. */
+async function find(volume: string, { file, folders }: Places): Promise<string | undefined> {
+  const [, storage, named = volume] = /^([\w.-]+):(.+)$/.exec(volume) ?? []
+  for (const name of [named, basename(named)]) {
+    const all = await disksNamed(name, folders)
+    const own = all.filter((path) =>
+      dirname(path)
+        .split('/')
+        .some((folder) => folder === storage),
+    )
+    const found = own.length > 0 ? own : all
+    const advice = storage === undefined ? 'give them different names' : `put it in a folder named ${storage}`
+    if (found.length > 1) refuse(`${volume} may be ${found.join(' or ')}: ${advice}`)
+    if (found.length === 1) return found[0]
   }
   return file && plainFile(dirname(file), basename(named))
+}
+
+async function disksNamed(name: string, folders: Places['folders']): Promise<string[]> {
+  const isInside = (path: string): boolean => folders.some((folder) => path.startsWith(join(folder, '/')))
+  const disks: string[] = []
+  for (const path of new Set(folders.map((folder) => resolve(folder, name)).filter(isInside))) {
+    // The volumes of LVM and ZFS are links to devices.
+    const found = await stat(path).catch(() => undefined)
+    if (found?.isFile() || found?.isBlockDevice()) disks.push(path)
+  }
+  return disks
 }
