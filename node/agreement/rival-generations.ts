@@ -2,23 +2,32 @@
  * Registers the generation of a recovered site's group in the mesh's log (node/state/generations.ts), and reports rival
  * generations: in `raft list` and `status` as long as there is one, and once in the journal.
  */
+import type { Clock } from '../../protocols/clock.ts'
 import { printGeneration } from '../../protocols/epoch.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
-import { isRival, isBegun } from '../state/generations.ts'
+import { isRival, isBegun, type Registered } from '../state/generations.ts'
 import type { MeshState } from '../state/mesh.ts'
-import { generationOf } from '../state/recovery.ts'
+import { generationOf, isUnheard } from '../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
+import { LED_MS } from '../raft/lower-generation.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+
+/** A registered generation that has a leader replaces a rival well within this time. */
+const ABANDONED_MS = 3 * LED_MS
 
 export class RivalGenerations {
   readonly #agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
   readonly #events: Events
+  readonly #clock: Clock
+  /** By group: since when the founder of the registered generation is a member of the rival that this peer leads. */
+  readonly #abandonedMs = new Map<string, number>()
   readonly #proposals = new SingleFlight()
   readonly #noted = new Map<string, string>()
 
-  constructor(agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>, events: Events) {
+  constructor(agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>, events: Events, clock: Clock) {
+    this.#clock = clock
     this.#agreement = agreement
     this.#events = events
   }
@@ -32,14 +41,21 @@ export class RivalGenerations {
     if (of === 0 || mesh.state.sites[site] === undefined) return
     const { by = '', before = [0] } = group.state.recovery ?? {}
     const isSame = isBegun(of, by)
-    if (registered !== undefined && (isSame(registered) || registered.rivals.some(isSame))) {
+    const succeeds = registered !== undefined && this.#isAbandoned(registered, group)
+    if (registered !== undefined && !succeeds && (isSame(registered) || registered.rivals.some(isSame))) {
       // Two recoveries drew the same number, so their entries cannot be told apart: the one that is not registered
       // starts empty.
       if (!isSame(registered) && registered.generation === of) group.giveWay()
       return
     }
     if (group.role !== 'leader') return
-    const begun = { site, siteName: group.name.slice('site/'.length), generation: of, member: by, before }
+    const begun = {
+      site,
+      siteName: group.name.slice('site/'.length),
+      generation: of,
+      member: by,
+      before: succeeds ? [registered.generation] : before,
+    }
     this.#proposals.run(group.name, (done) =>
       this.#agreement.proposeMesh({ kind: 'site-generation', ...begun }, done),
     )
@@ -49,6 +65,15 @@ export class RivalGenerations {
   lookAtMesh(): void {
     const { mesh } = this.#agreement
     this.#note(mesh.name, rivalsOf(mesh.state, mesh, ''))
+  }
+
+  /** Its founder has given way to the higher number before it learnt of the registration. The rival then takes its place. */
+  #isAbandoned({ generation, member }: Registered, { name, role, state }: SiteGroup): boolean {
+    const [founder, nowMs] = [peerOf(member), this.#clock.nowMs()]
+    const hasJoined = state.hosts[founder] !== undefined && !isUnheard(state, founder)
+    if (role !== 'leader' || generation >= generationOf(state) || !hasJoined) this.#abandonedMs.delete(name)
+    else if (!this.#abandonedMs.has(name)) this.#abandonedMs.set(name, nowMs)
+    return nowMs - (this.#abandonedMs.get(name) ?? nowMs) >= ABANDONED_MS
   }
 
   #note(group: string, text: string): void {

@@ -86,7 +86,7 @@ export class Groups {
     this.voters = this.#selectVoters()
     this.copies = this.#openCopies()
     this.backups = new BackupGenerations([mesh, site], { ...ports, rpc: deps.network.rpc })
-    this.#rivals = new RivalGenerations(this.agreement, ports.events)
+    this.#rivals = new RivalGenerations(this.agreement, ports.events, ports.clock)
     this.voters.add('mesh', mesh)
     this.voters.add('site', site)
     this.#copyPlacement = new SiteCopyPlacement(this.agreement, config, this.#reachability, ports)

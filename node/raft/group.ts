@@ -31,6 +31,7 @@ import type { LogOwner } from '../../storage/raft-log.ts'
 import { type Reason, quarantineReason } from '../../storage/raft-salvage.ts'
 import { Tasks } from '../base/tasks.ts'
 import { AppliedState } from './applied-state.ts'
+import { LowerGeneration } from './lower-generation.ts'
 import { type Answer, PendingRequests, STOPPING } from './pending-requests.ts'
 import { CoreDriver, type GroupPorts, type HostEffect } from './core-driver.ts'
 import { type Mend, openLog, type Opened } from './open-log.ts'
@@ -86,6 +87,7 @@ export class Group<State, Command> {
   readonly #state: AppliedState<State, Command>
   /** The newest rival that was heard since this peer started: another generation that was started from the same log. */
   rival: { readonly generation: number; readonly member: MemberId } | undefined
+  readonly #lower = new LowerGeneration()
   #log: CoreDriver
   #hasMoved = false
 
@@ -154,7 +156,13 @@ export class Group<State, Command> {
     // Two generations with the same ordinal were started from the same log.
     if (partsOf(generation).ordinal === partsOf(this.generation).ordinal)
       this.rival = { generation, member: from }
-    if (this.#outranks(generation, this.generation)) return this.#startGeneration(generation)
+    const isHigher = generation > this.generation
+    if (this.#outranks(generation, this.generation)) {
+      if (isHigher || this.#lower.hear(message, this.#ports.clock.nowMs())) this.#startGeneration(generation)
+      return
+    }
+    // A higher generation takes being told for a sign that this one has a leader.
+    if (isHigher && this.heardLeader() === '') return
     const isLeaders = message.kind === 'MsgApp' || message.kind === 'MsgHeartbeat'
     if (isLeaders && this.#outranks(this.generation, generation)) this.tellOfGeneration(from)
   }

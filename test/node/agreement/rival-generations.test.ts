@@ -3,6 +3,8 @@
  * registered first is what everybody goes to, whichever has the higher number; no VM runs twice on the way, and every VM of
  * either is in the record afterwards.
  */
+import test from 'ava'
+import { nextGeneration } from '../../../protocols/epoch.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 import { longUnless } from '../../tier.ts'
@@ -117,3 +119,27 @@ for (const [first, other] of [
       t.regex(view?.rivals ?? '', /is a rival of/)
     },
   )
+
+test('a rival takes the place of a registered generation whose founder has given way to it', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  const names = ['aa-1', 'aa-2', 'aa-3']
+  const agreement = (name: string) => mesh.context(name).agreement
+  mesh.run(20_000)
+  const host = mesh.host('aa-1')
+  const site = host.identity?.site ?? ''
+  // The lowest generation that a recovery can draw. Its log is gone, and a third host still waits in it.
+  const lost = nextGeneration(0, () => 0)
+  const begun = { site, siteName: 'aa', generation: lost, member: agreement('aa-2').site.member, before: [0] }
+  agreement('aa-2').proposeMesh({ kind: 'site-generation', ...begun }, () => {})
+  mesh.run(2_000)
+  host.kill()
+  host.recover(GROUP, () => host.start())
+  mesh.until('it has recovered', () => host.node !== undefined)
+  const { generation } = agreement('aa-1').site
+  agreement('aa-2').site.giveWay(generation)
+  agreement('aa-3').site.giveWay(lost)
+  const follows = (name: string): boolean =>
+    agreement(name).site.generation === generation && agreement(name).site.leader !== ''
+  mesh.until('all have one leader', () => names.every(follows), 90_000)
+  t.is(agreement('aa-3').mesh.state.generations?.[site]?.generation, generation)
+})
