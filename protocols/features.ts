@@ -78,6 +78,7 @@ export const NETWORKS = 29
 export const FLEETS = 30
 export const RUNTIMES = 31
 export const LAST_COPIES = 32
+export const CHECKED_CHANGES = 33
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -288,6 +289,13 @@ export const FEATURES: readonly Feature[] = [
       'commands `fleet-delete` of the mesh group and `fleet-forget` of a site group; field `standby` of lost volumes',
     until:
       'a fleet keeps its name for good; the volume of a VM that was deleted by force comes back only with its host, or in a fork',
+  },
+  {
+    level: CHECKED_CHANGES,
+    name: 'changes that name what they build on',
+    gates: 'field `basis` of `vm-spec`, `site-protect` and `operator-set`',
+    until:
+      "of two changes at once of a site's protection or an operator's rights, or of a spec during an election, one can be lost",
   },
 ]
 

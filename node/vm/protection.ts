@@ -71,6 +71,24 @@ export function parseKeep(text: string): Span[] | undefined {
   return spans.every((span) => span !== undefined) ? spans : undefined
 }
 
+/** Says what the minutes of a rule are; undefined if it has none. In restic and btrbk `12m` is twelve months. */
+export function minutesIn(keep: string): string | undefined {
+  const span = parseKeep(keep)?.findLast(({ unit }) => unit === 'm')
+  const count = (span?.ms ?? 0) / UNIT_MS.m
+  return span && `${count}m counts minutes; for months write ${count}mo`
+}
+
+type Keeping = { readonly keep?: string | undefined; readonly backups?: readonly Keeping[] | undefined }
+
+/** Why a rule cannot be meant: it has minutes after a longer duration. Rules that are stored already, as `before`, stay valid. */
+export function whyMisread(rule: Keeping = {}, before: Keeping = {}): string | undefined {
+  const keepsOf = (of: Keeping): string[] => [of, ...(of.backups ?? [])].flatMap(({ keep }) => keep ?? [])
+  const isLate = ({ ms, unit }: Span, at: number, spans: readonly Span[]): boolean =>
+    unit === 'm' && spans.slice(0, at).some((earlier) => earlier.ms > ms)
+  const keep = keepsOf(rule).find((each) => parseKeep(each)?.some(isLate) && !keepsOf(before).includes(each))
+  return keep && `keep ${keep}: ${minutesIn(keep)}`
+}
+
 /** The number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */
 function periodOf(unit: Unit, atMs: number): number {
   const date = new Date(atMs)

@@ -8,6 +8,7 @@ import type { BackupView } from '../../rpc/operations/backups.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { projectOf } from '../../state/projects.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import type { Context, Handlers } from '../context.ts'
 import { type PointJob, runJob } from '../points/point-jobs.ts'
 import { backupsOf, next, taskOf } from './backup-jobs.ts'
@@ -142,6 +143,8 @@ function unwanted(
   { backups, unreadable }: Listing,
   { keep, name, path, point }: CallOf<'backup.prune'>['params'],
 ): Outcome<Described[]> {
+  const misread = whyMisread({ keep })
+  if (misread !== undefined) return failed({ code: 'USAGE', why: misread })
   if (point !== undefined) {
     if (name === undefined || keep !== undefined)
       return failed({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })

@@ -7,6 +7,7 @@ import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { basedOn, retryOutdated } from '../../state/basis.ts'
 import type { Context, Handlers } from '../context.ts'
 import { findInMesh, namingPeers } from '../lookup.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -59,9 +60,10 @@ export const OPERATORS = {
   },
 
   /** What it does not name stays. */
-  'operator.set'(context, { params: { dryRun, name, ...asked }, done }) {
+  'operator.set'(context, call) {
+    const { dryRun, name, ...asked } = call.params
     const { agreement, ports } = context
-    const set = (): void => {
+    const set = (done: typeof call.done): void => {
       const { project, role, site, ...known } = must(findInMesh('operator', name, showOperators(context)))
       checkScope(context, asked.scope)
       const rights = {
@@ -72,7 +74,12 @@ export const OPERATORS = {
       const off = agreement.mesh.lacks(FLEETS)
       if (dryRun) return done(off === undefined ? answer : failed(off))
       agreement.proposeMesh(
-        { kind: 'operator-set', operator: known.id, ...withRights(rights) },
+        {
+          kind: 'operator-set',
+          operator: known.id,
+          ...withRights(rights),
+          ...basedOn(agreement.mesh, agreement.mesh.state.operators?.[known.id]?.rights),
+        },
         (outcome) => {
           if (!outcome.ok) return done(outcome)
           ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
@@ -80,7 +87,7 @@ export const OPERATORS = {
         },
       )
     }
-    caughtUp(context, 'mesh', () => answering(done, set))
+    retryOutdated(call.done, (done) => caughtUp(context, 'mesh', () => answering(done, () => set(done))))
   },
 
   'operator.remove'(context, { params, done }) {

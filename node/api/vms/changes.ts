@@ -12,6 +12,8 @@ import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { basedOn } from '../../state/basis.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atSite, refuse } from '../forwarding.ts'
 import { learnAbilities } from './host-abilities.ts'
@@ -19,6 +21,7 @@ import { nameOfPeer, namingPeers } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
+import { siteRule } from '../../points/points.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { DiskState } from '../../../protocols/disk-state.ts'
@@ -132,6 +135,11 @@ function nextSpec(
       next: `godwit vm show ${vm.name}`,
     })
   const written = withKernel(keepingKernel(before, must(changeSpec(before, params.changes))))
+  const misread = whyMisread(
+    written.protect,
+    before.protect ?? siteRule(context.agreement.site.state.protect),
+  )
+  if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   const facts: DiskFacts = {
     shown,
     newestImage: params.newestImage,
@@ -216,13 +224,15 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
     name: spec.name,
     spec: text,
     ...(isAsked && { dependents: true }),
-    ...(call.queued && { queued: call.queued }),
+    ...(call.queued ? { queued: call.queued } : basedOn(agreement.site, vm.spec)),
   } as const
   const read = vm.spec
   proposeSpec(context, vm, command, command, (outcome) => {
-    // A VM that it depends on was renamed meanwhile.
+    // A VM that it depends on was renamed meanwhile, or another leader has changed the spec.
     const isOutdated =
-      !outcome.ok && outcome.failure.code === 'NOT_FOUND' && agreement.site.state.vms[id]?.spec !== read
+      !outcome.ok &&
+      ['NOT_FOUND', 'STALE'].includes(outcome.failure.code) &&
+      agreement.site.state.vms[id]?.spec !== read
     if (isOutdated) answering(done, () => change(context, id, learnt, call))
     else done(outcome.ok ? answer : outcome)
   })

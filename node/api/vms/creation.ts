@@ -1,6 +1,7 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import type { Context, Handlers } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -65,6 +66,8 @@ type Order = {
 
 export const VM_CREATION = {
   'vm.create'(context, call) {
+    const misread = whyMisread(call.params.spec.protect)
+    if (misread !== undefined) return call.done(failed({ code: 'USAGE', why: misread }))
     const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
     // At another site the name would mean a new volume.
     const isBound =

@@ -8,10 +8,12 @@ import { usage } from '../failures.ts'
 import { follow } from '../job-wait.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
+import { retryOnConflict } from '../spec-change.ts'
 import { readBytes, textOf } from '../text-input.ts'
 import { watch } from '../watch.ts'
 import { VMS } from './arguments.ts'
 import { finish, showStarted } from './job.ts'
+import { checkKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 
@@ -135,6 +137,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     timeout: '24h',
     async run(session) {
       const [keep, point, dryRun] = [session.text('keep'), session.text('point'), session.has('dryRun')]
+      checkKeep(session)
       const question = `Delete ${point === undefined ? `the backups that ${keep} does not keep` : `backup ${point}`}?`
       if ((keep ?? point) !== undefined && !dryRun && !(await agreed(session, question))) return 1
       return runJob(session, 'backup.prune', { keep, point, dryRun })
@@ -229,6 +232,7 @@ async function backUp(session: Session): Promise<number> {
     session.text(option),
   )
   const choice = choiceOf(session)
+  checkKeep(session)
   if (every === undefined && (keep ?? drill) !== undefined) usage('--keep and --drill need --every')
   if (drill === undefined && check !== undefined) usage('--check needs --drill')
   if ([every !== undefined, session.has('off'), choice !== undefined].filter(Boolean).length > 1)
@@ -251,21 +255,21 @@ async function withDisks(session: Session, name: string) {
 /** A VM has one rule for each place. */
 async function setRule(session: Session, to: string, terms: object | '' | undefined): Promise<number> {
   const name = session.word('vm')
-  const { protect, spec, vm } = await withDisks(session, name)
-  const others = (protect?.backups ?? []).filter((each) => each.to !== to)
-  if (!terms && others.length === (protect?.backups ?? []).length)
-    usage(`${vm.name} has no regular backups to ${to}`, `godwit vm show ${name} -o yaml`)
-  const added = terms ? [{ to, via: (await open(session, to, true)).via, ...terms }] : []
-  const backups = [...others, ...added]
-  // A VM's first rule starts from that of its site, which it replaces.
-  const changes = {
-    protect: { ...(spec.protect === undefined && protect), backups: backups.length > 0 ? backups : null },
-  }
-  await session.get('vm.set', { name, changes })
-  await session.showItem(
-    'backup-rule',
-    backups.map((rule) => ({ vm: vm.name, ...rule })),
-  )
+  const rules = await retryOnConflict(session, async (bind) => {
+    const { protect, spec, vm } = await withDisks(session, name)
+    const others = (protect?.backups ?? []).filter((each) => each.to !== to)
+    if (!terms && others.length === (protect?.backups ?? []).length)
+      usage(`${vm.name} has no regular backups to ${to}`, `godwit vm show ${name} -o yaml`)
+    const added = terms ? [{ to, via: (await open(session, to, true)).via, ...terms }] : []
+    const backups = [...others, ...added]
+    // A VM's first rule starts from that of its site, which it replaces.
+    const changes = {
+      protect: { ...(spec.protect === undefined && protect), backups: backups.length > 0 ? backups : null },
+    }
+    await session.get('vm.set', { name, changes, ...(await bind(spec)) })
+    return backups.map((rule) => ({ vm: vm.name, ...rule }))
+  })
+  await session.showItem('backup-rule', rules)
   if (terms) session.note(`godwit status says so if one fails; to see them: godwit backup list ${to}`)
   return 0
 }

@@ -5,6 +5,7 @@ import { DRY_RUN } from '../confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { type Bind, boundTo, retryOnConflict } from '../spec-change.ts'
 import { VM, VMS } from './arguments.ts'
 import {
   cpusOf,
@@ -104,9 +105,21 @@ async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
   const waiting = await queueFor(session, name)
+  // A queued command builds on a copy, which reading again does not change.
+  return waiting === undefined
+    ? retryOnConflict(session, (bind) => setOnce(session, bind))
+    : setOnce(session, boundTo, waiting)
+}
+
+async function setOnce(
+  session: Session,
+  bind: Bind,
+  waiting?: Awaited<ReturnType<typeof queueFor>>,
+): Promise<number> {
+  const name = session.word('vm')
   let basis: Answer<'vm.show'> | undefined
   const read: Read = async () =>
-    (basis = waiting === undefined ? await session.get('vm.show', { name }) : lastSeen(waiting))
+    (basis ??= waiting === undefined ? await session.get('vm.show', { name }) : lastSeen(waiting))
   const nics = await cardsOf(session, read)
   const changes = Object.fromEntries(
     Object.entries({
@@ -131,14 +144,10 @@ async function set(session: Session): Promise<number> {
   if (changesDisks(session)) changes['disks'] = await disksOf(session, await read())
   if (Object.keys(changes).length === 0 && (!session.has('now') || session.has('dryRun')))
     usage('nothing to change', 'godwit vm set --help')
-  // A disk that was added meanwhile would be missing from the list, and so be removed. A queued command builds on a copy.
-  const isBound = changesDisks(session) || waiting !== undefined
-  const bound = isBound &&
-    basis && { ifDigest: (await import('../../vm/spec-digest.ts')).digestOf(basis.spec) }
   const params = {
     name,
     changes,
-    ...bound,
+    ...(basis && (await bind(basis.spec))),
     ...(session.text('image') !== undefined && { newestImage: true }),
     ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
   }

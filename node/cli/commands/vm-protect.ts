@@ -5,7 +5,9 @@ import type { Command, OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { type Bind, retryOnConflict } from '../spec-change.ts'
 import { VMS } from './arguments.ts'
+import { checkKeep } from './keep-flag.ts'
 
 const RULE_OPTIONS: readonly OptionRow[] = [
   { flags: '--every <duration>', summary: 'make a recovery point this often: 30s, 1m, 4h, 1d' },
@@ -102,6 +104,7 @@ function replicasOf(session: Session, before: Protection): Record<string, unknow
 
 async function protectSite(session: Session): Promise<number> {
   changesOf(session, {})
+  checkKeep(session)
   const before = await session.get('site.protect', { changes: {} })
   const changes = session.has('off') ? null : changesOf(session, before)
   const answered = await session.ask('site.protect', { changes })
@@ -112,10 +115,8 @@ async function protectSite(session: Session): Promise<number> {
   return 0
 }
 
-async function protectVm(session: Session): Promise<number> {
+async function changeRule(session: Session, bind: Bind) {
   const [name, failover] = [session.word('vm'), session.text('failover')]
-  // A mistake in the flags needs no peer.
-  changesOf(session, {})
   const before = await session.get('vm.show', { name })
   const changes = changesOf(session, before.protect ?? {})
   const own = before.spec.protect
@@ -125,7 +126,17 @@ async function protectVm(session: Session): Promise<number> {
     Object.keys(changes).length > 0 ? { ...(own === undefined && before.protect), ...changes } : undefined
   const protect = session.has('default') ? null : session.has('off') ? removed : changed
   const isChanged = protect !== undefined || failover !== undefined
-  if (isChanged) await session.get('vm.set', { name, changes: { protect, failover } })
+  if (isChanged)
+    await session.get('vm.set', { name, changes: { protect, failover }, ...(await bind(before.spec)) })
+  return { before, changes, isChanged }
+}
+
+async function protectVm(session: Session): Promise<number> {
+  const [name, failover] = [session.word('vm'), session.text('failover')]
+  // A mistake in the flags needs no peer.
+  changesOf(session, {})
+  checkKeep(session)
+  const { before, changes, isChanged } = await retryOnConflict(session, (bind) => changeRule(session, bind))
   const { protect: rule = {}, spec, vm } = isChanged ? await session.get('vm.show', { name }) : before
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))

@@ -7,6 +7,7 @@ import { must } from '../../../protocols/outcome.ts'
 import { type Mistake, valueAt } from '../../config/yaml.ts'
 import { namesIn } from '../../fleets/placeholders.ts'
 import { type Rendered, renderer } from '../../fleets/render.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import { readSiteTable } from '../../fleets/site-table.ts'
 import { columnKey, fleetKeys } from '../../fleets/template.ts'
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
@@ -93,7 +94,13 @@ function tableOf(source: Source, io: Io): Row[] {
 }
 
 export function render(source: Source, row: Row): Rendered {
-  const read = source.check(renderer(row.cells))
+  // Not in the renderer, with which sites also read revisions that are published already.
+  const read = source.check(
+    renderer(row.cells).superRefine(({ spec }, context) => {
+      const message = whyMisread(spec?.protect)
+      if (message !== undefined) context.addIssue({ code: 'custom', path: ['vm', 'protect'], message })
+    }),
+  )
   return 'why' in read ? blame(source, row, read) : read.value
 }
 

@@ -6,6 +6,7 @@ import { FLEETS, OPERATORS } from '../../../protocols/features.ts'
 import { name, peerId, ulid } from '../../../protocols/ids.ts'
 import { OPERATORS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
+import { basis, whyOutdated } from '../basis.ts'
 import { meshRow } from '../commands.ts'
 import { secretHash, wallMs } from '../mesh.ts'
 import { ISSUER, OPERATOR } from '../proposers.ts'
@@ -43,13 +44,15 @@ export const OPERATOR_KEYS = {
     },
   }),
 
-  'operator-set': meshRow({ operator: peerId, rights })({
+  'operator-set': meshRow({ operator: peerId, rights, basis })({
     level: FLEETS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ operators = {} }, { operator: id, ...given }) {
+    apply({ operators = {} }, { operator: id, basis: read, ...given }) {
       const known = Object.hasOwn(operators, id) ? operators[id] : undefined
       if (known === undefined) return failed({ code: 'NOT_FOUND', what: 'operator', name: id })
+      const outdated = whyOutdated(known.name, read, known.rights)
+      if (outdated !== undefined) return failed(outdated)
       delete known.rights
       return ok(void Object.assign(known, given))
     },

@@ -6,6 +6,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { origin } from '../../../protocols/points.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
+import { basis, whyOutdated } from '../basis.ts'
 import { siteRow } from '../commands.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
@@ -76,11 +77,13 @@ export const POINT_COMMANDS = {
   }),
 
   /** The rule for VMs whose spec has none. */
-  'site-protect': siteRow({ protect: optional(protectionText) })({
+  'site-protect': siteRow({ protect: optional(protectionText), basis })({
     level: POINTS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, { protect }) {
+    apply(state, { basis: read, protect }) {
+      const outdated = whyOutdated('protect', read, state.protect)
+      if (outdated !== undefined) return failed(outdated)
       if (protect === undefined) delete state.protect
       else state.protect = protect
       return ok(undefined)

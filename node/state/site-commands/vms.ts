@@ -20,6 +20,7 @@ import { boolean, optional, record, since, list } from '../../../protocols/shape
 import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { withheldText } from '../../vm/withheld-user-data.ts'
 import { noRoom } from '../capacity.ts'
+import { basis, whyOutdated } from '../basis.ts'
 import { siteRow } from '../commands.ts'
 import { missingDependency, renamedInDependents } from '../dependencies.ts'
 import { HOST, OPERATOR, VOTER } from '../proposers.ts'
@@ -124,11 +125,12 @@ export const VMS = {
     spec,
     /** The VMs that depend on it get its new name in their specs (dependencies.ts). */
     dependents: since(RENAMED_DEPENDENCIES, optional(boolean)),
+    basis,
   })({
     level: CHANGED_SPECS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, { vm: id, dependents = false, ...next }, { level }) {
+    apply(state, { vm: id, basis: read, dependents = false, ...next }, { level }) {
       const { [id]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(id)
       if (vm.move !== undefined) return busy(vm)
@@ -136,6 +138,7 @@ export const VMS = {
       if (missing !== undefined) return noVm(missing)
       const others = { ...state, vms }
       const refused =
+        whyOutdated(vm.name, read, vm.spec) ??
         nameTaken(others, id, next.name) ??
         whyNotHeld(state, id, next) ??
         overQuota(state, { ...vm, ...next }, level) ??
