@@ -82,6 +82,8 @@ const grantShape = record(
     rest: optional(rest),
     /** The guest's first run under this epoch, which the source of its move is told. */
     began: optional(began),
+    /** This host has had the disks of this grant, so it never makes them again. Older versions did not write it. */
+    made: optional(boolean),
     origin: optional(origin),
     /** `wanted` was asked of this host alone, and the site's log has not decided it (node/reconcile/wishes.ts). */
     wish: optional(record({ wanted: VM_RECORD.wanted, kill: boolean, atMs: integer(0, 2 ** 52) })),

@@ -13,6 +13,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Pair } from '../../protocols/pairs.ts'
 import type { PairNote } from '../../storage/pair-records.ts'
 import type { Link } from '../drivers/pairing.ts'
+import { type Recovering, silentIn } from '../state/recovery.ts'
 
 export type Sight = {
   readonly vm: VmId
@@ -39,6 +40,8 @@ export type Sight = {
   /** Of the note's lease: the keeper has its fence; the standby has promised never to take the VM under it. */
   readonly isFenced: boolean
   readonly isWaived: boolean
+  readonly isInDoubt: boolean
+  readonly lacksDisks: boolean
 }
 
 export type Step =
@@ -47,6 +50,9 @@ export type Step =
 
 /** Steps that may be taken side by side. A write comes alone, because all others follow from the note. */
 export function stepsOf(sight: Sight): Step[] {
+  if (sight.isInDoubt) return []
+  // The copy is all that is left of the disks. Its terms stay, so the standby takes an armed VM when the lease ends.
+  if (sight.lacksDisks && sight.link === undefined) return []
   const next = nextNote(sight)
   if (next !== undefined) return [{ kind: 'write', note: next }]
   const { note } = sight
@@ -77,6 +83,22 @@ export function isForgotten({
   if (note?.incarnation !== incarnation || compareEpochs(note.epoch, agreed.epoch) < 0) return true
   return agreed.state === 'armed' && agreed.n >= note.n && note.lease?.n !== agreed.n
 }
+
+/**
+ * The note is from a backup and the log was recovered, so both may lack a lease. Its standby can take the VM in the older generation
+ * of the log until it has presented its grants to this one, and any host may be that standby.
+ */
+export function isInDoubt(
+  { incarnation, link, note }: Pick<Sight, 'incarnation' | 'link' | 'note'>,
+  site: Recovering,
+  self: PeerId,
+): boolean {
+  const isRestored = note === undefined ? link?.isFenced === true : note.incarnation !== incarnation
+  return isRestored && silentIn(site).some((host) => host !== self)
+}
+
+export const IN_DOUBT =
+  'its host and the log of its site were both restored: it waits for all other hosts of the site'
 
 /** Undefined while the note is up to date. */
 function nextNote(sight: Sight): PairNote | undefined {

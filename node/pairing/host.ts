@@ -12,7 +12,7 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
 import { pairOf, standbyOf } from '../state/pairs.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
-import { isForgotten, isFree, type Sight, type Step, stepsOf } from './host-rules.ts'
+import { IN_DOUBT, isForgotten, isFree, isInDoubt, type Sight, type Step, stepsOf } from './host-rules.ts'
 import { Leases } from './leases.ts'
 import { Notes } from './notes.ts'
 import { PairedVm, placedBy } from './paired-vm.ts'
@@ -78,6 +78,7 @@ export class PairHost {
   whyNoStart(grant: Grant): string | undefined {
     const { incarnation, self, site } = this.#ports
     const [note, record] = [this.#notes.of(grant.vm), placedBy(site.state, grant, self)]
+    if (this.#isInDoubt(grant.vm)) return IN_DOUBT
     if (isFree(note) && !isForgotten({ note, incarnation, agreed: record && pairOf(record) }))
       return undefined
     if (note?.lease === undefined) return 'its copy is being recorded as out of sync'
@@ -93,17 +94,17 @@ export class PairHost {
   /** Whether the VM waits for its standby or a majority, or will once its lease has ended. */
   isWaiting(vm: VmId): boolean {
     const note = this.#notes.of(vm)
-    return note?.lease !== undefined && note.state !== 'armed'
+    return this.#isInDoubt(vm) || (note?.lease !== undefined && note.state !== 'armed')
   }
 
   /** An operator is sure that the standby has not taken the VM, and will not. Done at once unless it waits. */
   force(vm: VmId, done: Done<void>): void {
-    const note = this.#notes.of(vm)
+    const note = this.#isInDoubt(vm) ? this.#freshNote(vm) : this.#notes.of(vm)
     if (note === undefined || !this.isWaiting(vm)) return done(ok(undefined))
     const { lease, ...held } = note
     this.#write(vm, held, (outcome) => {
       const name = this.#ports.site.state.vms[vm]?.name ?? vm
-      const standby = this.#ports.nameOf(lease?.standby ?? '')
+      const standby = lease === undefined ? 'its standby' : this.#ports.nameOf(lease.standby)
       if (outcome.ok) this.#ports.events.record('vm-lease-forced', { vm, name, standby })
       done(outcome)
     })
@@ -129,6 +130,19 @@ export class PairHost {
     }
   }
 
+  #isInDoubt(vm: VmId): boolean {
+    const { incarnation, links, self, site } = this.#ports
+    return isInDoubt({ incarnation, link: links.of(vm), note: this.#notes.of(vm) }, site.state, self)
+  }
+
+  /** In place of a restored note: later than all terms that are known, and without a copy. */
+  #freshNote(vm: VmId): PairNote | undefined {
+    const { incarnation, site } = this.#ports
+    const epoch = this.#ports.grants().find((grant) => grant.vm === vm)?.epoch
+    const n = Math.max(this.#notes.of(vm)?.n ?? 0, site.state.vms[vm]?.pair?.n ?? 0) + 1
+    return epoch && { vm, epoch, n, state: 'behind', reserves: false, incarnation }
+  }
+
   #pairedOf(vm: VmId): PairedVm {
     const paired = this.#vms.get(vm) ?? new PairedVm(this.#ports, this.#notes.of(vm))
     this.#vms.set(vm, paired)
@@ -142,7 +156,9 @@ export class PairHost {
     for (const [vm, grant] of grants) {
       const record = site.state.vms[vm]
       const isPaired = this.#notes.of(vm) ?? (record && standbyOf(record)) ?? this.#ports.wishOf(grant)
-      if (isPaired !== undefined && !this.#notes.isWriting(vm)) this.#advance(grant)
+      // A restored folder and a restored log may both be older than the pair of a guest that still runs.
+      const isFenced = links.of(vm)?.isFenced === true
+      if ((isPaired !== undefined || isFenced) && !this.#notes.isWriting(vm)) this.#advance(grant)
     }
     for (const vm of this.#vms.keys()) if (!grants.has(vm)) this.#vms.delete(vm)
     for (const vm of this.#marks.keys()) if (!grants.has(vm)) this.#marks.delete(vm)

@@ -17,7 +17,7 @@ import type { SiteState, SiteVm } from '../state/site.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { type Conditions, SOON, whyNotArmed } from './arming.ts'
 import { CatchUp } from './catch-up.ts'
-import type { Sight } from './host-rules.ts'
+import { IN_DOUBT, isInDoubt, type Sight } from './host-rules.ts'
 import type { Leases } from './leases.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { StandbyChoice } from './standby-choice.ts'
@@ -93,6 +93,8 @@ export class PairedVm {
       isSettled: catchUp.isSettled,
       isFenced: held?.isFenced === true,
       isWaived: held?.isWaived === true,
+      isInDoubt: isInDoubt({ incarnation, link, note }, site.state, self),
+      lacksDisks: this.#ports.lacksDisks?.(vm) === true,
     }
     return this.sight
   }
@@ -119,6 +121,7 @@ export class PairedVm {
 
   #state(): CopyMark | undefined {
     const { sight } = this
+    if (sight?.isInDoubt === true) return { state: 'disarming', at: '', why: IN_DOUBT }
     if (sight === undefined || (sight.whyAlone === NOT_WANTED && sight.note?.lease === undefined))
       return undefined
     const { agreed, link, note, standby = note?.lease?.standby } = sight

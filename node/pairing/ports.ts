@@ -41,6 +41,8 @@ export type HostPorts = Shared & {
   readonly links: Links
   readonly rpc: Pick<Rpc, 'call'>
   grants(): Grant[]
+  /** Whether the VM's disks are missing here. Absent where they cannot be. */
+  lacksDisks?(vm: VmId): boolean
   /** Undefined for a VM that is to have no synchronous copy. */
   wishOf(grant: Grant): Wish | undefined
   /** Why the guest is not to be paired, although it exists: it is held for a move, or about to end. */

@@ -213,6 +213,12 @@ export class Guests {
           ],
         }
       }),
+      // Only the disks know which images they are based on.
+      ...this.vms
+        .grants()
+        .flatMap(({ name, vm }): Reference[] =>
+          this.vms.lacksDisks(vm) ? [{ kind: 'vm', name, images: undefined }] : [],
+        ),
       ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
       ...this.pairs.copies.all().map(({ neededImages, point }): Reference => {
         return { kind: 'point', name: point.name, images: [...imagesIn(point), ...neededImages] }
@@ -300,6 +306,7 @@ export class Guests {
       whileAlone: (...args) => this.pairs.host.whileAlone(...args),
       hasTakenCopy: (grant) => this.pairs.standby.hasTaken(grant),
       promoteCopy: (grant, done) => this.pairs.standby.promote(grant, done),
+      hasPoint: (vm) => this.points.holdings.of(vm).length > 0,
       keepSnapshot: (...args) => this.points.capturer.keep(...args),
       prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),

@@ -80,6 +80,7 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   const host = new PairHost({
     ...shared,
     isReady: () => vms.isStarted && !deps.isBlocked(),
+    lacksDisks: (vm) => vms.lacksDisks(vm),
     links,
     ...forHost(ports, deps),
   })
@@ -245,8 +246,14 @@ function forStandby(
           stored.ok ? readBytes(ports, variables, done) : done(stored),
         ),
       ),
+    // After a restore of the data folder, its guest may be the only trace of a take.
     highestEpoch: (vm) =>
-      [agreement.site.state.vms[vm]?.epoch, vms.grantOf(vm)?.epoch, vms.promiseOf(vm)?.epoch]
+      [
+        agreement.site.state.vms[vm]?.epoch,
+        vms.grantOf(vm)?.epoch,
+        vms.promiseOf(vm)?.epoch,
+        vms.machineOf(vm)?.epoch,
+      ]
         .filter((epoch) => epoch !== undefined)
         .toSorted(compareEpochs)
         .at(-1),

@@ -99,6 +99,24 @@ const isPaused = ({ copy, health, job, state, wanted }: VmView): boolean =>
 const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
+/** The way out for a VM whose disks do not come back: the newest state that is known of it. */
+function withoutDisks(vm: VmView): { words: string[]; does: string } {
+  if (vm.copy?.at)
+    return {
+      words: ['failover', placeOf(vm), '--force'],
+      does: 'run it from its copy, if the disks are lost',
+    }
+  if (vm.lacksDisks?.hasPoint || vm.safeAt)
+    return {
+      words: ['restore', placeOf(vm), '--at', '1s'],
+      does: 'go back to its newest point, if the disks are lost',
+    }
+  return {
+    words: ['delete', placeOf(vm), '--force'],
+    does: 'give it up, if the disks are lost and it has no backup',
+  }
+}
+
 const unprotected =
   (kind: 'late' | 'paused') =>
   ({ vms }: Known): VmView[] =>
@@ -430,15 +448,26 @@ const rows = {
     of: copyFault('disarming'),
     title: vmsThat('waits for a majority', 'wait for a majority'),
     text: ([{ copy, name }]) =>
-      `${name} is armed, and its host reaches neither ${copy?.at} nor a majority of its site. Its guest stays frozen or off, because ${copy?.at} may have taken it over. It goes on by itself once they answer.`,
+      copy?.at === ''
+        ? `${name} stays frozen or off, because ${copy.why}.`
+        : `${name} is armed, and its host reaches neither ${copy?.at} nor a majority of its site. Its guest stays frozen or off, because ${copy?.at} may have taken it over. It goes on by itself once they answer.`,
     since: copySince,
     on: ([{ host, site }]) => ({ site, name: host }),
     next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
-    does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at} is off`,
+    does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at || 'its standby'} is off`,
+  }),
+  'missing-disks': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.lacksDisks !== undefined && !isLost(vm)),
+    title: vmsThat('lacks its disks', 'lack their disks'),
+    text: ([vm]) =>
+      `${vm.site}/${vm.host} does not find the disks of ${vm.name}, and makes no new ones. If they are on a disk that is not mounted, mount it and restart that peer. From a backup, godwit backup restore brings them back.`,
+    next: ([vm]) => ['godwit', 'vm', ...withoutDisks(vm).words],
+    does: ([vm]) => withoutDisks(vm).does,
   }),
   'failed-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter((vm) => hasFailed(vm) && !isLost(vm)),
+    of: ({ vms }) => vms.filter((vm) => hasFailed(vm) && !vm.lacksDisks && !isLost(vm)),
     title: vmsThat('does not run', 'do not run'),
     text: (vms, known) =>
       vms.length === 1

@@ -9,14 +9,14 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
-import { type DiskMatch, grownTo } from '../vm/disk-state.ts'
+import { type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
-import type { LocalVm } from './local-vm.ts'
+import { type LocalVm, named } from './local-vm.ts'
 import type { Operation } from './plan.ts'
 import { changeDisks, type DiskChangePorts, renewDisks } from './disk-changes.ts'
 import { inOrder } from '../base/tasks.ts'
@@ -239,6 +239,8 @@ function prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPort
 /** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
 export function makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch, done: Done<void>): void {
   if (match === 'current') return done(ok(undefined))
+  if (match === 'lost')
+    return done(failed({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST }))
   const prepare: Done<void> = (outcome) => (outcome.ok ? ACTIONS.prepare(local, ports, done) : done(outcome))
   fetchImages(local, ports, (outcome) => {
     if (!outcome.ok || (match !== 'stale' && match !== 'replaced')) return prepare(outcome)

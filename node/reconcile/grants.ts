@@ -22,13 +22,15 @@ import {
 } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { Events } from '../events/event-log.ts'
+import { areDisksOf } from '../vm/disk-state.ts'
 import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 
 /** Loads what was on disk when the store was opened. */
 export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   for (const [, value] of store.recovered(key('grant'))) {
     const grant = grantRecord.decode(value)
-    Object.assign(local(grant.vm), { grant, ...keptIn(grant) })
+    const made = grant.made ?? grant.began !== undefined
+    Object.assign(local(grant.vm), { grant: { ...grant, made }, ...keptIn(grant) })
   }
   for (const [, value] of store.recovered(key('promise'))) {
     const promise = holderPromise.decode(value)
@@ -50,6 +52,8 @@ type Ports = {
   /** Synced, and with a deadline. `done` is not called once the peer has stopped. */
   write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
+  /** Whether the disks that a grant names are on this host. */
+  hasDisks(grant: Grant): boolean
   /** A grant was written, or could not be; or a promise was deleted. */
   written(local: LocalVm, outcome: Outcome<void>): void
 }
@@ -75,7 +79,8 @@ export class Grants {
   save(local: LocalVm, terms: Grant, saved?: () => void): void {
     const { vm } = local
     const rest = local.grant === undefined ? local.arrival?.rest : undefined
-    const grant = isOfNewEpoch(local, terms) ? { ...terms, ...(rest && { rest }) } : keeping(local, terms)
+    const kept = isOfNewEpoch(local, terms) ? { ...terms, ...(rest && { rest }) } : keeping(local, terms)
+    const grant = { ...kept, made: hadDisks(local, terms) || this.#ports.hasDisks(terms) }
     const ops: Op[] = [
       { kind: 'put', key: key('grant', vm), value: grantRecord.encode(grant) },
       { kind: 'del', key: key('arrival', vm) },
@@ -92,8 +97,18 @@ export class Grants {
     const { grant } = local
     if (grant === undefined) return
     const { began, boot, rest } = keeping(local, grant)
-    if (boot !== grant.boot || rest !== grant.rest || began?.atMs !== grant.began?.atMs)
+    if (
+      this.hasUnrecordedDisks(local) ||
+      boot !== grant.boot ||
+      rest !== grant.rest ||
+      began?.atMs !== grant.began?.atMs
+    )
       this.save(local, grant)
+  }
+
+  /** Whether disks were made that the grant does not record yet. No guest starts on them until it does. */
+  hasUnrecordedDisks({ grant }: LocalVm): boolean {
+    return grant !== undefined && grant.made !== true && this.#ports.hasDisks(grant)
   }
 
   #setGrant(local: LocalVm, grant: Grant): void {
@@ -203,3 +218,7 @@ export class Grants {
 
 const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
   held === undefined || compareEpochs(held.epoch, grant.epoch) !== 0
+
+/** A new epoch alone gives a VM no other disks. A restore or a move does. */
+const hadDisks = ({ grant: held }: LocalVm, next: Grant): boolean =>
+  held?.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)

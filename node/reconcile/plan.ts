@@ -5,7 +5,7 @@
  * Invariant: `start` and `wake` are returned only under a confirmed grant of this host that no promise and no higher epoch has ended.
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
-import type { DiskMatch } from '../vm/disk-state.ts'
+import { type DiskMatch, DISKS_LOST } from '../vm/disk-state.ts'
 
 /** What is wanted, and by what right this host may run the VM. */
 export type Wanted = {
@@ -127,6 +127,9 @@ const RULES: readonly Rule[] = [
     why: 'it is to stop at once',
   },
   { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
+
+  // New disks would lack all that the guest has written, and their backups would displace the good ones.
+  { when: (_, a) => a.disks === 'lost' && !isAlive(a), does: 'none', why: DISKS_LOST },
 
   { when: (_, a) => a.renewal === 'unfetched', does: 'fetch', why: 'it gets other system disks' },
   { when: (_, a) => a.renewal === 'ready' && isAlive(a), does: 'power-off', why: 'its fleet updates it' },

@@ -3,6 +3,7 @@ import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
+import { DISKS_LOST } from '../vm/disk-state.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
 import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } from './local-vm.ts'
@@ -39,6 +40,14 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
     return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
   const why = deps.blocked() ?? (sources.plan(local).why || pauseOf(local))
+  if (why === DISKS_LOST)
+    return {
+      state: local.grant?.wanted === 'running' ? 'failed' : state,
+      why,
+      epoch,
+      ...marks,
+      lacksDisks: { hasPoint: deps.hasPoint(vm) },
+    }
   return {
     state,
     why: local.failure === undefined ? why : reasonOf(local.failure),

@@ -23,7 +23,7 @@ import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
-import { compareDisks, type DiskMatch } from '../vm/disk-state.ts'
+import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks } from './actions.ts'
 import { Grants, recover } from './grants.ts'
@@ -97,6 +97,7 @@ export class Vms {
       write: (vm, ops, done) =>
         steps.run<void>(vm, 'grants.write', (own) => ports.store.write(ops, true, own), tasks.guard(done)),
       events: ports.events,
+      hasDisks: (grant) => this.#hasDisks(grant),
       written: (local, outcome) => {
         // Its cards follow the grant, also where no operation does.
         if (local.grant?.addresses !== undefined) deps.changed()
@@ -263,6 +264,12 @@ export class Vms {
     return local?.machine !== undefined || local?.operation === 'start'
   }
 
+  /** Whether this host has had the disks of the VM's grant, and does not find them. */
+  lacksDisks(vm: VmId): boolean {
+    const local = this.#vms.get(vm)
+    return local !== undefined && this.#compareDisks(local) === 'lost'
+  }
+
   /** Whether the VM has the disks of its grant, and its guest runs under that grant if it is wanted. */
   isAsGranted(vm: VmId): boolean {
     const local = this.#vms.get(vm)
@@ -425,8 +432,18 @@ export class Vms {
     return compareEpochs(grant.epoch, record.epoch) < 0
   }
 
-  /** Disks are stale after a restore of the host from a backup. An unproven record may itself be older than the disks. */
+  #hasDisks(grant: Grant): boolean {
+    const [{ disks }, { vm }] = [this.#ports, grant]
+    return disks.has(vm) && areDisksOf(grant, disks.madeFrom(vm) ?? [], disks.originOf(vm))
+  }
+
   #compareDisks(local: LocalVm): DiskMatch {
+    const [{ grant }, match] = [local, this.#compareFound(local)]
+    return grant?.made !== true || match === 'current' || match === 'incomplete' ? match : 'lost'
+  }
+
+  /** Disks are stale after a restore of the host from a backup. An unproven record may itself be older than the disks. */
+  #compareFound(local: LocalVm): DiskMatch {
     const { vm, grant } = local
     const madeFrom = this.#ports.disks.madeFrom(vm)
     if (madeFrom === undefined) return 'missing'
@@ -477,6 +494,7 @@ export class Vms {
     local.waitingSinceMs = waitingSince(local, this.#deps, nowMs)
     const { kind, why } = this.#plan(local)
     if (kind === 'none' || nowMs < local.retryAtMs) return
+    if (kind === 'start' && this.#grants.hasUnrecordedDisks(local)) return this.#grants.update(local)
     local.operation = kind
     const origin = local.grant?.origin?.id
     if (kind !== 'fetch')

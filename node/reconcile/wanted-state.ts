@@ -54,6 +54,8 @@ export type Dependencies = {
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
   /** How well the VM's recovery points protect it, for its view. */
   protectionOf(vm: VmId): VmMarks
+  /** Whether this host holds a recovery point of the VM. */
+  hasPoint(vm: VmId): boolean
   /** Why no guest may start: it would write without its synchronous copy (node/pairing/). */
   whyPaired(grant: Grant): string | undefined
   /** For work that needs the guest without that copy. @returns What to call in place of `done`; undefined after `done` has got BUSY. */

@@ -214,6 +214,10 @@ export const vmView = z.object({
   ]),
   why: z.string().describe('why it is not in the wanted state'),
   slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
+  lacksDisks: z
+    .object({ hasPoint: z.boolean() })
+    .optional()
+    .describe('its host does not find the disks that it had; hasPoint: the host holds a recovery point'),
   deviceFault: z
     .object({ device: z.string(), why: z.string() })
     .optional()

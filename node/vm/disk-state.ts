@@ -1,6 +1,7 @@
 /** The disks of a VM on a host, compared with a disk state (protocols/disk-state.ts). */
 import { type DiskState, hasImages } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
+import type { Grant } from '../../storage/records.ts'
 import type { VmSpec } from './spec.ts'
 import { diskIn, isGap, MIB } from './disk-slots.ts'
 
@@ -9,8 +10,9 @@ import { diskIn, isGap, MIB } from './disk-slots.ts'
  *   incomplete   each of its disks is as the state has it, and the state has more. They stay, and the others are added
  *   stale        a disk was made from another image, or the state lacks it. All disks are of one moment, so none of them stays
  *   replaced     a restore has given the VM other disks, perhaps from the same images
+ *   lost         the host has had the disks, and has none now, or others. They may be on a disk that is not mounted
  */
-export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced'
+export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced' | 'lost'
 
 /** @param madeFrom The image that each disk on the host was made from. */
 export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: DiskState): DiskMatch {
@@ -18,6 +20,15 @@ export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: Di
   if (madeFrom.length > state.length || !hasImages(state.slice(0, madeFrom.length), madeFrom)) return 'stale'
   return madeFrom.length < state.length ? 'incomplete' : 'current'
 }
+
+/** Whether disks that were made from these images, and for that restore, are those of a grant. */
+export const areDisksOf = (
+  { disks, origin }: Pick<Grant, 'disks' | 'origin'>,
+  madeFrom: readonly ImageId[],
+  madeFor: string | undefined,
+): boolean => (origin === undefined || origin.id === madeFor) && compareDisks(madeFrom, disks) !== 'stale'
+
+export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
 
 /** The disks that a host has to add to those that it has. */
 export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): DiskState =>

@@ -24,6 +24,7 @@ export type VmMarks = {
   readonly takeover?: TakeoverMark | undefined
   readonly copy?: CopyMark | undefined
   readonly health?: HealthMark | undefined
+  readonly lacksDisks?: { readonly hasPoint: boolean } | undefined
   readonly slow?: boolean | undefined
   readonly deviceFault?: { readonly device: string; readonly why: string } | undefined
   readonly asRoot?: boolean | undefined
@@ -39,6 +40,7 @@ export function marksOf(vm: VmMarks | undefined) {
     vm ?? {}
   return {
     ...(slow && { slow }),
+    ...(vm?.lacksDisks && { lacksDisks: vm.lacksDisks }),
     ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),

@@ -212,7 +212,12 @@ export class VolumeKeeper {
       this.#release(holder, record, (isGap(disks[slot]) ? unmade : disks[slot]) ?? GAP, then)
     }
     // A VM that was never started can be deleted without the images of its other disks.
-    if (!drivers.disks.has(vm.id) && vm.origin === undefined && !this.#ports.hasTakenCopy(vm.id))
+    if (
+      !drivers.disks.has(vm.id) &&
+      !vms.lacksDisks(vm.id) &&
+      vm.origin === undefined &&
+      !this.#ports.hasTakenCopy(vm.id)
+    )
       return release(
         recordNamed(agreement.site.state, record.name) && vm.disks[slot]?.image === source?.image
           ? []

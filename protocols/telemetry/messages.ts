@@ -150,6 +150,8 @@ const vmState = known('unknown', ...VM_STATES)
 const vmMarks = {
   /** A step of its host takes much longer than it should. */
   slow: optional(boolean),
+  /** Its host does not find the disks that it had. `hasPoint`: the host holds a recovery point. */
+  lacksDisks: optional(record({ hasPoint: boolean })),
   /** Its QEMU runs as root. */
   asRoot: optional(boolean),
   /** Its guest runs without this device. */

@@ -159,6 +159,7 @@ export const restoreFolder: Fault = (machine) => {
     machine.records = backup
     machine.incarnation++
     machine.isReplaced = true
+    machine.isUnconfirmed = true
     machine.start()
   }
 }

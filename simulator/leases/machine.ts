@@ -40,6 +40,8 @@ export class Machine {
   incarnation = 0
   /** After `peer replace`, until the peer has caught up with a leader. */
   isReplaced = false
+  /** Its grant came with a replaced folder, and no log has proved it yet. */
+  isUnconfirmed = false
   /** The index that it had then. It acts on no older state of the log (node/data-folder/unconfirmed-grants.ts). */
   floor = 0
   grant: Grant | undefined

@@ -1,5 +1,5 @@
 /** What node/reconcile/ does for the VM of the model: grants, their presentation after a recovery, disks and the guest. */
-import { generationOf, isUnheard } from '../../node/state/recovery.ts'
+import { generationOf, isUnheard, silentIn } from '../../node/state/recovery.ts'
 import { newGrant } from '../../node/vm/record.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure } from '../../protocols/errors.ts'
@@ -37,6 +37,8 @@ export class Reconciler {
     const { isReady, record } = this.#peer
     if (!isReady || this.isWriting || this.#isBusy) return
     this.#present()
+    // As node/data-folder/grant-proof.ts.
+    machine.isUnconfirmed &&= silentIn(this.#peer.view.state).some((host) => host !== machine.id)
     const isNewer = isAfter(record.epoch, grant?.epoch) && isAfter(record.epoch, promised)
     if (driver.guest !== undefined && isNewer) driver.end()
     if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
@@ -46,6 +48,7 @@ export class Reconciler {
     const isRestoring = grant.origin?.isCopy !== true && driver.disk?.origin !== grant.origin?.id
     if (grant.origin && !isRestoring && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
       return this.#write(newGrant(VM.id, record), promised)
+    if (machine.isUnconfirmed) return
     if (driver.guest === undefined && this.#peer.host.whyNoStart(grant) === undefined) this.#start(grant)
   }
 

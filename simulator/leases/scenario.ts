@@ -36,13 +36,12 @@ export const leases: Scenario = {
     const dice = world.random('faults')
     const site = new Site(world, dice.chance(0.7) ? 2 : 3, moment)
     const { logs, machines, truth } = site
-    // A folder and a log that both go back can lose every record of a lease.
-    const loss = dice.pick(['recovered', 'recovered', 'folder restored', 'none'])
+    const losses = dice.pick([[recover], [recover, restoreFolder], [restoreFolder], []])
     const kinds = [
       ...dice.shuffle(Object.entries(FAULTS)).slice(0, 1 + dice.below(5)),
       dice.pick(Object.entries(FAULTS).filter(([name]) => LOSSES.includes(name))),
       ...Object.entries(OPERATORS).filter(
-        ([name, fault]) => name === loss || (fault === force && dice.chance(0.3)),
+        ([, fault]) => losses.includes(fault) || (fault === force && dice.chance(0.3)),
       ),
     ]
     const strike = (): void => {
@@ -68,7 +67,7 @@ export const leases: Scenario = {
       }
       world.after(dice() * 3_000, strike)
       // Single faults seldom come in this order.
-      if (loss === 'recovered' && world.random('standby').chance(0.2)) recoverStandby(site)
+      if (losses.includes(recover) && world.random('standby').chance(0.2)) recoverStandby(site)
     })
     const look = (): void => {
       for (const machine of machines) machine.start()

@@ -5,7 +5,6 @@
  */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
-import { isRival } from '../../node/state/generations.ts'
 import { siteGroupOf } from '../../node/state/genesis.ts'
 import { isArmed } from '../../node/state/pairs.ts'
 import { silentIn } from '../../node/state/recovery.ts'
@@ -23,14 +22,13 @@ const SITE = 'harbour'
 const CHUNK_BYTES = 4_096
 /** By name, with the VMs that each depends on. */
 const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
-/** In virtual ms. A seed ends as soon as all is well after `calm`. `rivals` is between two looks, which start every peer. */
+/** In virtual ms. A seed ends as soon as all is well after `calm`. */
 const AT = {
   images: 3_000,
   vms: 5_000,
   faults: 14_000,
   lastFault: 55_000,
   calm: 76_000,
-  rivals: 120_250,
   end: 400_000,
 }
 const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
@@ -146,6 +144,18 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
       })
     }
   },
+  'folder and log restored'(host, desk) {
+    const [backup, heal] = [host.backup(), unplug(host, desk)]
+    return () => {
+      const saved = desk.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
+      desk.cluster.world.after(desk.dice.pick(LASTS_MS), heal)
+      if (!host.running || host.pairing.isAsleep || saved.length === 0) return
+      byHand(host, (up) => {
+        host.restore(backup)
+        host.replace(() => host.restoreGroup(desk.dice.pick(saved), up))
+      })
+    }
+  },
   'recovered on both sides'(host, desk) {
     const { cluster, dice } = desk
     const rival = dice.pick(cluster.hosts.filter((each) => each !== host))
@@ -204,7 +214,6 @@ export const failover: Scenario = {
       })
       if (dice.chance(0.7)) world.after(dice.below(AT.lastFault - AT.faults), () => strike(INTERVENTIONS))
     })
-    world.after(AT.rivals, () => recoverRival(cluster))
     return checks(desk)
   },
 }
@@ -286,15 +295,6 @@ function create(desk: Desk, [name, ...rest]: readonly string[]): void {
 
 const recover = (host: SimHost): void =>
   byHand(host, (up) => host.recover(siteGroupOf({ siteName: SITE }), up))
-
-/** Two rivals can each give way to the other, which leaves no leader. `status` then names this command. */
-function recoverRival(cluster: Cluster): void {
-  const rival = cluster.hosts.find(({ identity, node }) => {
-    const { mesh, site } = node?.context.agreement ?? {}
-    return isRival(mesh?.state.generations?.[identity?.site ?? ''], site?.generation ?? 0)
-  })
-  if (rival !== undefined && cluster.leader('site') === undefined) recover(rival)
-}
 
 function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void {
   const { node, peer } = dice.pick(hosts)

@@ -18,7 +18,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, uniqueNameOf } from '../lookup.ts'
 import { caughtUp } from '../raft-handlers.ts'
-import { isHostLost } from '../vms/list.ts'
+import { isHostLost, isLostAtHost } from '../vms/list.ts'
 
 /** What a peer of the VM's site has answered. */
 export type Home = Answer<'failover.check'> & { readonly peer: PeerId }
@@ -36,7 +36,7 @@ export const FAILOVER_SITE = {
       const known = vm && {
         name: vm.name,
         host: vm.host,
-        isHostLost: isHostLost(context, vm.host),
+        isHostLost: isLostAtHost(context, vm),
         start: vm.wanted === 'running',
         dependsOn: [...specOf(vm).dependsOn],
         silentMs: silentMsOf(context, vm.host),

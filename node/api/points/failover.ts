@@ -22,7 +22,7 @@ import type { Context, Handlers } from '../context.ts'
 import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
-import { isHostLost } from '../vms/list.ts'
+import { isLostAtHost } from '../vms/list.ts'
 import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { choose, findPoints } from './catalog.ts'
 import { createFrom, whyNotNamed } from './copy.ts'
@@ -129,7 +129,7 @@ function lostVm(context: Context, job: PointJob, point: Point): Outcome<SiteVm> 
       wanted: 'taken over',
     })
   // It may have come back during the download, or another failover was faster.
-  if (!isHostLost(context, vm.host)) return failed(hostAnswers(context, vm.name, vm.host))
+  if (!isLostAtHost(context, vm)) return failed(hostAnswers(context, vm.name, vm.host))
   const refused = whyUnsupported(point)
   return refused === undefined ? ok(vm) : failed(refused)
 }

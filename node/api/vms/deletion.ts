@@ -24,7 +24,12 @@ function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void 
   const { id, name, host } = vm
   // A reachable host deletes the VM itself, and then nothing of it is left.
   const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
-  const force = call.params.force && (isHostLost(context, host) || isRuntimeLost)
+  const lacksVolumes = volumesOf(vm).length > 0 && showVm(context, vm).lacksDisks !== undefined
+  const force = call.params.force && (isHostLost(context, host) || isRuntimeLost || lacksVolumes)
+  if (lacksVolumes && !force) {
+    const why = `the disks of ${name} are missing on its host, so its volumes cannot be stored`
+    return call.done(failed({ code: 'USAGE', why, next: 'restore it first, or add --force to give them up' }))
+  }
   const refused = force ? undefined : whyStranded(context, vm)
   if (refused !== undefined) return call.done(failed(refused))
   context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {

@@ -231,3 +231,8 @@ function vmsElsewhere(context: Context): VmView[] {
 
 /** What a digest does not say of a VM. */
 const UNREPORTED = { why: '', labels: {}, job: '', cpuSeconds: null, memoryBytes: null }
+
+/** Whether the VM's host is lost, or has lost the disks of which a standby has a copy. */
+export const isLostAtHost = (context: Context, vm: SiteVm): boolean =>
+  isHostLost(context, vm.host) ||
+  (vm.pair?.standby !== undefined && showVm(context, vm).lacksDisks !== undefined)

@@ -107,8 +107,7 @@ function wish(
   vms.wish(grant, { wanted, kill, atMs }, done)
 }
 
-const waits = (context: Context, { id, name }: SiteVm): Failure => ({
-  code: 'VM_WAITS',
-  vm: name,
-  standby: uniqueNameOf(context, context.pairs.host.leasedFrom(id) ?? ''),
-})
+function waits(context: Context, { id, name }: SiteVm): Failure {
+  const standby = context.pairs.host.leasedFrom(id)
+  return { code: 'VM_WAITS', vm: name, standby: standby ? uniqueNameOf(context, standby) : 'its standby' }
+}

@@ -31,7 +31,7 @@ import { BaseFiles } from './base-files.ts'
 import { CaptureTurns, type Turn } from './capture-turns.ts'
 import { captureDisks } from './disk-captures.ts'
 import { wrongState } from '../common/failures.ts'
-import { putVariables, variablesIn } from './firmware-files.ts'
+import { checkTpm, putVariables, variablesIn } from './firmware-files.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { allocatedBytes, manifestOf, readJson } from '../common/host-files.ts'
 import type { DiskFile } from './machine.ts'
@@ -181,7 +181,13 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
         captures.run(vm, moment, (turn) => files.capture(vm, turn)),
         done,
       ),
-    variables: (vm, done) => answer(variablesIn(join(options.folder, 'vms', vm)), done),
+    variables(vm, done) {
+      const folder = join(options.folder, 'vms', vm)
+      answer(
+        checkTpm(folder).then(() => variablesIn(folder)),
+        done,
+      )
+    },
     archive: (vm, label, details, done) => change(done, () => files.archive(vm, label, details)),
     usedBytes: (vm, slot, done) =>
       answer(

@@ -5,15 +5,33 @@
  */
 import { constants } from 'node:fs'
 import { mkdir, open, rename } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
 import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
-import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { exists, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import { packState, unpackState } from '../../vm/firmware-state.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 
 export const TPM_FOLDER = 'tpm'
 /** Named by swtpm. */
 const TPM_FILE = 'tpm2-00.permall'
+/** An empty file that says that the TPM has had a state. */
+const TPM_MARK = 'tpm.made'
+
+/** Called after each start: swtpm has made its state by then. @param own The folder of swtpm. */
+export async function markTpm(own: string): Promise<void> {
+  const mark = join(dirname(own), TPM_MARK)
+  if ((await exists(join(own, TPM_FILE))) && !(await exists(mark)))
+    await writeWhole(mark, () => Promise.resolve())
+}
+
+/** @throws GodwitError DATA_CORRUPT if the state is gone. A new TPM would lack the keys of the guest's disks. */
+export async function checkTpm(folder: string): Promise<void> {
+  const mark = join(folder, TPM_MARK)
+  if (!(await exists(mark)) || (await exists(join(folder, TPM_FOLDER, TPM_FILE)))) return
+  const why = `its state is missing. Restore the VM, or for an empty TPM delete ${mark}`
+  throw new GodwitError({ code: 'DATA_CORRUPT', what: 'the TPM', why })
+}
 
 export const variablesIn = async (folder: string): Promise<Uint8Array | undefined> =>
   packState({
@@ -32,6 +50,7 @@ export async function putVariables(folder: string, packed: Uint8Array | undefine
   await writeWhole(join(folder, TPM_FILE), (file) => file.writeFile(tpm), 0o600)
   await rename(join(folder, TPM_FILE), join(own, TPM_FILE))
   await syncFolder(own)
+  await markTpm(own)
 }
 
 /** The part that firmware uses: the flash of an arm64 guest has 64 MiB. */

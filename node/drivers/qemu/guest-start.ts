@@ -35,6 +35,7 @@ import {
   writeRecord,
   type MachineFolder,
 } from '../common/machine-folder.ts'
+import { markTpm } from './firmware-files.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from '../../base/processes.ts'
 import { explained } from './start-messages.ts'
@@ -111,8 +112,12 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
     const [program = qemu, ...args] = [...command, ...waits]
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
     const guest = new Guest({ folder, record, processes, onChange })
-    if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)]))
-      return await guest.link.find().then(() => guest)
+    if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
+      await guest.link.find()
+      // The guest runs, so a full disk must not fail its start.
+      if (paths.tpm !== undefined) await markTpm(paths.tpm).catch(() => {})
+      return guest
+    }
     guest.close()
     await guest.process.kill()
     throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`, explained)

@@ -9,7 +9,7 @@ import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
 import { qemuFailure } from '../common/failures.ts'
-import { readFlash, TPM_FOLDER } from './firmware-files.ts'
+import { checkTpm, readFlash, TPM_FOLDER } from './firmware-files.ts'
 import { missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
@@ -73,6 +73,7 @@ async function createFirmware(
 async function createTpm(home: string): Promise<string> {
   const [missing] = missingTools(TPM_TOOLS)
   if (missing !== undefined) throw toolMissing(missing.tool)
+  await checkTpm(home)
   const folder = join(home, TPM_FOLDER)
   await mkdir(folder, { recursive: true, mode: 0o700 })
   return folder

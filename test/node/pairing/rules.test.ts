@@ -112,3 +112,24 @@ test('a copy stays while its standby has a grant that the log has lost', (t) => 
     isNeedless({ ...sight, record: { ...record, pair }, hasGrant }, false)
   t.deepEqual([isDeleted(true), isDeleted(false)], [false, true])
 })
+
+for (const age of ['a note from before the lease', 'no note'])
+  test(`a host with a restored log and ${age} leaves the VM to the standby that has taken it`, (t) => {
+    const { host, run, site, standby } = armed()
+    site.wish = { ...AUTOMATIC, isAutomatic: false }
+    run(3_000)
+    const putBack = restoreFolder(host, site)
+    site.wish = AUTOMATIC
+    run(10_000)
+    const heal = unplug(host)
+    putBack?.()
+    host.kill()
+    if (age === 'no note') host.records.clear()
+    site.logs.recover(host, host.log.states[0] as SiteState)
+    host.start()
+    run(40_000)
+    t.deepEqual([host.driver.runs, standby.driver.runs], [false, true])
+    heal()
+    run(60_000)
+    t.is(whyUnwell(site), undefined)
+  })

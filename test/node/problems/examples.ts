@@ -65,6 +65,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   }),
   'silent-host': silentPeer(),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
+  'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(
     vmWith({ health: { state: 'given-up', why: 'command 1: exit status 1', restarts: 3 } }),

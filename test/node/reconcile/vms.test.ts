@@ -64,6 +64,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     prepareOrigin: () => {},
     keepSnapshot: () => {},
     isHandedOver: () => false,
+    hasPoint: () => false,
     protectionOf: () => ({}),
     whyPaired: () => undefined,
     whileAlone: (_vm, _why, done) => done,
