@@ -130,11 +130,19 @@ export class SimHost {
   readonly listeners: Listener[] = []
   /** The lines in which its peers have logged a bug. */
   readonly bugs: string[] = []
+  /** A bug ends the simulation although the peer survives it, unless a test turns this off and reads `bugs` itself. */
+  failsOnBug = true
   readonly log: Log = {
     ...silentLog,
     warn: (fields, text) => this.log.error(fields, text),
     error: (fields, text) => {
-      if (/\bbug\b/.test(text)) this.bugs.push(`${text} ${JSON.stringify(fields)}`)
+      if (!/\bbug\b/.test(text)) return
+      const line = `${text} ${JSON.stringify(fields)}`
+      this.bugs.push(line)
+      if (!this.failsOnBug) return
+      this.#world.after(0, () => {
+        throw new Error(line)
+      })
     },
   }
   readonly #places: SimPlaces
