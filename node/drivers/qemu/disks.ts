@@ -21,7 +21,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE, DISKS_MAX } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
-import { PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { exists, PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
@@ -268,6 +268,11 @@ class DiskFiles {
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
     await checkHeaders(folder, existing ?? [])
+    // A restore is the way out for a folder whose disks.json is lost. Its files may still be of use.
+    if (existing === undefined && extras.origin !== undefined && (await exists(folder))) {
+      this.#hasUnreadable = true
+      await rename(folder, join(this.#folders.kept, `${vm}.unread-${randomUUID()}`))
+    }
     const staged = existing === undefined ? this.staged.find(vm, sources) : undefined
     const added = existing === undefined ? [] : addedDisks(existing.map(madeFrom), sources)
     const disks = [...(existing ?? staged ?? sources), ...added]
