@@ -18,6 +18,7 @@ import type { Advice } from '../state/policies.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+import { machineOf } from '../vm/twins.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
 import type { Breach } from '../placement/breaches.ts'
 
@@ -115,6 +116,15 @@ function withoutDisks(vm: VmView): { words: string[]; does: string } {
     words: ['delete', placeOf(vm), '--force'],
     does: 'give it up, if the disks are lost and it has no backup',
   }
+}
+
+/** The older first. An id that tells no machine has no twin. */
+function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
+  const running = vms.filter((vm) => vm.state === 'running' && vm.hostState === 'alive')
+  return [...Map.groupBy(running, ({ id }) => machineOf(id) || id).values()].flatMap((twins) => {
+    const [older, newer] = twins.toSorted((a, b) => Date.parse(a.createdAt) - Date.parse(b.createdAt))
+    return older && newer ? [[older, newer] as const] : []
+  })
 }
 
 const unprotected =
@@ -548,6 +558,15 @@ const rows = {
     does: () => 'let it go on, once that is repaired',
   }),
 
+  'running-twins': row<readonly [VmView, VmView]>({
+    level: 'act',
+    of: runningTwins,
+    title: ([twins]) => `${placesOf(twins)} are one machine, and both run`,
+    text: ([[older, newer]]) =>
+      `${placeOf(newer)} was made by a failover or from a backup to replace ${placeOf(older)}. They have the same MAC addresses, and each has data that the other lacks.`,
+    next: ([[older]]) => ['godwit', 'vm', 'stop', placeOf(older)],
+    does: () => 'stop the older one, which keeps its disks; or stop the other',
+  }),
   'unsynced-copy': row<VmView>({
     level: 'act',
     of: copyFault('out-of-sync'),

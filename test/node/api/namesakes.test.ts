@@ -102,6 +102,13 @@ test.serial(
     t.deepEqual(running(), ['hill/till'])
     await run('backup restore /nas hill/till --force')
     t.deepEqual(running(), ['harbour/till', 'hill/till'])
+
+    stage.cluster.network.heal('hill')
+    const isReported = async () =>
+      (await stage.type({ peer: 'harbour-1' }, ['status'])).out.includes('godwit vm stop hill/till')
+    await stage.until('status names the twins', isReported)
+    await run('vm stop hill/till')
+    await stage.until('the problem ends', async () => !(await isReported()))
   }),
 )
 
@@ -168,5 +175,20 @@ longSerial(
     await run('vm delete harbour/till hill/till --yes')
     await stage.linger()
     t.deepEqual(await told('hill/till'), [false, true])
+  }),
+)
+
+longSerial(
+  'a VM with a volume and a network comes back among the VMs of one site',
+  withTills(async (t, { run, running, stage }) => {
+    await run('volume create hill/data --size 1MiB')
+    await run('vm create db --image guest --site hill --volume data --nic shop')
+    await run('vm backup hill/db --to /nas')
+    await run('vm delete hill/db harbour/till --yes')
+    await stage.linger()
+    await run('backup restore /nas --all --site hill')
+    t.deepEqual(running(), ['hill/db', 'hill/till'])
+    await run('backup restore /nas hill/db')
+    await run('backup restore /nas --all --site harbour --to hill', 2)
   }),
 )

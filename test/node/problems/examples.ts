@@ -80,6 +80,14 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'failed-router': peer({ routerFault: { network: 'shop', why: 'dnsmasq is not installed' } }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'running-twins': known(
+    {},
+    {
+      vms: known().vms.map((vm, at) =>
+        at < 2 ? { ...vm, id: `k3v9x2ab-01MCC5SBNWBBWSW86229KZ0ES${at}` } : vm,
+      ),
+    },
+  ),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
   'lost-volume': {
