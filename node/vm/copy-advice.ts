@@ -38,7 +38,7 @@ export const cannotStart = (why: string): string =>
 /** Advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's host reports. */
 export function adviceFor({ at, why }: CopyMark): string {
   if (why.includes(CANNOT_START))
-    return `It is armed once ${at} has what it needs, or with another standby: godwit vm protect --replica.`
+    return `It is armed once ${at} has what it needs, or once its rule names a standby that has.`
   if (/no witness|no majority/.test(why)) return ADD_WITNESS
   if (why.includes('no room')) return `Free memory on ${at}, or add a host.`
   if (why.includes('full disk')) return `Free disk space on ${at}.`
