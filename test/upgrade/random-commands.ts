@@ -11,6 +11,8 @@ const SPECS = [
   { cpus: 3 },
   { memoryMiB: 700 },
   { disks: [{ sizeMiB: 900 }] },
+  { disks: [{}, { sizeMiB: 1, volume: 'a' }] },
+  { removedDisks: [{ slot: 1, sizeMiB: 1, volume: 'a' }] },
   { labels: { r: '1' } },
   { dependsOn: ['a'] },
   { cloudInit: { userData: 'x' } },
@@ -30,7 +32,7 @@ const VALUES: Readonly<Record<string, readonly unknown[]>> = {
   'repeats cancelling': [...ULIDS, undefined, undefined],
   'name peerName becomes why': NAMES,
   siteName: ['x', 'y'],
-  'peer host source issuer by operator member': PEERS,
+  'peer host source issuer by operator member standby': PEERS,
   'site to from newSite': ['harbour1', 'hill1111'],
   'epoch home': EPOCHS,
   spec: SPECS.map((more) => JSON.stringify({ cpus: 1, memoryMiB: 100, disks: [{}], labels: {}, ...more })),
@@ -51,6 +53,10 @@ const VALUES: Readonly<Record<string, readonly unknown[]>> = {
   'peers addresses': PEERS.map((peer) => [peer]),
   expiresMs: [0, 2_000, 2_000],
   nowMs: [1_000, 1_000, 3_000, 1e9],
+  origin: [undefined, ...ULIDS.map((id) => ({ id, lineage: [] }))],
+  n: [1, 2],
+  state: ['behind', 'armed'],
+  reserves: [true, false],
   orphans: [0, 1],
   before: [[0], [GENERATION]],
 }
@@ -64,6 +70,8 @@ export function randomCommand(kind: string, dice: Random): { kind: string } {
     ...Object.fromEntries(fields),
     ...(kind === 'host-commit' && { id: dice.pick(PEERS) }),
     ...(kind === 'token-create' && { operator: dice.chance(0.3), siteName: '' }),
+    // The addresses of a VM are not those of a peer.
+    ...(!['admit', 'found', 'peer-update'].includes(kind) && { addresses: undefined }),
     kind,
   }
 }

@@ -37,8 +37,8 @@ const { scenarioNamed } = await load<{ scenarioNamed: typeof ScenarioNamed }>('s
 
 /** Copies, because `watch` replaces the `apply` of the originals. */
 const machines: Machines = { MESH: { ...MESH }, SITE: { ...SITE } }
-/** How many of the seeds each scenario gets. */
-const SHARES = { operators: 1, mesh: 0.05, 'role/recover-from-minority': 0.1, restore: 0.05 }
+/** How many of the seeds each scenario gets. They are few, because `npm test` applies every entry. */
+const SHARES = { operators: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
 /** What a host may commit in place of its capacity; each makes one check of capacity refuse. */
 const SMALL_HOSTS = [
   { memoryMiB: 600 },
@@ -52,6 +52,8 @@ const SMALL_HOSTS = [
 /** For the kinds of commands; those that the commit lacks are left out. */
 const TODAY = { MESH: MESH_TODAY, SITE: SITE_TODAY }
 const RANDOM_ENTRIES = 50
+/** These give a VM other disks or another host. They are drawn more often, because most of them are refused. */
+const TRANSITIONS = ['vm-restore', 'vm-failover', 'pair-set', 'pair-take', 'vm-move', 'vm-take', 'vm-left']
 
 let from = ''
 let seen: Log[] = []
@@ -108,6 +110,7 @@ function varied(command: Command, dice: Random): Command {
 
 function isReadable({ group }: Log, command: Command, level: number): boolean {
   try {
+    machines[group].command.encode(command)
     machines[group].command.encode(command, level)
     return true
   } catch {
@@ -144,7 +147,9 @@ function random(group: keyof Machines, seed: number): Log[] {
     group === 'SITE'
       ? ['host-commit', 'host-commit', 'host-commit', 'vm-create']
       : ['admit', 'found', 'token-create', 'admit']
-  const kinds = Object.keys(TODAY[group].rows)
+  const kinds = Object.keys(TODAY[group].rows).concat(
+    group === 'SITE' ? [...TRANSITIONS, ...TRANSITIONS] : [],
+  )
   return [first, []].map((opening, half) => {
     if (half === 1 && seed % 2 === 0) Object.assign(state, { recovery: recovered(GENERATION, PEERS) })
     const log = {

@@ -31,7 +31,16 @@ test('the recorded entries hold every refusal of capacity, for every command tha
   for (const { command, answer } of files.flatMap(({ logs }) => logs.flatMap(({ entries }) => entries)))
     if (answer.includes('NO_HOST'))
       refusals.add(command.kind).add(/"say":"([\w-]+)"/.exec(answer)?.[1] ?? 'sentence')
-  const kinds = ['vm-create', 'vm-spec', 'vm-move', 'reserve']
+  const kinds = [
+    'vm-create',
+    'vm-spec',
+    'vm-move',
+    'reserve',
+    'vm-restore',
+    'vm-failover',
+    'pair-set',
+    'pair-take',
+  ]
   const reasons = [
     'no-capacity',
     'no-hypervisor',
