@@ -79,6 +79,7 @@ export const FLEETS = 30
 export const RUNTIMES = 31
 export const LAST_COPIES = 32
 export const CHECKED_CHANGES = 33
+export const TRANSITIONS = 34
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -296,6 +297,14 @@ export const FEATURES: readonly Feature[] = [
     gates: 'field `basis` of `vm-spec`, `site-protect` and `operator-set`',
     until:
       "of two changes at once of a site's protection or an operator's rights, or of a spec during an election, one can be lost",
+  },
+  {
+    level: TRANSITIONS,
+    name: 'one transition for disks and hosts',
+    gates:
+      'command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets; `vm-move` keeps a detached volume in its site',
+    until:
+      'a restore or a failover can pass for an update, undo a `vm set`, or leave a volume blank; a new leader begins the deadline of an update again',
   },
 ]
 

@@ -1,10 +1,14 @@
 /** What a site tells the mesh about each of its fleets. */
 import { name } from './ids.ts'
 import { FLEET_COUNT_MAX } from './limits.ts'
-import { clipped, integer, known, type Of, optional, record } from './shape.ts'
+import { clipped, integer, known, type Of, optional, record, text } from './shape.ts'
 
 /** 0: none. */
 export const revisionNumber = integer(0, 2 ** 32)
+
+/** What a fleet had made of a VM's disks at one moment. Its spec has the rest: images and hardware. */
+export const diskRevision = record({ number: revisionNumber, userDataDigest: text(64, 0) })
+export type DiskRevision = Of<typeof diskRevision>
 
 /** How far a site is with the revision that it is to run. */
 export const SITE_STATES = {

@@ -12,6 +12,7 @@ import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limi
 import { engine } from './move/messages.ts'
 import { boolean, integer, list, matching, type Of, oneOf, optional, record, since, text } from './shape.ts'
 import { issuedAddresses } from './networks.ts'
+import { diskRevision } from './fleets.ts'
 
 /** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
 const ATTACHMENTS = {
@@ -49,6 +50,8 @@ export const point = record({
   engine: optional(engine),
   /** For the recovery of a lost site, after which it is the same VM. */
   addresses: optional(issuedAddresses),
+  /** Only a VM of a fleet has one. */
+  revision: optional(diskRevision),
 })
 export type Point = Of<typeof point>
 /** `pair`: a synchronous copy was made from it. `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */

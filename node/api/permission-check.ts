@@ -21,6 +21,7 @@ import type { Group } from '../raft/group.ts'
 import type { Asked as Request } from './closed-guests.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
 import { fullName } from '../state/peer-names.ts'
+import { rowFor } from '../state/commands.ts'
 
 type Dependencies = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
@@ -122,9 +123,7 @@ export class Guard {
             state: group.state as SiteState,
           })
     const refused = refusal && this.#named(refusal)
-    const { by } = isMesh
-      ? MESH.rows[(command as MeshCommand).kind]
-      : SITE.rows[(command as SiteCommand).kind]
+    const { by } = isMesh ? MESH.rows[(command as MeshCommand).kind] : rowFor(SITE, command as SiteCommand)
     if (refused !== undefined || by.role === 'operator') {
       const { vm = '', peer = '', id = '' } = command as { vm?: string; peer?: PeerId; id?: string }
       const subject = vmName(vm) ?? (mesh.state.peers[peer]?.name || vm || peer || id)

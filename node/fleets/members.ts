@@ -4,7 +4,7 @@
  *   creating ─▶ checking ─▶ baking ─▶ done ── a new revision ─▶ checking
  *                  └──────────┴─ checks fail ─▶ returning ─▶ done, or stuck if they fail again
  */
-import type { DiskState } from '../../protocols/disk-state.ts'
+import { type DiskImage, type DiskState, hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { SYSTEM_IMAGES_KEPT } from '../../protocols/limits.ts'
 import { ok, type Outcome } from '../../protocols/outcome.ts'
@@ -13,7 +13,7 @@ import type { Edition, Head, Member, SiteFleet } from '../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import { changedKeys } from '../vm/changed-spec.ts'
 import { BASE_MODEL } from '../vm/cpu-levels.ts'
-import { diskIn, GAP, MIB, slotted } from '../vm/disk-slots.ts'
+import { diskIn, GAP, isGap, MIB, slotCount, slotted } from '../vm/disk-slots.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import { userDataIn } from '../vm/withheld-user-data.ts'
@@ -235,6 +235,25 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
       ...(isToRun(placed) && { wanted: 'running' }),
     },
   })
+}
+
+/** The disks as a revision ships them, by slot. */
+export const pristineDisks = (base: VmSpec): DiskImage[] =>
+  Array.from({ length: slotCount(slotted(base)) }, (_, slot) => {
+    const { sizeMiB = 0, source = GAP } = diskIn(base, slot) ?? {}
+    return { image: source.image, bytes: Math.max(source.bytes, sizeMiB * MIB) }
+  })
+
+/** The way back without its snapshot, which only an earlier host has. Undefined if it needs none. */
+export function returnedAfresh({ member, vm }: Placed, id: string): Entry | undefined {
+  const { renewal } = vm
+  if (renewal === undefined) return undefined
+  const pristine = pristineDisks(baseOf(member))
+  const disks = renewal.disks.map((disk) =>
+    isGap(pristine[disk.slot]) ? disk : { ...disk, ...pristine[disk.slot] },
+  )
+  if (hasImages(disks, imagesOf(renewal.disks))) return undefined
+  return { change: { ...unchanged(vm), renewal: { ...renewal, id, disks } } }
 }
 
 /** Stops a VM that the count does not need, or starts it again. One that an operator has stopped stays off. */

@@ -28,6 +28,7 @@ import {
   placedIn,
   relabelled,
   returned,
+  returnedAfresh,
   settled,
   spared,
   type Target,
@@ -36,6 +37,7 @@ import {
   updated,
 } from './members.ts'
 import { recordNamed } from '../state/volumes.ts'
+import { afterReplacement } from './replaced-disks.ts'
 
 /** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
 export type Trial = {
@@ -47,6 +49,8 @@ export type Trial = {
   /** The renewal that its host has carried out, and the disks of its snapshot. */
   readonly renewed?: string | undefined
   readonly saved?: DiskState | undefined
+  /** The renewal whose images its host has failed to download. */
+  readonly unfetched?: string | undefined
 }
 
 export type Facts = {
@@ -58,6 +62,8 @@ export type Facts = {
   /** A moment ago the mesh's leader had the target open for this site. */
   readonly isConfirmed: boolean
   readonly isPaused: boolean
+  /** The site's log can keep for how long checks have failed. */
+  readonly keepsTrials: boolean
   readonly loads: readonly number[]
   /** Without a host: one that may get a new VM. */
   hasImages(host: PeerId | undefined): boolean
@@ -82,6 +88,9 @@ type Scene = {
   readonly all: readonly Placed[]
   readonly facts: Facts
 }
+
+/** A new leader loses at most this much of a deadline. Each step is an entry, which also goes to the copies at other sites. */
+const trialStepMs = (deadlineMs: number): number => Math.max(5_000, deadlineMs / 60)
 
 const commit = (entry: Entry): Step => ({ kind: 'commit', entry })
 
@@ -130,6 +139,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   const { before, has, phase } = member
   if (phase === 'creating') return commit(created(placed))
   if (vm.move !== undefined) return undefined
+  if (member.replaced !== undefined) return commit(afterReplacement(scene.site, head, placed, facts.newId()))
   if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
   if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
     return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
@@ -139,13 +149,20 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
     (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
   )
     return undefined
-  const { failingMs = 0, passingMs, renewed, saved, why = '' } = facts.trialOf(member) ?? {}
+  const { failingMs = 0, passingMs, renewed, saved, unfetched, why = '' } = facts.trialOf(member) ?? {}
   if (saved !== undefined && before !== undefined && before.renewal === vm.renewal?.id)
     return commit({ member: { ...member, before: { ...before, disks: [...saved], renewal: '' } } })
   if (vm.renewal !== undefined && renewed === vm.renewal.id) {
     const { renewal: _, ...change } = unchanged(vm)
     return commit({ change })
   }
+  if (unfetched !== undefined && unfetched === vm.renewal?.id && phase !== 'checking') {
+    const afresh = returnedAfresh(placed, facts.newId())
+    if (afresh !== undefined) return commit(afresh)
+  }
+  const isUnrecorded = failingMs - (member.failingMs ?? 0) >= trialStepMs(has.deadlineMs)
+  if (facts.keepsTrials && isUnrecorded && failingMs < has.deadlineMs && phase !== 'stuck')
+    return commit({ member: { ...member, failingMs: Math.round(failingMs) } })
   if (passingMs !== undefined && (phase !== 'baking' || passingMs >= has.bakeMs))
     return commit({ member: { ...member, phase: phase === 'checking' ? 'baking' : 'done' } })
   if (passingMs !== undefined || failingMs < has.deadlineMs || phase === 'stuck' || head.isHeld)
@@ -170,6 +187,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   if (head.isHeld) return { state: 'held' }
   if (head.target?.isPruned === true) return pruning(scene, target)
   if (target === undefined) return { state: 'fetching' }
+  if (all.some(({ member }) => member.replaced !== undefined)) return { state: 'updating' }
   const counted = all.filter(({ member }) => member.index < target.count.max)
   const why = head.failed?.why ?? ''
   const isStuck = counted.some(

@@ -20,6 +20,8 @@ import type { SiteCommand } from '../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
 import { newGrant } from '../vm/record.ts'
 import { ulidOfVm } from '../../protocols/ids.ts'
+import { transition } from '../state/site-commands/transitions.ts'
+import { specOf, writeSpec } from '../vm/stored-spec.ts'
 
 export class Homes {
   readonly #deps: Dependencies
@@ -51,7 +53,14 @@ export class Homes {
     // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
-    this.#proposals.run(`left ${id}`, (done) => agreement.proposeSite(left, done))
+    // A move takes every volume along. A recovery takes those of its point, and none is known to have gone once the mesh has forgotten it.
+    const isMoved = move !== undefined && home.unsafe !== true
+    const spec = isMoved
+      ? undefined
+      : (agreement.mesh.state.moves[id]?.spec ?? writeSpec({ ...specOf(vm), disks: [], removedDisks: [] }))
+    this.#proposals.run(`left ${id}`, (done) =>
+      agreement.proposeSite(transition(agreement.site, left, { spec }), done),
+    )
     return true
   }
 
@@ -149,7 +158,7 @@ export class Homes {
     if (site.appliedIndex === 0) return
     const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
     this.#proposals.run(`adopt ${record.m}`, (done) =>
-      this.#deps.agreement.proposeSite({ kind: 'vm-adopt', ...record, ...renames }, done),
+      this.#deps.agreement.proposeSite(transition(site, { kind: 'vm-adopt', ...record, ...renames }), done),
     )
   }
 }

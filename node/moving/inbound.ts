@@ -25,6 +25,7 @@ import { whyCold } from './live-checks.ts'
 import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
 import { storeCopy } from './standby-chunks.ts'
+import { transition } from '../state/site-commands/transitions.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
@@ -289,7 +290,7 @@ export class Inbound {
         this.update()
       }
       if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take, ...asOffered }, settle)
-      else agreement.proposeSite({ kind: 'vm-take', ...take }, settle)
+      else agreement.proposeSite(transition(agreement.site, { kind: 'vm-take', ...take }), settle)
     })
   }
 

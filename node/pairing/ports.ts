@@ -20,7 +20,12 @@ type Shared = {
   readonly clock: Clock
   readonly store: NoteStore
   readonly events: Pick<Events, 'record'>
-  readonly site: { readonly state: SiteState; readonly appliedIndex: number; heardLeader(): PeerId }
+  readonly site: {
+    readonly state: SiteState
+    readonly appliedIndex: number
+    readonly level: number
+    heardLeader(): PeerId
+  }
   propose(command: SiteCommand, done: Done<unknown>): void
   /** Whether this host's guests and grants are known, and it may act on them. */
   isReady(): boolean

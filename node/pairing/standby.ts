@@ -6,7 +6,7 @@
  *
  * Invariant: the copy is closed before the take is proposed, so the earlier guest completes no write after it, whatever its clock says.
  */
-import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
+import { type DiskState, hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { DISARM_STOP_MS } from '../../protocols/limits.ts'
@@ -36,9 +36,13 @@ import {
   type Sight,
 } from './standby-rules.ts'
 import { brokenAtHost } from '../state/ties.ts'
+import { transition } from '../state/site-commands/transitions.ts'
+import { findTakenSpec } from './taken-spec.ts'
 
 /** Adds to the time of a failover. */
 const LOOK_MS = 250
+/** For the images of a change that waits. A standby has fetched them before, unless the change is only seconds old. */
+const OBTAIN_MS = 5_000
 
 export class Standby {
   readonly #ports: StandbyPorts
@@ -240,7 +244,24 @@ export class Standby {
     const steps: ((next: Done<unknown>) => void)[] = [
       (next) => this.#notes.write(vm, { ...note, bar }, next),
       (next) => copies.close(vm, next),
-      (next) => this.#ports.propose({ kind: 'pair-take', ...take }, next),
+      (next) => {
+        const read = { ...record }
+        findTakenSpec(
+          site.state,
+          { record: read, copy, force },
+          this.#obtain.bind(this, copy, host),
+          (spec) => {
+            const entry = transition(
+              site,
+              { kind: 'pair-take', ...take },
+              { read, spec, revision: copy.point.revision },
+            )
+            this.#ports.propose(entry, (outcome) => {
+              next(outcome)
+            })
+          },
+        )
+      },
     ]
     this.#bars.set(vm, bar)
     this.#work.run(vm, (end) =>
@@ -256,6 +277,23 @@ export class Standby {
           done(outcome.ok ? ok(undefined) : outcome)
         },
       ),
+    )
+  }
+
+  #obtain({ point }: Copy, from: string, images: DiskState, done: (areHere: boolean) => void): void {
+    let areHere: boolean | undefined
+    const download = this.#ports.fetch(
+      { ...point, disks: [...images] },
+      from,
+      (outcome) => (areHere = outcome.ok),
+    )
+    this.#tasks.until(
+      OBTAIN_MS,
+      () => areHere !== undefined,
+      () => {
+        download.release()
+        done(areHere === true)
+      },
     )
   }
 

@@ -32,6 +32,7 @@ import { readBytes, restoreUserData, storeBytes, type Stores } from './attachmen
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../vm/disk-slots.ts'
 import type { SnapshotTerms } from '../reconcile/wanted-state.ts'
+import type { DiskRevision } from '../../protocols/fleets.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
@@ -39,6 +40,8 @@ export type CapturerPorts = Stores & {
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
+  /** Undefined for a VM of no fleet. */
+  revisionOf(vm: VmId): DiskRevision | undefined
   /** Keeps an image until `release`. */
   use(image: string): { release(): void }
   readonly discard: (images: readonly string[]) => void
@@ -85,7 +88,7 @@ export class Capturer {
     const grant = vms.grantOf(vm)
     if (grant === undefined)
       return answer(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
-    const { epoch, name, spec } = grant
+    const { epoch, name } = grant
     if (this.#inProgress.has(vm))
       return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
     this.#inProgress.add(vm)
@@ -102,6 +105,10 @@ export class Capturer {
     this.#withRoom(name, end, (done) => {
       // Before the capture: all that the guest has written by this time is in the point.
       const atMs = Math.round(clock.wallMs())
+      const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
+      // The spec of an update is ahead of the disks until they are renewed.
+      const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
+      const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
       vms.capture(
         vm,
@@ -118,6 +125,7 @@ export class Capturer {
             spec,
             disks,
             ...order,
+            ...(revision && { revision }),
             ...partsOf(taken, spec, started),
           }
           drivers.disks.variables(vm, (read) =>
@@ -148,11 +156,12 @@ export class Capturer {
     if (earlier !== undefined) return done(ok(earlier))
     const atMs = Math.round(clock.wallMs())
     const snapshot = this.#freeName(vm, atMs)
+    const revision = this.#ports.revisionOf(vm)
     const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, ...terms, guest: 'off' } as const
     drivers.disks.variables(vm, (read) => {
       if (!read.ok) return done(read)
       this.#attach(
-        { ...named, vm, name, epoch, atMs, spec, disks },
+        { ...named, vm, name, epoch, atMs, spec, disks, ...(revision && { revision }) },
         read.value,
         { role: 'own', ...(keepMs && { keepMs }) },
         (made) => done(made.ok ? ok(snapshot) : made),

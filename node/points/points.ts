@@ -34,8 +34,9 @@ import type { Rpc } from '../rpc/rpc.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
 import { limitOf } from '../vm/runtime-limits.ts'
+import { revisionOfDisks } from '../fleets/replaced-disks.ts'
 
-type Ports = Omit<CapturerPorts, 'vms'> &
+type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
     readonly store: Store
@@ -70,7 +71,9 @@ export class Points {
     this.#tasks = new Tasks(ports.clock)
     this.backups = new BackupTurns(ports)
     this.holdings = new Holdings(ports)
-    this.capturer = new Capturer(ports, this.holdings)
+    const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
+      revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
+    this.capturer = new Capturer({ ...ports, revisionOf }, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
     const ruleOf = (grant: Grant): Protection => this.#pointRuleOf(grant)
     this.schedule = new Schedule({ ...ports, ruleOf }, this.holdings, this.capturer)

@@ -17,6 +17,7 @@ import { generationOf, isUnheard } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Vms } from './vms.ts'
 import { inOrder } from '../base/tasks.ts'
+import { transition } from '../state/site-commands/transitions.ts'
 
 /** What the mesh's group has to know, and a site's. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
@@ -31,7 +32,7 @@ export function presentToSite(
 ): void {
   const { vm, epoch, disks, deleting } = held
   const presented = { ...recordOf(held), vm, epoch, disks, deleting, host }
-  agreement.proposeSite({ kind: 'present-grant', generation, ...presented }, done)
+  agreement.proposeSite(transition(agreement.site, { kind: 'present-grant', generation, ...presented }), done)
 }
 
 type Dependencies = {

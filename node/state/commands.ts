@@ -34,6 +34,8 @@ type Row<State, F extends Fields, Answer> = {
    * deletion that was never committed would let a VM run twice, or lose it. A command that only adds something is `applied`.
    */
   readonly uncommitted: 'applied' | 'dropped'
+  /** The command inside this one, whose row decides in a recovery and names the role of its proposer. */
+  readonly standsFor?: (command: RecordOf<F>) => Kinded
   /** Total and deterministic. It changes `state` in place, or answers with a failure. */
   readonly apply: (state: State, command: RecordOf<F>, at: At) => Outcome<Answer>
 }
@@ -52,6 +54,7 @@ export type AnyRow<State, Answer = unknown> = Pick<
   'fields' | 'level' | 'uncommitted'
 > & {
   readonly by: Proposer<never, State>
+  readonly standsFor?: (command: never) => Kinded
   readonly apply: (state: State, command: never, at: At) => Outcome<Answer>
 }
 
@@ -73,16 +76,31 @@ export function machineOf<State, Command extends Kinded, Answer>(
   name: string,
   base: Pick<TableMachine<State, Command, Answer>, 'empty' | 'rows' | 'state'>,
 ): TableMachine<State, Command, Answer> {
-  const shapes = Object.entries<AnyRow<State>>(base.rows).map(
-    ([kind, { fields, level }]) =>
-      [kind, level === undefined ? record(fields) : since(level, record(fields))] as const,
-  )
   return {
     ...base,
-    command: codec(name, tagged(Object.fromEntries(shapes)) as Shape<Command>, COMMAND_BYTES_MAX),
+    command: codec(name, commandShape<Command>(base.rows), COMMAND_BYTES_MAX),
     apply: (state, { kind, ...fields }, level = FEATURE_LEVEL, nowMs = 0) =>
       answeredAt(base.rows[kind as Command['kind']].apply(state, fields as never, { level, nowMs }), level),
   }
+}
+
+export function commandShape<Command>(
+  rows: Record<string, Pick<AnyRow<never>, 'fields' | 'level'>>,
+): Shape<Command> {
+  const shapes = Object.entries(rows).map(
+    ([kind, { fields, level }]) =>
+      [kind, level === undefined ? record(fields) : since(level, record(fields))] as const,
+  )
+  return tagged(Object.fromEntries(shapes)) as Shape<Command>
+}
+
+/** The row of a command, or of the one that it stands for. */
+export function rowFor<State, Command extends Kinded>(
+  { rows }: TableMachine<State, Command>,
+  command: Command,
+): AnyRow<State> {
+  const { kind } = rows[command.kind as Command['kind']].standsFor?.(command as never) ?? command
+  return rows[kind as Command['kind']]
 }
 
 /** The same state machine for entries that may not have been committed. */
@@ -91,7 +109,7 @@ export const endingNothing = <State, Command extends Kinded>(
 ): Machine<State, Command> => ({
   ...machine,
   apply: (state, command, level, nowMs) =>
-    machine.rows[command.kind as Command['kind']].uncommitted === 'applied'
+    rowFor(machine, command).uncommitted === 'applied'
       ? machine.apply(state, command, level, nowMs)
       : failed({
           code: 'PROPOSAL_DROPPED',

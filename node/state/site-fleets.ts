@@ -3,7 +3,8 @@
  * the state machine only checks that nothing has changed since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
-import { type FleetReport, fleetReport, revisionNumber } from '../../protocols/fleets.ts'
+import { TRANSITIONS } from '../../protocols/features.ts'
+import { diskRevision, type FleetReport, fleetReport, revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name, type VmId, vmId } from '../../protocols/ids.ts'
 import {
   CHECK_LENGTH_MAX,
@@ -23,6 +24,7 @@ import {
   oneOf,
   optional,
   record,
+  since,
   text,
 } from '../../protocols/shape.ts'
 
@@ -59,6 +61,13 @@ export const member = record({
   power: record({ runs: boolean, askedMs: timeMs }),
   /** The count does not need it. */
   isSpare: boolean,
+  /** For how long its checks have failed in this phase of this edition. A new leader counts on from here. */
+  failingMs: since(TRANSITIONS, optional(timeMs)),
+  /** Its VM has got other disks, which the leader has yet to compare with `has`. `was`: its spec before. */
+  replaced: since(
+    TRANSITIONS,
+    optional(record({ isRestore: boolean, was: optional(json), revision: optional(diskRevision) })),
+  ),
 })
 export type Member = Of<typeof member>
 

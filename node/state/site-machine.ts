@@ -20,6 +20,7 @@ import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
 import { PROJECT_COPY } from './site-commands/projects.ts'
 import { FLEET_ENTRIES } from './site-commands/fleets.ts'
 import { bringingVolumes, VOLUME_COMMANDS } from './site-commands/volumes.ts'
+import { STEPS, TRANSITION } from './site-commands/transitions.ts'
 
 const rows = {
   ...HOSTS,
@@ -32,19 +33,17 @@ const rows = {
   ...QUEUE_VERDICTS,
   ...MOVES,
   ...ARRIVALS,
-  'vm-adopt': bringingVolumes(ARRIVALS['vm-adopt'], 'host'),
-  'present-grant': bringingVolumes(ARRIVALS['present-grant'], 'host'),
   ...PAIR_COMMANDS,
   ...PLAN_COMMANDS,
   ...POINT_COMMANDS,
-  'vm-restore': bringingVolumes(POINT_COMMANDS['vm-restore'], 'point'),
-  'vm-failover': bringingVolumes(POINT_COMMANDS['vm-failover'], 'point'),
   ...PROJECT_COPY,
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
   ...ADDRESS_COMMANDS,
   ...FLEET_ENTRIES,
   ...VOLUME_COMMANDS,
+  ...STEPS,
+  ...TRANSITION,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

@@ -13,6 +13,7 @@
  * volume's name. A name leaves the site only with its holder, or by `volume-delete`.
  */
 import type { Failure } from '../../protocols/errors.ts'
+import { TRANSITIONS } from '../../protocols/features.ts'
 import { NAME_LENGTH_MAX, VOLUMES_MAX } from '../../protocols/limits.ts'
 import { projectOf } from './projects.ts'
 import type { SiteState, SiteVm } from './site.ts'
@@ -141,9 +142,11 @@ export function whyNotBrought(state: Site, id: string, vm: Stored): Failure | un
   return taken && refusal(taken.volume, 'taken')
 }
 
-/** Why a VM cannot leave the site: a move takes only the disks that are made. */
-export function whyNotTakenAlong(state: Site, vm: Named): Failure | undefined {
-  const open = volumesOf(vm).find(({ volume }) => recordNamed(state, volume))
+/** Why a VM cannot leave the site: a move takes only the disks that are made, and a detached volume stays. */
+export function whyNotTakenAlong(state: Site, vm: Named, level = TRANSITIONS): Failure | undefined {
+  const open = volumesOf(vm).find(
+    ({ isRemoved, volume }) => recordNamed(state, volume) ?? (isRemoved && level >= TRANSITIONS),
+  )
   return open && refusal(open.volume, open.isRemoved ? 'leaving' : 'attaching', vm.name)
 }
 

@@ -14,6 +14,7 @@ import { Life } from '../peer-process.ts'
 import type { Machine } from './machine.ts'
 import { Reconciler } from './reconciler.ts'
 import { VM } from './vm.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 
 /** Until a silent peer counts as lost. */
 const LOST_MS = 8_000
@@ -28,7 +29,7 @@ export class Peer {
   readonly standby: Standby
   readonly reconciler: Reconciler
   /** Of the site's log, as far as it is applied. */
-  readonly view: { state: SiteState; appliedIndex: number; heardLeader(): string }
+  readonly view: { state: SiteState; appliedIndex: number; level: number; heardLeader(): string }
   /** Until when it takes itself for the leader, which it no longer is. */
   leadsUntilMs = 0
   isStalled = false
@@ -46,7 +47,7 @@ export class Peer {
     // The log is applied again from a snapshot.
     const appliedIndex = dice.below(machine.known + 1)
     const state = machine.log.states[appliedIndex] as SiteState
-    this.view = { state, appliedIndex, heardLeader: () => this.#leader()?.id ?? '' }
+    this.view = { state, appliedIndex, level: FEATURE_LEVEL, heardLeader: () => this.#leader()?.id ?? '' }
     machine.lagsUntilMs = Math.max(machine.lagsUntilMs, world.nowMs + dice() * REPLAY_MS)
     this.reconciler = new Reconciler(machine, this)
     this.host = new PairHost(this.#hostPorts())

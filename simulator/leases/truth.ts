@@ -67,7 +67,8 @@ export class Truth {
     this.#site.moment('forced')
   }
 
-  committed({ generation }: Log, command: SiteCommand, before: SiteState, after: SiteState): void {
+  committed({ generation }: Log, entry: SiteCommand, before: SiteState, after: SiteState): void {
+    const command = entry.kind === 'vm-transition' ? entry.step : entry
     const [was, { epoch, host, pair }] = [before.vms[VM.id] as SiteVm, after.vms[VM.id] as SiteVm]
     if (was.pair === pair && was.epoch === epoch) return
     const place = `${this.#site.machine(host)?.name} ${epoch.join('.')}`

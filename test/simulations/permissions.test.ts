@@ -335,6 +335,7 @@ const SITE_LIES: {
   'vm-gone': [{ vm: web, epoch }, true],
   'vm-move': [{ m: ULID, vm: web, to: aa ?? '', host: aa2 ?? '', epoch, wanted: 'running' }, true],
   'vm-take': [{ m: ULID, vm: web, host: victim, disks: [] }, true],
+  'vm-transition': [{ step: { kind: 'vm-take', m: ULID, vm: web, host: victim, disks: [] } }, true],
   'vm-move-cancel': [{ m: ULID, vm: web, epoch, why: 'x', force: true }, true],
   'vm-raise': [{ vm: web, epoch }, true],
   'vm-left': [{ m: ULID, vm: web }, true],

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
+import { TRANSITIONS } from '../../../protocols/features.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { SOURCES_MAX } from '../../../protocols/limits.ts'
@@ -193,6 +194,7 @@ export class FleetAtSite {
       isConfirmed: this.#isConfirmed(),
       isPaused:
         listed === undefined || listed.isPaused || candidateOf(listed)?.file.image !== head.target?.file,
+      keepsTrials: this.#context.agreement.site.level >= TRANSITIONS,
       loads: this.#trials.loads,
       hasImages: (host) => this.#fetched.has(holding(host, target?.images ?? [])),
       pointOf: (vm) =>

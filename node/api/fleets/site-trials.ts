@@ -1,6 +1,6 @@
 /**
- * At a site's leader: what it has seen of the VMs of one fleet, their checks and their load. A new leader begins again, so a deadline or a
- * bake can only get longer.
+ * At a site's leader: what it has seen of the VMs of one fleet, their checks and their load. A new leader takes the time of failed checks
+ * from the log. It begins a bake again, because it cannot know that the checks have held meanwhile.
  */
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
@@ -36,7 +36,7 @@ export class Trials {
 
   of(member: Member): Trial | undefined {
     const trial = this.#trials.get(member.index)
-    if (trial?.key === keyOf(member)) return trial
+    if (trial?.key === this.#keyOf(member)) return trial
     this.#trials.delete(member.index)
     return undefined
   }
@@ -44,16 +44,17 @@ export class Trials {
   check(placed: Placed, done: Done<unknown>): void {
     const [{ member, vm }, { ports, rpc }] = [placed, this.#context]
     const checks = member.has.checks.filter((check) => check !== MESH)
+    const key = this.#keyOf(member)
     const note = ({
       why,
       ...told
-    }: Pick<Trial, 'renewed' | 'saved'> & { why?: string | undefined }): void => {
-      const { failingMs = 0, passingMs, why: last = '' } = this.of(member) ?? {}
+    }: Pick<Trial, 'renewed' | 'saved' | 'unfetched'> & { why?: string | undefined }): void => {
+      const { failingMs = member.failingMs ?? 0, passingMs, why: last = '' } = this.of(member) ?? {}
       const nowMs = ports.clock.nowMs()
       const gapMs = Math.min(GAP_MS_MAX, nowMs - (this.#trials.get(member.index)?.atMs ?? nowMs))
       this.#trials.set(member.index, {
         ...told,
-        key: keyOf(member),
+        key,
         atMs: why === undefined ? undefined : nowMs,
         failingMs: failingMs + (why ? gapMs : 0),
         passingMs: why === '' ? (passingMs ?? -gapMs) + gapMs : undefined,
@@ -109,6 +110,10 @@ export class Trials {
     }
     this.loads = Number.isNaN(load) ? [] : [...this.loads, load].slice(-LOADS_KEPT)
   }
-}
 
-const keyOf = ({ has, phase, vm }: Member): string => `${vm} ${phase} ${has.revision} ${has.digest}`
+  /** What was seen of other disks does not count. */
+  #keyOf({ has, phase, vm }: Member): string {
+    const origin = this.#context.agreement.site.state.vms[vm]?.origin?.id
+    return `${vm} ${origin} ${phase} ${has.revision} ${has.digest}`
+  }
+}

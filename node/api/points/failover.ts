@@ -16,8 +16,7 @@ import { forkedSpec } from '../../points/forked-spec.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { homeOf } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { restoredSpec } from '../../vm/changed-spec.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
@@ -37,7 +36,7 @@ import {
   untilStarted,
   whyUnsupported,
 } from './point-jobs.ts'
-import { originOf } from './restore.ts'
+import { originOf, proposePoint } from './restore.ts'
 import { isBySite, tiesOf } from '../../state/ties.ts'
 
 export const FAILOVER = {
@@ -89,7 +88,6 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
   const vm = found.value
   const { epoch, id, name } = vm
   const from = uniqueNameOf(context, vm.host)
-  const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
   const takeover = {
     from,
     how: 'point',
@@ -97,9 +95,9 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
     stateMs: point.atMs,
   } as const
   const origin = { ...originOf(job.id, point), ...(agreement.site.level >= PAIRS && { takeover }) }
-  const terms = { vm: id, epoch, host: config.identity.peer, spec, disks: point.disks, origin }
+  const terms = { vm: id, epoch, host: config.identity.peer, origin }
   job.phase('starting')
-  agreement.proposeSite({ kind: 'vm-failover', ...terms }, (outcome) => {
+  proposePoint(context, point, { kind: 'vm-failover', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
     ports.events.record('vm-taken-over', { vm: id, name, from, point: point.id, job: job.id })
     untilTaken(context, job, vm, job.id, describePoint(point))

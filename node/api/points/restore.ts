@@ -7,8 +7,8 @@
  * Invariant: the guest runs until all of the point is on its host. After the commit nothing depends on the job.
  */
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
-import type { VmId } from '../../../protocols/ids.ts'
-import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import {
   attachedTo,
   lineageAfter,
@@ -28,6 +28,9 @@ import { cancelled, describePoint, fetchPoint, type PointJob, runJob, whyUnsuppo
 import { POINTS } from '../../../protocols/features.ts'
 import { silentIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
+import { retryOutdated } from '../../state/basis.ts'
+import { transition } from '../../state/site-commands/transitions.ts'
+import { withCurrent } from '../raft-handlers.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000
@@ -59,6 +62,29 @@ export const originOf = (id: string, point: Point): Origin => ({
   lineage: lineageAfter(point),
   ...attachedTo(withoutMemory(point)),
 })
+
+type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
+  | { kind: 'vm-restore' }
+  | { kind: 'vm-failover'; host: PeerId }
+)
+
+/** Gives the VM the disks and hardware of the point. If its spec changes meanwhile, the entry is made again, so that both count. */
+export function proposePoint(context: Context, point: Point, step: PointStep, done: Done<unknown>): void {
+  const { agreement } = context
+  const { disks, name, revision } = point
+  retryOutdated(done, (ended) => {
+    const read = agreement.site.state.vms[step.vm]
+    if (read === undefined) return ended(failed({ code: 'NOT_FOUND', what: 'vm', name }))
+    const spec = writeSpec(restoredSpec(specOf(read), specOf(point)))
+    agreement.proposeSite(
+      transition(agreement.site, { ...step, spec, disks }, { read, revision }),
+      (outcome) => {
+        if (outcome.ok || outcome.failure.code !== 'STALE') ended(outcome)
+        else withCurrent(context, ['site'], () => ended(outcome))
+      },
+    )
+  })
+}
 
 function moving({ moves }: Context, vm: VmId, name: string) {
   const m = moves.activeMove(vm)
@@ -101,16 +127,13 @@ function commit(context: Context, job: PointJob, point: Point): void {
   }
   const refused = whyUnsupported(point) ?? moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm)
   if (refused !== undefined) return job.end(failed(refused))
-  const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
   const terms = {
     vm: vm.id,
     epoch: vm.epoch,
-    spec,
-    disks: point.disks,
     origin: { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) },
   }
   job.phase('starting')
-  agreement.proposeSite({ kind: 'vm-restore', ...terms }, (outcome) => {
+  proposePoint(context, point, { kind: 'vm-restore', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
     vms.resetFailures(vm.id)
     ports.events.record('vm-restored', {

@@ -77,6 +77,7 @@ export const FLEET_SITE_QUESTIONS = {
     answer: z.object({
       why: z.string().max(300).optional(),
       renewed: z.string().max(26).optional(),
+      unfetched: z.string().max(26).optional(),
       saved: disks.optional(),
     }),
     askers: 'site',

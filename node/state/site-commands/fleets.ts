@@ -46,6 +46,9 @@ export const FLEET_ENTRIES = {
       if (fleet.version !== step.version || isFull) return stale(step.name)
       const changed = step.change && changeVm(state, step.change, at)
       if (changed?.ok === false) return changed
+      const last = fleet.members.find(({ index }) => index === step.member?.index)
+      if (last?.phase !== step.member?.phase || last?.has.digest !== step.member?.has.digest)
+        delete step.member?.failingMs
       const others = fleet.members.filter(({ index }) => index !== step.member?.index)
       ;(state.fleets ??= {})[step.name] = {
         name: step.name,

@@ -69,7 +69,7 @@ export const MOVES = {
         whyNotHeld(state, vm.id, { spec: spec ?? vm.spec }) ??
         (state.hosts[host]
           ? (noRoom(state, host, vm) ?? brokenAtHost(state, host, vm, 'leads', level))
-          : whyNotTakenAlong(state, vm))
+          : whyNotTakenAlong(state, vm, level))
       if (refused !== undefined) return failed(refused)
       vm.move = { m, to, host, ...(spec !== undefined && { spec }) }
       if (command.named === true)

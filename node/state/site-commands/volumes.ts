@@ -137,19 +137,24 @@ type Bringing = { vm: string; spec: string; name?: string; origin?: unknown }
 export const bringingVolumes = <Row extends AnyRow<SiteState>>(row: Row, from: 'host' | 'point'): Row => ({
   ...row,
   apply(state: SiteState, command: Bringing, at: At) {
-    const next = { ...command }
-    const isOwn = ({ source, volume }: HeldVolume): boolean => {
-      if (command.origin !== undefined) return false
-      const [holder, image] = [holderOf(state, volume), recordNamed(state, volume)?.content?.image]
-      return from === 'point' || (holder ? holder.id === command.vm : !!image && image === source?.image)
-    }
-    for (const disk of at.level < RUNTIMES ? [] : volumesOf(command)) {
-      if (isOwn(disk) || !isTaken(state, disk.volume, command.vm)) continue
-      const isUsed = (each: string): boolean => isTaken(state, each, command.vm) || !!volumeIn(next, each)
-      const holder = command.name ?? state.vms[command.vm]?.name ?? ''
-      const spec = renamedIn(next, disk.volume, otherName(disk.volume, holder, isUsed))
-      next.spec = Buffer.byteLength(spec) > SPEC_BYTES_MAX ? renamedIn(next, disk.volume, undefined) : spec
-    }
-    return row.apply(state, next as never, at)
+    const spec = at.level < RUNTIMES ? command.spec : withFreeVolumeNames(state, command, from)
+    return row.apply(state, { ...command, spec } as never, at)
   },
 })
+
+export function withFreeVolumeNames(state: SiteState, command: Bringing, from: 'host' | 'point'): string {
+  const next = { ...command }
+  const isOwn = ({ source, volume }: HeldVolume): boolean => {
+    if (command.origin !== undefined) return false
+    const [holder, image] = [holderOf(state, volume), recordNamed(state, volume)?.content?.image]
+    return from === 'point' || (holder ? holder.id === command.vm : !!image && image === source?.image)
+  }
+  for (const disk of volumesOf(command)) {
+    if (isOwn(disk) || !isTaken(state, disk.volume, command.vm)) continue
+    const isUsed = (each: string): boolean => isTaken(state, each, command.vm) || !!volumeIn(next, each)
+    const holder = command.name ?? state.vms[command.vm]?.name ?? ''
+    const spec = renamedIn(next, disk.volume, otherName(disk.volume, holder, isUsed))
+    next.spec = Buffer.byteLength(spec) > SPEC_BYTES_MAX ? renamedIn(next, disk.volume, undefined) : spec
+  }
+  return next.spec
+}

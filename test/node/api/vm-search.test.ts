@@ -40,7 +40,7 @@ test('a command at the old site reaches a VM that has moved, while the log there
     const { agreement } = mesh.context(name)
     const propose = agreement.proposeSite.bind(agreement)
     agreement.proposeSite = (command, done) =>
-      command.kind === 'vm-left' ? undefined : propose(command, done)
+      command.kind === 'vm-transition' && command.step.kind === 'vm-left' ? undefined : propose(command, done)
   }
   mesh.movesTo('aa-1', 'web', 'bb-1')
   t.truthy(mesh.vm('aa-2', id)?.move)

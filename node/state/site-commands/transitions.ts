@@ -1,0 +1,127 @@
+/**
+ * The one entry by which a VM of the site gets other disks or another host. Its `step` says by what right, and where the VM goes on.
+ * What depends on the disks is settled here, in the same way for every step:
+ *
+ *   version   a spec that was made from an earlier version of the record is refused
+ *   spec      it describes the disks from which the VM goes on
+ *   volumes   one that these disks lack is lost, and keeps its name; one that they bring gets a free name
+ *   renewal   it ends with the spec for which it was made
+ *   fleet     its checks count for nothing until the site's leader has compared the disks with the revision
+ *
+ * Below level TRANSITIONS a step is an entry of its own. Logs have such entries, so the rows of the steps are frozen.
+ */
+import { TRANSITIONS } from '../../../protocols/features.ts'
+import { diskRevision, type DiskRevision } from '../../../protocols/fleets.ts'
+import { failed } from '../../../protocols/outcome.ts'
+import { optional } from '../../../protocols/shape.ts'
+import { basedOn, basis, whyOutdated } from '../basis.ts'
+import { type CommandOf, commandShape, siteRow } from '../commands.ts'
+import { fleetOfVm } from '../site-fleets.ts'
+import type { SiteState, SiteVm } from '../site.ts'
+import { specText } from '../vm-spec.ts'
+import { loseVolumes } from '../volumes.ts'
+import { ARRIVALS } from './arrivals.ts'
+import { hasEpoch } from './checks.ts'
+import { MOVES } from './moves.ts'
+import { PAIR_COMMANDS } from './pairs.ts'
+import { POINT_COMMANDS } from './points.ts'
+import { bringingVolumes, withFreeVolumeNames } from './volumes.ts'
+
+export const STEPS = {
+  'vm-restore': bringingVolumes(POINT_COMMANDS['vm-restore'], 'point'),
+  'vm-failover': bringingVolumes(POINT_COMMANDS['vm-failover'], 'point'),
+  'pair-take': PAIR_COMMANDS['pair-take'],
+  'vm-take': MOVES['vm-take'],
+  'vm-left': MOVES['vm-left'],
+  'vm-adopt': bringingVolumes(ARRIVALS['vm-adopt'], 'host'),
+  'present-grant': bringingVolumes(ARRIVALS['present-grant'], 'host'),
+}
+type Step = CommandOf<typeof STEPS>
+
+export const TRANSITION = {
+  /**
+   * A VM gets other disks or another host. `step` is a `vm-restore`, `vm-failover`, `pair-take`, `vm-take`, `vm-left`, `vm-adopt` or
+   * `present-grant`, whose row says who may propose it and what a recovery does with it. `spec` and `revision` describe the disks.
+   */
+  'vm-transition': siteRow({
+    step: commandShape<Step>(STEPS),
+    basis,
+    spec: optional(specText),
+    revision: optional(diskRevision),
+  })({
+    level: TRANSITIONS,
+    by: {
+      role: 'itself',
+      allows: ({ step }, proposal) => STEPS[step.kind].by.allows(step as never, proposal),
+    },
+    uncommitted: 'dropped',
+    standsFor: ({ step }) => step,
+    apply(state, { basis: read, revision, spec, step: { kind, ...step } }, at) {
+      const before = structuredClone(state.vms[step.vm])
+      const origin = 'origin' in step ? step.origin : undefined
+      const isRepeated = origin !== undefined && origin.id === before?.origin?.id
+      const outdated = before && !isRepeated && whyOutdated(before.name, read, versionOf(before))
+      if (outdated) return failed(outdated)
+      const outcome = STEPS[kind].apply(state, step as never, at)
+      const vm = state.vms[step.vm]
+      if (!outcome.ok || (vm && before && hasEpoch(vm, before.epoch))) return outcome
+      if (vm === undefined) {
+        if (before !== undefined && spec !== undefined) loseVolumes(state, before, { spec })
+        return outcome
+      }
+      if (spec !== undefined) {
+        vm.spec = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
+        delete vm.renewal
+      }
+      // Disks without an origin are the VM's newest, so a volume that they lack was released.
+      if (before !== undefined && origin !== undefined) loseVolumes(state, before, vm)
+      settleTrial(state, kind, before, vm, revision)
+      return outcome
+    },
+  }),
+}
+
+type Facts = {
+  /** The record from which the proposer has made a spec. */
+  readonly read?: SiteVm | undefined
+  readonly spec?: string | undefined
+  readonly revision?: DiskRevision | undefined
+}
+
+/** The entry for a step, at the level of the site's group. */
+export function transition(
+  site: { readonly level: number },
+  step: Step,
+  { read, revision, spec }: Facts = {},
+): Step | CommandOf<typeof TRANSITION> {
+  if (site.level < TRANSITIONS) return step
+  return {
+    kind: 'vm-transition',
+    step,
+    ...(read && basedOn(site, versionOf(read))),
+    ...(spec !== undefined && { spec }),
+    ...(revision && { revision }),
+  }
+}
+
+const versionOf = ({ epoch, renewal, spec }: SiteVm): unknown => [epoch, spec, renewal?.id ?? '']
+
+/** The leader continues from here (node/fleets/replaced-disks.ts). The new version voids what it has decided for the earlier disks. */
+function settleTrial(
+  state: SiteState,
+  kind: Step['kind'],
+  before: SiteVm | undefined,
+  vm: SiteVm,
+  revision: DiskRevision | undefined,
+): void {
+  const fleet = fleetOfVm(state, vm.id)
+  const member = fleet?.members.find((each) => each.vm === vm.id)
+  if (fleet === undefined || member === undefined) return
+  fleet.version++
+  // The new host repeats a renewal that the old one may have carried out. A snapshot of renewed disks is no way back.
+  const isUnrenewed = revision !== undefined && revision.number !== member.has.revision
+  if (member.before !== undefined && !isUnrenewed) member.before.renewal = ''
+  if (kind === 'vm-take' || vm.renewal !== undefined) return
+  const was = member.replaced === undefined ? before?.spec : member.replaced.was
+  member.replaced = { isRestore: kind === 'vm-restore', ...(was && { was }), ...(revision && { revision }) }
+}
