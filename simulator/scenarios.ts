@@ -9,7 +9,7 @@ import { follow } from './scenarios/follow.ts'
 import { links } from './scenarios/links.ts'
 import { live } from './scenarios/live.ts'
 import { mesh } from './scenarios/mesh.ts'
-import { operators } from './scenarios/operators.ts'
+import { split } from './scenarios/split.ts'
 import { points } from './scenarios/points.ts'
 import { quiet } from './scenarios/quiet.ts'
 import { recover } from './scenarios/recover.ts'
@@ -33,7 +33,7 @@ export const SCENARIOS: readonly Scenario[] = [
   follow,
   diskFull,
   restore,
-  operators,
+  split,
   addresses,
   fleets,
   quiet,

@@ -38,6 +38,8 @@ const neighbour = ({ dice, shops, vm }: Desk): string => dice.pick(shops.cluster
 const anySite = ({ dice, shops }: Desk): string => dice.pick(shops.sites)
 const place = ({ dice }: Desk): string => dice.pick(['/nas', ...PLACES])
 const hasRoom = ({ shops }: Desk): boolean => shops.vms().size < VMS_PER_SITE * shops.sites.length
+const timeAgo = ({ shops }: Desk, ms: number): string =>
+  new Date(shops.world.clock().wallMs() - ms).toISOString()
 const meshOf = ({ at }: Desk) => at.node?.context.agreement.mesh.state
 const otherVms = ({ shops, vm }: Desk): Vm[] => [...shops.vms().values()].filter(({ id }) => id !== vm.id)
 
@@ -141,12 +143,7 @@ export const ON_A_VM: readonly Row[] = [
       ),
   ],
   [0.7, (d) => hasRoom(d) && `vm copy ${d.name} ${d.dice.pick(['db', 'web', 'twin'])}`],
-  [
-    0.3,
-    (d) =>
-      hasRoom(d) &&
-      `vm restore ${d.name} --at ${new Date(d.shops.world.clock().wallMs()).toISOString()} --as old --yes`,
-  ],
+  [0.3, (d) => hasRoom(d) && `vm restore ${d.name} --at ${timeAgo(d, 0)} --as old --yes`],
   [1, (d) => `vm protect ${d.name} --every ${20 + d.dice.below(30)}s`],
   [
     1.5,
@@ -166,7 +163,16 @@ export const ON_A_VM: readonly Row[] = [
     (d) =>
       `vm backup ${d.name} --to ${d.dice.pick(PLACES)} --plain ${d.dice.pick(['--every 1m', '--every 2m', '--off'])}`,
   ],
-  [3, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
+  [
+    3,
+    (d) =>
+      withOne(
+        d,
+        placesOf(d),
+        (path) =>
+          `backup restore ${path} ${d.vm.address} ${maybe(d, `--at ${timeAgo(d, 15_000)}`)} --plain --yes`,
+      ),
+  ],
   [
     1,
     (d) => withOne(d, placesOf(d), (path) => `backup prune ${path} ${d.vm.address} --keep 5s --plain --yes`),
@@ -194,7 +200,7 @@ export const ON_A_VM: readonly Row[] = [
 export const ON_A_LOST_VM: readonly Row[] = [
   [5, (d) => `vm failover ${d.vm.address} --force --yes`],
   [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
-  [1, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
+  [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
   [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
   [2, (d) => `vm set ${d.vm.address} --cpus ${1 + d.dice.below(4)} --queue --expires 2m`],
   [
@@ -256,13 +262,12 @@ export const ON_THE_MESH: readonly Row[] = [
   [0.5, (d) => `raft transfer --to ${anyHost(d)}`],
   [0.5, (d) => `site witness hill ${d.dice.pick([`${OFFICE}-1`, 'cove-1', '--remove'])}`],
   [0.5, (d) => `site protect ${d.dice.pick(['--every 40s', '--off'])}`],
-  [0.5, () => 'site overdraw cove'],
   [0.5, (d) => `site recover ${d.vm.site} --to ${OFFICE} --drill --yes`],
   [2, (d) => revision(d, ['system-1', 'system-2', 'system-3', 'broken'])],
   [1.5, (d) => `fleet ${d.dice.pick(['pause', 'resume', 'resume', 'rollback --yes'])} ${FLEET}`],
   [1, (d) => `volume create ${d.vm.site}/${d.fresh('v')} --size 1MiB ${maybe(d, '--image base', 0.7)}`],
   [1.5, (d) => withOne(d, freeAt(d.shops, d.vm.site), (name) => `volume delete ${d.vm.site}/${name} --yes`)],
-  [0.5, (d) => `backup verify ${place(d)} --plain`],
+  [0.5, (d) => `backup restore ${place(d)} --all --plain --yes`],
   [1, () => 'image prune --yes'],
   [1, (d) => withOne(d, d.at.disks.keptCopies(), ({ name }) => `image kept ${name} --delete --yes`)],
   [
@@ -297,5 +302,13 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ['network publish shop sales:80 --port 9080', 'network unpublish shop 9080'],
   ['network route shop', 'network route shop --remove'],
   ['network join shop laptop --host office-1 --endpoint 192.0.2.1', 'network leave shop laptop --yes'],
+  ['site overdraw cove', 'backup verify /nas --plain', 'site protect --every 40s', 'site protect --off'],
+  [`policy apply ${piped({ even: true })}`, `policy apply ${piped({ spare: true })}`, 'policy rollback'],
+  [
+    `apply --yes --wait ${piped({ fleet: 'kiosk', sites: [OFFICE], vm: { disks: [{ image: 'base' }] }, update: { bake: '1s' } })}`,
+    `fleet release kiosk --site ${OFFICE}`,
+    `vm delete ${OFFICE}/kiosk --yes`,
+    'fleet delete kiosk --yes',
+  ],
   ['token create', 'token create --role viewer', 'token create --role admin'],
 ]

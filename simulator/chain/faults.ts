@@ -1,7 +1,7 @@
 /** What goes wrong in a chain. A fault strikes one host, or its whole site, and returns what ends it. */
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
-import { byHand } from '../scenarios/operators/interventions.ts'
+import { byHand } from '../scenarios/split/interventions.ts'
 import type { Shops } from './shops.ts'
 
 type Fault = {
@@ -26,7 +26,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       return () => ends.forEach((end) => end())
     },
   },
-  death: { weight: 1, silences: 'host', strike: (host) => host.cutPower() },
+  death: { weight: 2, silences: 'host', strike: (host) => host.cutPower() },
   kill: {
     weight: 2,
     silences: 'host',

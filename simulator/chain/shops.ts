@@ -96,6 +96,7 @@ export class Shops {
         bridges,
         vlans: bridges,
       }
+      host.failsOnBug = false
       host.devices['printer'] = 'usb:04b8:0202'
       if (host.terms.site === 'cove') host.budget = { bytes: 2 ** 50, day: 1 }
     }

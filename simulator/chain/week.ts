@@ -31,6 +31,9 @@ const LOST_MS = 20_000
 const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
 /** Rows may have nothing to be typed about. */
 const DRAWS_MAX = 20
+const TURNS = 4
+/** In one of so many seeds the smallest shop burns down, which chance seldom brings about. */
+const FIRES_EVERY = 10
 
 export class Week {
   readonly #chain: Chain
@@ -58,7 +61,16 @@ export class Week {
     await this.#openShops()
     this.#endMs = shops.world.nowMs + LEAST.ms
     const operators = shops.sites.slice(1).map((_, number) => this.#operate(number))
-    await Promise.all([...operators, this.#administer(), this.#rescue(), this.#strike()])
+    await Promise.all([...operators, this.#administer(), this.#runErrands(), this.#rescue(), this.#strike()])
+  }
+
+  get #supply(): Pick<Desk, 'dice' | 'fresh' | 'shops' | 'till'> {
+    return {
+      shops: this.#chain.shops,
+      dice: this.#dice,
+      till: this.#till,
+      fresh: (prefix) => `${prefix}${++this.#names}`,
+    }
   }
 
   get #isOver(): boolean {
@@ -68,8 +80,9 @@ export class Week {
   async #openShops(): Promise<void> {
     const { shops, terminals } = this.#chain
     const dice = this.#dice
-    const supply = { shops, dice, till: this.#till, fresh: this.#fresh }
+    const supply = this.#supply
     const office = shops.cluster.host(`${OFFICE}-1`)
+    if (dice.chance(0.15)) await this.#type(office, 'peer sleep harbour-3')
     const lines = [revision(supply, ['system-1'])]
     if (dice.chance(0.8)) lines.push(`site witness hill ${OFFICE}-1`)
     for (const site of shops.sites)
@@ -91,9 +104,18 @@ export class Week {
       for (let left = dice.pick([2, 8, 20]); left > 0 && vm !== undefined && !this.#isOver; left--) {
         vm = shops.vms().get(vm.id) ?? shops.vmAt(vm.address) ?? vm
         this.#busyWith[number] = vm
-        const rows = shops.vms().has(vm.id) ? ON_A_VM : ON_A_DELETED_VM
+        let rows = shops.vms().has(vm.id) ? ON_A_VM : ON_A_DELETED_VM
+        const isTwice = dice.chance(0.2)
+        // Two operators often have the same idea.
+        if (isTwice && dice.chance(0.4))
+          rows = [
+            weighted(
+              dice,
+              rows.map((row) => [row[0], row]),
+            ),
+          ]
         const typed = [this.#typeOne(rows, vm)]
-        if (dice.chance(0.2)) {
+        if (isTwice) {
           await terminals.sleep(dice.below(dice.pick([10, 100, 1_000])))
           typed.push(this.#typeOne(rows, vm))
         }
@@ -109,11 +131,19 @@ export class Week {
     const dice = this.#dice
     while (!this.#isOver) {
       const vm = this.#someVm()
-      const at = this.#someTerminal(vm)
-      if (dice.chance(0.15) || vm === undefined)
-        for (const line of dice.pick(ERRANDS)) await this.#type(at, line)
+      if (vm === undefined) await this.#type(this.#someTerminal(vm), creation(this.#supply, OFFICE, 'db'))
       else await this.#typeOne(ON_THE_MESH, vm)
       await this.#chain.terminals.sleep(dice.below(6_000))
+    }
+  }
+
+  /** The seeds take turns, so a few of them have all errands. */
+  async #runErrands(): Promise<void> {
+    const { shops, terminals } = this.#chain
+    for (const errand of ERRANDS.filter((_, at) => at % TURNS === shops.world.seed % TURNS)) {
+      await terminals.sleep(this.#dice.below(15_000))
+      const at = this.#someTerminal(undefined)
+      for (const line of errand) await this.#type(at, line)
     }
   }
 
@@ -132,6 +162,8 @@ export class Week {
     const dice = this.#dice
     const { shops, terminals } = this.#chain
     const gapMs = (3 * dice.pick([15_000, 30_000, 50_000])) / (shops.sites.length - 1)
+    if (shops.world.seed % FIRES_EVERY === 0)
+      this.#strikeLater(dice.below(40_000), shops.cluster.host('cove-1'), 'death')
     const faults = Object.entries(FAULTS).map(([name, { weight }]) => [weight, name] as const)
     for (let nextMs = shops.world.nowMs + dice.below(gapMs); !this.#isOver; await terminals.sleep(100)) {
       if (shops.world.nowMs < nextMs) continue
@@ -140,20 +172,32 @@ export class Week {
       const host =
         dice.pick([vm?.host, vm?.host, shops.hostOf(vm?.record.pair?.standby), undefined]) ??
         dice.pick(shops.cluster.hosts)
-      const fault = weighted(dice, faults)
-      // The chain keeps its office, and loses one host at most.
-      if (fault === 'death' && (host.terms.site === OFFICE || shops.dead.size > 0)) continue
-      this.#chain.strike(host, fault, dice.pick(FAULTS_LAST_MS))
+      const forMs = this.#strikeLater(0, host, weighted(dice, faults))
+      // The host is lost just before its standby returns with a stale copy.
+      if (vm !== undefined && vm.record.pair?.standby === host.terms.id && dice.chance(0.5))
+        this.#strikeLater(forMs - 100, vm.host, 'power-cut')
     }
+  }
+
+  /** @returns How long the fault lasts. */
+  #strikeLater(afterMs: number, host: SimHost, fault: string): number {
+    const { dead, world } = this.#chain.shops
+    const forMs = this.#dice.pick(FAULTS_LAST_MS)
+    world.after(afterMs, () => {
+      // The chain keeps its office, and loses one host at most.
+      const isSpared = fault === 'death' && (host.terms.site === OFFICE || dead.size > 0)
+      if (!isSpared && !this.#isOver) this.#chain.strike(host, fault, forMs)
+    })
+    return forMs
   }
 
   async #typeOne(rows: readonly Row[], vm: Vm): Promise<void> {
     const dice = this.#dice
     const at = this.#someTerminal(vm)
     const name = at.terms.site === vm.site && dice.chance(0.5) ? vm.record.name : vm.address
-    const desk: Desk = { shops: this.#chain.shops, dice, at, vm, name, till: this.#till, fresh: this.#fresh }
+    const desk: Desk = { ...this.#supply, at, vm, name }
     const kept = rows.filter((row) => !this.#omitted.has(row))
-    for (let draws = 0; draws < DRAWS_MAX; draws++) {
+    for (let draws = 0; draws < DRAWS_MAX && kept.length > 0; draws++) {
       const line = weighted(dice, kept)(desk)
       if (typeof line === 'string') return this.#type(at, line)
     }
@@ -164,15 +208,17 @@ export class Week {
     await Promise.race([this.#chain.type(at, line), this.#chain.terminals.sleep(PATIENCE_MS)])
   }
 
-  /** Those of larger shops are chosen more often, because more can happen to them. */
+  /** More can happen to a VM of a larger shop, and most to one in the middle of an update or without its standby. */
   #someVm(): Vm | undefined {
     const { shops } = this.#chain
+    const isExposed = ({ host, id, record }: Vm): boolean =>
+      host.disks.isBroken(id) || record.pair?.state === 'behind'
     const vms = [...shops.vms().values()].filter(({ spec }) => !isDrill(spec))
     return vms.length === 0
       ? undefined
       : weighted(
           this.#dice,
-          vms.map((vm) => [shops.cluster.hostsOf(vm.site).length, vm]),
+          vms.map((vm) => [shops.cluster.hostsOf(vm.site).length * (isExposed(vm) ? 5 : 1), vm]),
         )
   }
 
@@ -182,8 +228,6 @@ export class Week {
     const groups = [heard(OFFICE), heard(vm?.site), heard(), shops.up()].filter(({ length }) => length > 0)
     return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)
   }
-
-  readonly #fresh = (prefix: string): string => `${prefix}${++this.#names}`
 }
 
 function weighted<T>(dice: Random, rows: readonly (readonly [number, T])[]): T {

@@ -1,5 +1,6 @@
 /** What a night walks through: every scenario of whole peers, and the Raft cores under random faults and in each scenario. */
 import { type Thread, runHere } from '../batch.ts'
+import { CHAIN, printFinding } from '../chain/kind.ts'
 import { PEERS } from '../peers.ts'
 import { CORES } from '../raft/cores.ts'
 import { runSetup } from '../raft/run.ts'
@@ -69,4 +70,17 @@ const cores: readonly Subject[] = [undefined, ...RAFT_SCENARIOS.filter(({ isLong
   },
 )
 
-export const SUBJECTS: readonly Subject[] = [...wholePeers, ...cores]
+const chain: Subject = {
+  name: 'chain',
+  again: (seed) => `npm run simulate -- chain --seed ${seed} --no-shrink`,
+  async run(thread, seed) {
+    const { cpuMs, findings, hash } = await thread.run(CHAIN, { shops: 3, firstSeed: 1, seeds: 1 }, seed)
+    return { why: findings.map(printFinding).join('; '), hash, cpuMs, moments: {} }
+  },
+  shrink: (seed) => ({
+    what: 'the script that this prints',
+    again: `npm run simulate -- chain --seed ${seed}`,
+  }),
+}
+
+export const SUBJECTS: readonly Subject[] = [chain, ...wholePeers, ...cores]

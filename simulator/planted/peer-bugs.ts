@@ -110,7 +110,7 @@ export const PEER_BUGS: readonly Bug[] = [
     name: 'old-offer-taken',
     seenIn: 'Godwit, before takes named a generation',
     what: 'after a recovery a destination takes a VM by an older offer, which the source has withdrawn since',
-    by: 'operators',
+    by: 'split',
     edits: {
       'node/state/move-offers.ts': [[`if ($made === $current) return undefined`, `return undefined`]],
       'migration/move/destination.ts': [
@@ -126,7 +126,7 @@ export const PEER_BUGS: readonly Bug[] = [
     name: 'proposals-recovered',
     seenIn: 'Godwit, before recoveries went by the commit index',
     what: 'raft recover applies entries that other members may have replaced',
-    by: 'operators',
+    by: 'split',
     edits: {
       'node/raft/open-log.ts': [[`if ($entry.index > $hardState.commit &&`, `if ($entry.index < 0 &&`]],
     },
@@ -136,7 +136,7 @@ export const PEER_BUGS: readonly Bug[] = [
     name: 'silence-taken-for-no',
     seenIn: 'Godwit, while recoveries were made',
     what: 'after a recovery a move is cancelled before its destination has reported whether it took the VM',
-    by: 'operators',
+    by: 'split',
     edits: {
       'node/state/recovery.ts': [[`return $host === undefined || $isUnheard($state, $host)`, `return false`]],
     },

@@ -17,7 +17,7 @@ export const SIMULATIONS = {
   'disk-full': ['disk-full'],
   follow: ['follow'],
   restore: ['restore'],
-  operators: ['operators'],
+  split: ['split'],
   live: ['live'],
   points: ['points'],
   failover: ['failover'],

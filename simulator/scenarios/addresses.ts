@@ -1,27 +1,27 @@
 /**
- * The `operators` scenario with every VM on a small network. More VMs are created and deleted on both sides of the cut, so that
+ * The `split` scenario with every VM on a small network. More VMs are created and deleted on both sides of the cut, so that
  * blocks are granted in logs that a recovery discards, and run out. No address is ever given twice.
  */
 import { type Answer, OPERATIONS } from '../../node/rpc/operations.ts'
 import { Addresses } from '../checkers/addresses.ts'
 import { specNamed } from '../operators.ts'
 import type { Scenario } from '../scenario.ts'
-import { operators, runOperators } from './operators.ts'
-import type { Stage } from './operators/stage.ts'
+import { runSplit, split } from './split.ts'
+import type { Stage } from './split/stage.ts'
 
 const NETWORK = { name: 'shop', subnet: '10.77.0.0/25', default: 'allow', dryRun: false }
 const NICS = [{ kind: 'network', network: NETWORK.name }]
 
 export const addresses: Scenario = {
-  ...operators,
+  ...split,
   name: 'addresses',
   summary: 'no address is given twice, through cuts and recoveries',
-  moments: [...operators.moments, 'out of addresses', 'an address reused'],
+  moments: [...split.moments, 'out of addresses', 'an address reused'],
 
   run(world, peers, moment) {
     const checker = new Addresses()
     const spare: string[] = []
-    const { cluster, ...run } = runOperators(world, peers, moment, {
+    const { cluster, ...run } = runSplit(world, peers, moment, {
       nics: NICS,
       type: (stage) => churn(stage, spare),
     })

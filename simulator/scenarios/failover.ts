@@ -16,7 +16,7 @@ import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import { byHand } from './operators/interventions.ts'
+import { byHand } from './split/interventions.ts'
 
 const SITE = 'harbour'
 const CHUNK_BYTES = 4_096

@@ -11,7 +11,7 @@ import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import { recordsOf } from './operators/checks.ts'
+import { recordsOf } from './split/checks.ts'
 
 const CHUNK_BYTES = 4_096
 const VMS = 4

@@ -1,29 +1,17 @@
-/**
- * The stage of simulated peers. Commands are the real program in this process; only its connection is replaced, so its time is the
- * world's. The world runs while every command waits for it, and stands still while one works: a run repeats exactly.
- */
+/** The stage of simulated peers, at which the real command line is typed. */
 import { hash } from 'node:crypto'
-import { setImmediate as turn } from 'node:timers/promises'
 import type { Method } from '../../node/rpc/operations.ts'
-import { runCli } from '../../node/cli/program.ts'
-import { answer } from '../../node/control/answer.ts'
-import type { ControlClient } from '../../node/control/client.ts'
-import type { Peer } from '../../node/control/peer.ts'
-import { CONTROL_MAJOR } from '../../node/control/protocol.ts'
-import { silentLog } from '../../node/base/log.ts'
-import type { Node } from '../../node/compose.ts'
-import { VERSION } from '../../node/base/version.ts'
 import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
-import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { ok, type Outcome } from '../../protocols/outcome.ts'
 import { Guests } from '../../simulator/checkers/guests.ts'
 import { checkLeftovers } from '../../simulator/checkers/leftovers.ts'
 import { Cluster } from '../../simulator/cluster.ts'
 import { COUNTER_CHUNK, countOf, simGuestImage } from '../../simulator/guest.ts'
 import type { SimHost } from '../../simulator/host.ts'
 import { COUNT_MS } from '../../simulator/hypervisor.ts'
+import { Terminals } from '../../simulator/terminals.ts'
 import { World } from '../../simulator/world.ts'
 import { chunkAt, chunkCount } from '../../storage/images/manifest.ts'
-import { fakeIo } from '../node/cli/support.ts'
 import {
   BRIDGE,
   HOME,
@@ -40,7 +28,7 @@ import {
 const CHUNK_BYTES = 4_096
 /** A chunk in which no image has data. */
 const SCRIBBLED_CHUNK = 12
-/** In virtual ms. Whatever ends a wait is noticed within `step`. */
+/** In virtual ms. */
 const MS = { step: 5, poll: 500, deadline: 60_000, linger: 5_000, whole: 3_600_000 }
 
 export const ABILITIES = {
@@ -58,13 +46,7 @@ export async function simulated<T>(
   play: (stage: Stage & { readonly cluster: Cluster }) => Promise<T>,
 ): Promise<T> {
   const stage = new SimStage()
-  const run = { isOver: false }
-  const played = stage
-    .form()
-    .then(() => play(stage))
-    .finally(() => (run.isOver = true))
-  played.catch(() => {})
-  for (await turn(); !run.isOver; await turn()) stage.advance()
+  const played = await stage.drive(stage.form().then(() => play(stage)))
   checkLeftovers(stage.cluster.hosts)
   return played
 }
@@ -80,18 +62,12 @@ class WatchedWorld extends World {
   }
 }
 
-/** Something that runs beside the world, and how many of its calls wait for the world. */
-type Actor = { waits: number }
-
 class SimStage implements Stage {
   readonly #world = new WatchedWorld(1)
   readonly #clock = this.#world.clock()
   readonly cluster: Cluster
   readonly #guests: Guests
-  readonly #commands = new Set<Actor>()
-  /** Of requests without an answer: what tells them that their peer has ended. */
-  readonly #open = new Map<() => void, Node>()
-  #isWoken = false
+  readonly #terminals = new Terminals(this.#world)
 
   constructor() {
     const images = IMAGES.map((name, seed) => {
@@ -109,7 +85,7 @@ class SimStage implements Stage {
   }
 
   async form(): Promise<void> {
-    await this.#wait((done) => this.cluster.form(() => done(undefined)))
+    await this.#terminals.wait((done) => this.cluster.form(() => done(undefined)))
     await this.until('three voters', () => {
       const leader = this.cluster.leader('site')
       return leader !== undefined && this.cluster.voters('site', leader).length === SITES[0].peers
@@ -121,71 +97,26 @@ class SimStage implements Stage {
     await this.linger()
   }
 
-  /** Runs the world until it has ended a wait. */
-  advance(): void {
-    if ([...this.#commands].some(({ waits }) => waits === 0)) return
-    const world = this.#world
-    for (this.#isWoken = false; !this.#isWoken; world.run(world.nowMs + MS.step, () => this.#guests.check()))
-      if (world.nowMs > MS.whole) throw new Error('a command does not end')
+  drive<T>(play: Promise<T>): Promise<T> {
+    return this.#terminals.drive(play, MS.whole, () => this.#guests.check())
   }
 
   async type({ peer, isRemote }: Terminal, words: readonly string[], stdin = ''): Promise<Ran> {
-    const command: Actor = { waits: 0 }
-    const io = fakeIo({
-      stdin,
-      nowMs: () => this.#clock.wallMs(),
-      sleep: (ms) => this.#sleep(ms, command),
-      connect: () => this.#connect(peer, command),
-    })
-    this.#commands.add(command)
-    const code = await runCli([...(isRemote ? ['--peer', peer] : []), ...words], io)
-    this.#commands.delete(command)
-    return { code, out: io.stdout, err: io.stderr }
+    const line = [...(isRemote ? ['--peer', peer] : []), ...words]
+    const { code, err, out } = await this.#terminals.type(this.cluster.host(peer), line, stdin)
+    return { code, err, out }
   }
 
   async ask<T>(peer: string, method: Method, params: object): Promise<Outcome<T>> {
-    const client = this.#connect(peer)
+    const client = this.#terminals.connect(this.cluster.host(peer))
     const answered = client.ok ? await client.value.ask(method, params, MS.deadline) : client
     return answered.ok ? ok(answered.value.value as T) : answered
-  }
-
-  #connect(peer: string, actor?: Actor): Outcome<ControlClient> {
-    const host = this.cluster.host(peer)
-    const { node } = host
-    const lost = failed({ code: 'DAEMON_UNREACHABLE', socket: peer })
-    if (node === undefined) return lost
-    return ok({
-      hello: { version: VERSION, protocol: CONTROL_MAJOR, peer },
-      isClosed: () => host.node !== node,
-      close: () => {},
-      ask: (method, params, afterMs) =>
-        this.#wait((done) => {
-          const timer = this.#world.after(afterMs, () =>
-            end(failed({ code: 'TIMEOUT', what: method, afterMs })),
-          )
-          const lose = (): void => end(lost)
-          const end: typeof done = (outcome) => {
-            if (!this.#open.delete(lose)) return
-            timer.cancel()
-            done(outcome)
-          }
-          this.#open.set(lose, node)
-          if (host.node !== node) return lose()
-          const asOf = new Date(this.#clock.wallMs()).toISOString()
-          const asked = {
-            ask: (...call) => node.ask(call[0], call[1], (outcome) => this.#wake(call[2], outcome)),
-          } as Peer
-          void answer(asked, silentLog, method, overSocket(params)).then((outcome) =>
-            end(overSocket(outcome.ok ? ok({ value: outcome.value ?? null, asOf }) : outcome)),
-          )
-        }, actor),
-    })
   }
 
   async look(vm: string): Promise<Truth> {
     const countsOf = (): string => JSON.stringify(this.#guests.running().filter((guest) => guest.vm === vm))
     const earlier = countsOf()
-    await this.#sleep(COUNT_MS)
+    await this.#terminals.sleep(COUNT_MS)
     const hosts = this.cluster.hosts.filter(
       ({ disks, hypervisor }) => disks.has(vm) || hypervisor.host.guests.has(vm),
     )
@@ -231,26 +162,24 @@ class SimStage implements Stage {
 
   async end(peer: string, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     const host = this.cluster.host(peer)
-    const { node } = host
     if (signal === 'SIGKILL') host.kill()
-    else await this.#wait((done) => host.stop(() => done(undefined)))
-    for (const [lose, asked] of this.#open) if (asked === node) lose()
+    else await this.#terminals.wait((done) => host.stop(() => done(undefined)))
   }
 
   start(peer: string): Promise<void> {
-    return this.#wait((done) => this.cluster.host(peer).start(() => done()))
+    return this.#terminals.wait((done) => this.cluster.host(peer).start(() => done()))
   }
 
   async until(what: string, holds: () => Promise<boolean> | boolean): Promise<void> {
     const endMs = this.#world.nowMs + MS.deadline
     for (let ms = MS.step; !(await holds()); ms = Math.min(2 * ms, MS.poll)) {
       if (this.#world.nowMs > endMs) throw new Error(`waited ${MS.deadline / 1_000} s for ${what}`)
-      await this.#sleep(ms)
+      await this.#terminals.sleep(ms)
     }
   }
 
   linger(): Promise<void> {
-    return this.#sleep(MS.linger)
+    return this.#terminals.sleep(MS.linger)
   }
 
   hourOfDay(): number {
@@ -260,28 +189,7 @@ class SimStage implements Stage {
   #hostOf(vm: string): SimHost {
     return this.cluster.hosts.find(({ disks }) => disks.has(vm)) as SimHost
   }
-
-  #sleep(ms: number, actor?: Actor): Promise<void> {
-    return this.#wait((done) => void this.#world.after(ms, done), actor)
-  }
-
-  #wait<T>(begin: (done: (value: T) => void) => void, actor: Actor = { waits: 0 }): Promise<T> {
-    actor.waits++
-    return new Promise((resolve) =>
-      begin((value) => {
-        actor.waits--
-        this.#wake(resolve, value)
-      }),
-    )
-  }
-
-  #wake<T>(resolve: (value: T) => void, value: T): void {
-    this.#isWoken = true
-    resolve(value)
-  }
 }
-
-const overSocket = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T
 
 function contentOf({ disks: { shelf } }: SimHost, vm: string): string[] {
   const disks = (shelf.vms.get(vm) ?? []).map(({ base, bytes, written }, index) => {

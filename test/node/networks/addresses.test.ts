@@ -5,7 +5,7 @@ import { overlapsOf, whyNoSubnet } from '../../../node/network/subnets.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
-import { byHand } from '../../../simulator/scenarios/operators/interventions.ts'
+import { byHand } from '../../../simulator/scenarios/split/interventions.ts'
 import { long } from '../../tier.ts'
 import { PairMesh } from '../pairing/support.ts'
 

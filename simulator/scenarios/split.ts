@@ -1,5 +1,5 @@
 /**
- * Operators type every command while one side of a cut, or a restored host, continues apart from the rest, and returns
+ * Operators create and move VMs while one side of a cut, or a restored host, continues apart from the rest, and returns
  * later. During the cut they recover, restore or replace a host by hand, mostly in the middle of a move.
  *
  *   commands ──a move in progress──▶ cut ──▶ intervention ──▶ commands on both sides ──▶ healed ──▶ clean-up
@@ -11,17 +11,17 @@
  */
 import { Acknowledged } from '../checkers/acknowledged.ts'
 import { Cluster } from '../cluster.ts'
-import { type Desk, typeOne } from '../commands.ts'
+import { type Desk, typeOne } from './split/commands.ts'
 import { simGuestImage } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
 import type { Scenario } from '../scenario.ts'
-import { checks } from './operators/checks.ts'
-import { CANCELS, cleanUp, SETTLE_MS } from './operators/clean-up.ts'
-import { grantsOf } from './operators/interventions.ts'
-import { type Move, MOVE_WAIT_MS, whenMoving } from './operators/moves.ts'
-import { plotOf } from './operators/plots.ts'
-import type { Stage } from './operators/stage.ts'
+import { checks } from './split/checks.ts'
+import { CANCELS, cleanUp, SETTLE_MS } from './split/clean-up.ts'
+import { grantsOf } from './split/interventions.ts'
+import { type Move, MOVE_WAIT_MS, whenMoving } from './split/moves.ts'
+import { plotOf } from './split/plots.ts'
+import type { Stage } from './split/stage.ts'
 import type { World } from '../world.ts'
 
 const CHUNK_BYTES = 4_096
@@ -38,9 +38,9 @@ const LONG_EVERY = 16
 /** A site gives reserved room to other VMs after ten minutes. */
 const RESERVATION_MS = 10 * 60_000 + 30_000
 
-export const operators: Scenario = {
-  name: 'operators',
-  summary: 'operators type every command while one side of a cut is recovered or restored, and returns',
+export const split: Scenario = {
+  name: 'split',
+  summary: 'VMs move while one side of a cut is recovered or restored, and returns',
   virtualMs: AT.cut + MOVE_WAIT_MS + 50_000 + CANCELS.forMs + SETTLE_MS,
   peers: 8,
   moments: [
@@ -57,13 +57,13 @@ export const operators: Scenario = {
     'rebalanced',
   ],
 
-  run: (world, peers, moment) => runOperators(world, peers, moment),
+  run: (world, peers, moment) => runSplit(world, peers, moment),
 }
 
 /** The cards of all VMs, and what else is typed with each command. */
 type Extras = Pick<Desk, 'nics'> & { readonly type?: (stage: Stage) => void }
 
-export function runOperators(
+export function runSplit(
   world: World,
   peers: number,
   moment: Stage['moment'],
@@ -103,7 +103,7 @@ export function runOperators(
       cleanUp(stage)
     }),
   )
-  return { cluster, ...checks(stage), ...(isLong && { virtualMs: operators.virtualMs + RESERVATION_MS }) }
+  return { cluster, ...checks(stage), ...(isLong && { virtualMs: split.virtualMs + RESERVATION_MS }) }
 }
 
 const between = (dice: Random, { least, range }: { least: number; range: number }): number =>

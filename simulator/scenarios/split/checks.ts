@@ -1,4 +1,4 @@
-/** What must hold in the `operators` scenario, after every event and at the end. */
+/** What must hold in the `split` scenario, after every event and at the end. */
 import type { Cluster } from '../../cluster.ts'
 import type { Recorded } from '../../checkers/acknowledged.ts'
 import { Apart } from '../../checkers/apart.ts'

@@ -1,4 +1,4 @@
-/** How the cut of the `operators` scenario goes: by chance, or aimed at a situation that chance hardly ever reaches. */
+/** How the cut of the `split` scenario goes: by chance, or aimed at a situation that chance hardly ever reaches. */
 import { siteGroupOf } from '../../../node/state/genesis.ts'
 import type { SimHost } from '../../host.ts'
 import { byHand, grantsOf, type Intervention, pickIntervention } from './interventions.ts'

@@ -1,17 +1,17 @@
 /**
- * The commands that operators type at running peers, at any moment, on any host and about any VM: a row for each
- * operation that changes something. The only care they take is to leave enough peers for a mesh.
+ * The commands that operators type at running peers, at any moment, on any host and about any VM: mostly
+ * moves, and what can meet one. The only care they take is to leave enough peers for a mesh.
  */
-import { showPlans } from '../node/api/jobs/plans.ts'
-import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
-import type { Rules } from '../node/vm/placement-rules.ts'
-import type { Outcome } from '../protocols/outcome.ts'
-import type { Acknowledged } from './checkers/acknowledged.ts'
-import { WATCHED_GROUP } from './checkers/apart.ts'
-import type { Cluster } from './cluster.ts'
-import type { SimHost } from './host.ts'
-import { specNamed } from './operators.ts'
-import type { Random } from './random.ts'
+import { showPlans } from '../../../node/api/jobs/plans.ts'
+import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { Rules } from '../../../node/vm/placement-rules.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
+import type { Acknowledged } from '../../checkers/acknowledged.ts'
+import { WATCHED_GROUP } from '../../checkers/apart.ts'
+import type { Cluster } from '../../cluster.ts'
+import type { SimHost } from '../../host.ts'
+import { specNamed } from '../../operators.ts'
+import type { Random } from '../../random.ts'
 
 export type Desk = {
   readonly cluster: Cluster
@@ -90,7 +90,7 @@ function moveBack({ cluster }: Desk, at: SimHost, to: string): void {
   })
 }
 
-export const COMMANDS: Partial<Record<Method, Command>> = {
+const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.create': {
     weight: 6,
     type(desk, at) {
@@ -236,8 +236,6 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     weight: 1,
     type: (desk) => ({ params: { group: pickGroup(desk), path: 'group.snap' } }),
   },
-  // Simulated peers have no target for alerts.
-  'alert.test': { weight: 0, type: always({}) },
   'token.create': { weight: 1, type: always({}) },
   'token.revoke': {
     weight: 1,
@@ -246,70 +244,6 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
       return tokens.length === 0 ? undefined : { params: { name: dice.pick(tokens) } }
     },
   },
-  // The scenario `points` types these: the checkers of this one do not expect a guest to go back.
-  'vm.snapshot': { weight: 0, type: about({}) },
-  'vm.snapshot.group': {
-    weight: 0,
-    type: (desk) => ({ params: { names: [pickVm(desk) ?? 'web', pickVm(desk) ?? 'db'] } }),
-  },
-  'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
-  'vm.restore': { weight: 0, type: about({}) },
-  'vm.plug': { weight: 0, type: about({}) },
-  'vm.export': { weight: 0, type: about({}) },
-  'point.export': { weight: 0, type: about({ point: 'snap1', slot: 0, path: 'disk0.raw', format: 'raw' }) },
-  'vm.import': {
-    weight: 0,
-    type: always({ spec: { name: 'imported', disks: [{ image: 'base' }] }, variables: '' }),
-  },
-  'vm.copy': { weight: 0, type: about({ as: 'copy' }) },
-  'vm.failover': { weight: 0, type: about({}) },
-  'site.recover': { weight: 0, type: always({ name: 'aa', to: 'bb', drill: true }) },
-  'replica.delete': { weight: 0, type: about({}) },
-  'site.overdraw': { weight: 0, type: always({ name: 'aa', forMs: 0 }) },
-  'site.witness': { weight: 0, type: always({ name: 'aa' }) },
-  'site.witnesses': { weight: 0, type: always({ name: 'aa' }) },
-  'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
-  // The scenario `addresses` has a network.
-  'network.create': { weight: 0, type: always({ name: 'shop', subnet: '10.77.0.0/16' }) },
-  'network.delete': { weight: 0, type: always({ name: 'shop' }) },
-  // test/node/networks/access.test.ts types these.
-  'network.publish': {
-    weight: 0,
-    type: always({ name: 'shop', target: 'web', targetPort: 80, protocol: 'tcp', port: 80 }),
-  },
-  'network.unpublish': { weight: 0, type: always({ name: 'shop', protocol: 'tcp', port: 80 }) },
-  'network.route': { weight: 0, type: always({ name: 'shop' }) },
-  'network.join': { weight: 0, type: always({ name: 'shop', key: `${'A'.repeat(43)}=` }) },
-  'network.leave': { weight: 0, type: always({ name: 'shop', laptop: 'laptop-1' }) },
-  'network.rule.add': { weight: 0, type: always({ name: 'shop', action: 'deny', from: 'any', to: 'db' }) },
-  'network.rule.remove': { weight: 0, type: always({ name: 'shop', number: 1 }) },
-  'network.rule.default': { weight: 0, type: always({ name: 'shop', action: 'deny' }) },
-  // The scenario `fleets` types these, with what the answers before them have named.
-  'project.create': { weight: 0, type: always({ name: 'retail' }) },
-  'fleet.upload': { weight: 0, type: always({ name: 'till' }) },
-  'fleet.publish': { weight: 0, type: always({ name: 'till' }) },
-  'fleet.delete': { weight: 0, type: always({ name: 'till' }) },
-  'fleet.steer': { weight: 0, type: always({ name: 'till', step: 'promote' }) },
-  'fleet.order': { weight: 0, type: always({ name: 'till', order: 'hold' }) },
-  'queue.add': { weight: 0, type: always({ site: 'aa', method: 'vm.stop' }) },
-  // The tests of projects, secrets and signers type these.
-  'project.set': { weight: 0, type: always({ name: 'retail' }) },
-  'project.delete': { weight: 0, type: always({ name: 'retail' }) },
-  'vm.seal': { weight: 0, type: about({}) },
-  'signature.present': { weight: 0, type: always({}) },
-  // The scenario `volumes` types these.
-  'volume.create': { weight: 0, type: always({ name: 'data' }) },
-  'volume.delete': { weight: 0, type: always({ name: 'data' }) },
-  // The scenario `sleep` types these.
-  'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
-  'peer.wake': { weight: 0, type: always({ name: 'self' }) },
-  // A simulated peer has no folders and buckets.
-  'backup.open': { weight: 0, type: always({ path: '/mnt/usb' }) },
-  'backup.create': { weight: 0, type: about({ path: '/mnt/usb' }) },
-  'backup.restore': { weight: 0, type: about({ path: '/mnt/usb' }) },
-  'backup.verify': { weight: 0, type: always({ path: '/mnt/usb' }) },
-  'backup.prune': { weight: 0, type: always({ path: '/mnt/usb' }) },
-  'backup.drill': { weight: 0, type: about({ path: '/mnt/usb' }) },
   'image.import': { weight: 1, type: always({ name: 'base', path: 'base.raw', format: 'raw' }) },
   'image.pull': { weight: 0.5, type: always({ name: 'base' }) },
   'image.verify': { weight: 0.2, type: always({ name: 'base' }) },

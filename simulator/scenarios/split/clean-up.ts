@@ -1,4 +1,4 @@
-/** The end of the `operators` scenario: operators clean up, as the manual tells them to. */
+/** The end of the `split` scenario: operators clean up, as the manual tells them to. */
 import { showPlans } from '../../../node/api/jobs/plans.ts'
 import { MESH_GROUP, siteGroupOf } from '../../../node/state/genesis.ts'
 import type { SimHost } from '../../host.ts'

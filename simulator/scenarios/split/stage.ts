@@ -1,5 +1,5 @@
-/** What the parts of the `operators` scenario share. */
-import type { Desk } from '../../commands.ts'
+/** What the parts of the `split` scenario share. */
+import type { Desk } from './commands.ts'
 
 export type Stage = Desk & {
   readonly moment: (name: string) => void

@@ -1,0 +1,60 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { runBatch, runHere } from '../../simulator/batch.ts'
+import type { Finding } from '../../simulator/chain/chain.ts'
+import { EXCEPTIONS, leftOut, subjects } from '../../simulator/chain/coverage.ts'
+import { CHAIN, printFinding } from '../../simulator/chain/kind.ts'
+import { printStep, readScript, type Step } from '../../simulator/chain/script.ts'
+import { shrink } from '../../simulator/chain/shrink.ts'
+import { longSerial } from '../tier.ts'
+
+const JOB = { shops: 3, firstSeed: 1, seeds: 30 }
+const SCRIPTS = join(import.meta.dirname, 'chain')
+
+longSerial(
+  'the seeds of CI hold; in them every operation succeeds, and every key of a spec is used',
+  async (t) => {
+    const total = await runBatch(CHAIN, JOB, ({ counts, findings, seed }) => {
+      t.deepEqual(findings.map(printFinding), [], `npm run simulate -- chain --seed ${seed}`)
+      t.true(counts.commands >= 100)
+    })
+    t.deepEqual(total.leftOut, [], 'add rows to simulator/chain/commands.ts and traits.ts')
+  },
+)
+
+longSerial('a seed repeats exactly', async (t) => {
+  t.is((await runHere(CHAIN, JOB, 1)).hash, (await runHere(CHAIN, JOB, 1)).hash)
+})
+
+for (const file of readdirSync(SCRIPTS))
+  longSerial(`a script that has found a fault holds: ${file}`, async (t) => {
+    const script = readScript(readFileSync(join(SCRIPTS, file), 'utf8'))
+    t.deepEqual((await runHere(CHAIN, { ...JOB, script }, 1)).findings.map(printFinding), [])
+  })
+
+test('an operation or a key that takes no part is reported, and each exception names one that exists', (t) => {
+  const absent = ['vm.move', 'spec.nics.vlan', 'spec.protect.backups.keep']
+  t.deepEqual(leftOut(new Set(subjects()).difference(new Set(absent))), absent)
+  t.deepEqual(
+    Object.values(EXCEPTIONS)
+      .flat()
+      .filter((each) => !subjects().includes(each)),
+    [],
+  )
+})
+
+test('a script shrinks to the steps and keys that break the rule', async (t) => {
+  const needed = [`20.000 hill-1$ godwit vm create -f - <<< '{"tpm":true}'`, '40.500 hill-2! power-cut 14s']
+  const noise = Array.from({ length: 60 }, (_, at) => `${21 + at} office-1$ godwit vm restart hill/db`)
+  const whole = [needed[0]?.replace('{', '{"cpus":2,'), ...noise.toSpliced(20, 0, needed[1] ?? '')]
+  const finding = { atMs: 70_000, rule: 'lost write', subject: 'hill/db', what: 'disk 0' }
+  const run = (steps: readonly Step[]): Promise<Finding[]> =>
+    Promise.resolve(/tpm.*power-cut/.test(steps.map(printStep).join()) ? [finding] : [])
+  const { script } = await shrink(readScript(whole.join('\r\n')), finding, run)
+  t.deepEqual(script.map(printStep), needed)
+})
+
+test('a line that is no step is named', (t) => {
+  t.throws(() => readScript('# a comment\n\nvm start db'), { message: 'not a step of a script: vm start db' })
+})
