@@ -52,9 +52,13 @@ import { PoolKeeper } from './api/networks/pool-keeper.ts'
 import { ProjectCopier } from './api/projects/copier.ts'
 import { SiteFleets } from './api/fleets/site-fleets.ts'
 import { hostedAt } from './history/usage.ts'
+import { Bugs } from './events/bugs.ts'
+import { scopedContext } from './api/scoped-context.ts'
 
 export class Node {
   readonly context: Context
+  /** The same for requests and streams, whose bugs do not end the peer. */
+  readonly #scoped: Context
   /** The other peers: which are admitted, what they may ask, and what this peer asks them. */
   readonly #network: Network
   /** The Raft groups, in which everything is agreed on. */
@@ -94,7 +98,8 @@ export class Node {
     // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
     const world = mismatch === undefined ? given : { ...given, ...isolatedPorts(identity.peer, given.clock) }
     const ports = { ...world, store: binding.store, transport: blamingTransport(world.transport, counts) }
-    const jobs = new Jobs(ports, identity.peerName)
+    const bugs = new Bugs(ports, ports.crash)
+    const jobs = new Jobs(ports, identity.peerName, bugs)
     const history = new EventHistory(ports)
     const changed = (): void => {
       this.#upkeep.changed()
@@ -116,6 +121,7 @@ export class Node {
     }
     const network: Network = new Network(identity, ports, {
       ...later,
+      context: () => this.#scoped,
       mismatch,
       left: () => routing.removeRouters(left),
     })
@@ -161,6 +167,7 @@ export class Node {
     })
     const observation: Observation = new Observation(config, ports, {
       ...shared,
+      bugs,
       vms: guests.vms,
       loadHistory,
       traffic,
@@ -202,6 +209,7 @@ export class Node {
       health: guests.health,
       routing,
       jobs,
+      bugs,
       history,
       observation,
       traffic,
@@ -209,7 +217,7 @@ export class Node {
       tunnels,
       loadHistory,
       balance: { fault: '' },
-      shared: new SharedAnswers(ports.clock),
+      shared: new SharedAnswers(ports.clock, bugs),
       retention: images.retention,
       revisions: new Revisions(later.context, ports, images.retention),
       publications: images.publications,
@@ -222,6 +230,7 @@ export class Node {
       startedMs: ports.clock.nowMs(),
       isReady: this.ready,
     }
+    this.#scoped = scopedContext(this.context)
     this.#copying = copyingOf(this.context)
     this.#queue = new QueueRunner(this.context)
     this.#sleep = new SleepWatch(this.context)
@@ -283,8 +292,11 @@ export class Node {
   }
 
   /** In Prometheus' text format. `ofMesh`: with the hosts and VMs of all peers. */
-  readonly metrics = (done: Done<string>, ofMesh = false): void => {
-    const { context } = this
+  readonly metrics = (done: Done<string>, ofMesh = false): void =>
+    this.context.bugs.contain('metrics', done, (own) => this.#measure(ofMesh, own))
+
+  #measure(ofMesh: boolean, done: Done<string>): void {
+    const context = this.#scoped
     const answer = (loads: Loads): void =>
       render(
         { ...metricValues(context, this.#counts, context.ports.vitals()), ...loadMetrics(context, loads) },
@@ -294,7 +306,7 @@ export class Node {
     else answer(ownLoad(context))
   }
 
-  readonly follow: Follow = (query, follower) => followEvents(this.context, query, follower)
+  readonly follow: Follow = (...args) => followEvents(this.#scoped, ...args)
 
   /** What a peer reads from its log at a start has been traced before. */
   #traceFleets(): void {

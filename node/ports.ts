@@ -29,12 +29,15 @@ import type { Drivers } from './drivers/drivers.ts'
 import type { PowerSwitch } from './sleep/power-switch.ts'
 import type { Done } from '../protocols/outcome.ts'
 import type { SealingKeys } from './reconcile/host-secrets.ts'
+import type { BugMark } from './events/bugs.ts'
 
 export type Ports = {
   readonly clock: Clock
   readonly dice: Dice
   /** Id of this boot of the machine. */
   readonly boot: string
+  /** The bug that has ended an earlier process of this peer. */
+  readonly crash?: BugMark | undefined
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory

@@ -14,6 +14,7 @@ import { operatorsOf } from './api/peers/operators.ts'
 import { accessWith } from './api/peers/viewer-tokens.ts'
 import type { Log } from './base/log.ts'
 import { VERSION } from './base/version.ts'
+import { forgetCrash, lastCrash } from './data-folder/crash-file.ts'
 
 const GIB = 1024 ** 3
 
@@ -57,7 +58,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
     },
-    ports,
+    { ...ports, crash: lastCrash(config.dataDir) },
     () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
   const { agreement, binding } = node.context
@@ -91,7 +92,12 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       follow: node.follow,
       shutDownGuests: (limits, done) => node.context.vms.power.shutDownHost(limits, done),
       stop: (done) => {
-        node.stop(() => void close().then(done, done))
+        node.stop(
+          () =>
+            void close()
+              .then(() => forgetCrash(config.dataDir))
+              .then(done, done),
+        )
       },
     },
   }

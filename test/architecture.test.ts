@@ -99,6 +99,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/config/config-schema.ts': 'has node:net check addresses',
   'node/moving/subnets.ts': 'has node:net compare addresses',
   'node/config/config.ts': 'reads the configuration file',
+  'node/data-folder/crash-file.ts': 'writes and reads the note of a crash',
   'node/data-folder/open.ts': 'opens and locks the data folder',
   'node/images/image-files.ts': 'awaits the files of storage/files',
   'node/data-folder/init.ts': 'makes a data folder, joins a mesh',

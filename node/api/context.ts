@@ -35,6 +35,7 @@ import type { Points } from '../points/points.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HealthWatcher } from '../health/watcher.ts'
 import type { HostSecrets } from '../reconcile/host-secrets.ts'
+import type { Bugs } from '../events/bugs.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -84,6 +85,7 @@ export type Context = {
   readonly health: HealthWatcher
   readonly routing: Routing
   readonly jobs: Jobs
+  readonly bugs: Bugs
   readonly history: EventHistory
   readonly observation: Observation
   readonly traffic: SiteTraffic

@@ -24,7 +24,7 @@ export function handlers(
 ): Record<string, Handler> {
   const handlerFor = (method: string, run: Run): Handler => {
     const row = isMethod(method) ? OPERATIONS[method] : undefined
-    return (params, done, hops) => {
+    const handle: Handler = (params, done, hops) => {
       const failure =
         (row?.changes === false ? undefined : refusal()) ?? refusedForRuntime(context(), method, params)
       if (failure !== undefined) return done(failed(failure))
@@ -32,6 +32,7 @@ export function handlers(
       if (row === undefined) run(context(), call)
       else perform(context(), row, run, call)
     }
+    return (params, done, hops) => context().bugs.contain(method, done, (own) => handle(params, own, hops))
   }
   return Object.fromEntries(
     Object.entries<Run>(HANDLERS).map(([method, run]) => [method, handlerFor(method, run)]),

@@ -2,6 +2,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { setNewest } from '../base/collections.ts'
+import type { Bugs } from '../events/bugs.ts'
 
 /** Different questions of operators and their programs at one peer. */
 const KEPT_MAX = 16
@@ -10,10 +11,12 @@ type Shared = { readonly atMs: number; outcome?: Outcome<unknown>; readonly wait
 
 export class SharedAnswers {
   readonly #clock: Clock
+  readonly #bugs: Bugs
   /** By question, the oldest first. */
   readonly #answers = new Map<string, Shared>()
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, bugs: Bugs) {
+    this.#bugs = bugs
     this.#clock = clock
   }
 
@@ -28,9 +31,11 @@ export class SharedAnswers {
     }
     const shared: Shared = { atMs: nowMs, waiting: [done as Done<unknown>] }
     setNewest(this.#answers, question, shared, KEPT_MAX)
-    ask((outcome) => {
-      shared.outcome = outcome
-      for (const each of shared.waiting.splice(0)) each(outcome)
-    })
+    ask(
+      this.#bugs.ensure((outcome) => {
+        shared.outcome = outcome
+        for (const each of shared.waiting.splice(0)) each(outcome)
+      }),
+    )
   }
 }

@@ -8,11 +8,13 @@ import type { Access } from '../api/peers/viewer-tokens.ts'
 
 /**
  * Calls `follower` with each event that matches, and with where to continue after it: first those after `query.after`, then as this peer
- * learns of them. The returned function ends that. @throws GodwitError for a peer, site or VM that is not known.
+ * learns of them. The returned function ends that. So does a failure, which calls `onFailure`.
+ * @throws GodwitError for a peer, site or VM that is not known.
  */
 export type Follow = (
   query: Params<'events'>,
   follower: (event: EventView, position: string) => void,
+  onFailure?: () => void,
 ) => () => void
 
 export type Peer = {

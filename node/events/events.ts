@@ -457,6 +457,12 @@ export const EVENTS = {
     'warn',
     (peer, { why }) => `the journal of ${peer} is not the one that was copied here: ${why}`,
   ),
+  bug: row<{ what: string; why: string; stack: string }>(
+    'error',
+    'bug',
+    'what',
+    ({ what, why }) => `a bug has ended ${what}, and the peer goes on: ${why}`,
+  ),
   'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
 
   'operator-set': row<{ operator: string; rights: string }>(

@@ -21,6 +21,7 @@ import { forgetOp, jobOp, type JobRecord, jobsIn } from './job-records.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from '../rpc/views.ts'
 import { compare } from '../base/collections.ts'
+import { Bugs } from '../events/bugs.ts'
 
 /** What a job reports of itself. Its end and its pace are set here. */
 type Figures = Partial<Omit<JobView, keyof End | keyof Begun | 'endedAt' | 'bytesPerSecond' | 'etaSeconds'>>
@@ -29,6 +30,8 @@ type Begun = Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'startedAt'>
 type Job = JobRecord & {
   readonly cancel: (() => void) | undefined
   readonly pace: Pace
+  /** Ends its tie to the request that has begun it. */
+  readonly untie?: (() => void) | undefined
   /** The phase in which a restart has interrupted it, until it goes on or ends. */
   interruptedIn: string | undefined
 }
@@ -97,13 +100,15 @@ export const isExpired = ({ endedAt }: Pick<JobView, 'endedAt'>, wallMs: number)
 export class Jobs {
   readonly #ports: Ports
   readonly #peer: string
+  readonly #bugs: Bugs
   readonly #tasks: Tasks
   readonly #jobs = new Map<string, Job>()
   /** Ids whose record the next write puts or deletes. */
   readonly #unwritten = new Set<string>()
   #rewrite: Timer | undefined
 
-  constructor(ports: Ports, peer: string) {
+  constructor(ports: Ports, peer: string, bugs = new Bugs(ports)) {
+    this.#bugs = bugs
     this.#ports = ports
     this.#peer = peer
     this.#tasks = new Tasks(ports.clock)
@@ -132,7 +137,13 @@ export class Jobs {
     const startedAt = old?.view.startedAt ?? (kind === 'move' ? timeOfUlid(id) : now)
     const fresh = newJob({ id, kind, subject, peer: this.#peer, phase: 'starting', startedAt })
     const view = old?.interruptedIn === undefined ? fresh : { ...old.view, phase: fresh.phase }
-    this.#jobs.set(id, { view, order: old?.order, cancel, pace: new Pace(), interruptedIn: undefined })
+    const abort = (failure: Failure): void => {
+      this.endAs(id, endOf(failure))
+      cancel?.()
+    }
+    // The logs decide how a move ends, whatever becomes of its request.
+    const untie = kind === 'move' ? undefined : this.#bugs.onFailure(abort)
+    this.#jobs.set(id, { view, order: old?.order, cancel, untie, pace: new Pace(), interruptedIn: undefined })
   }
 
   /** `done` when the id of a job that has begun may be answered. */
@@ -175,6 +186,9 @@ export class Jobs {
   }
 
   end(id: string, failure: Failure | undefined, figures: Figures = {}): void {
+    const view = this.#jobs.get(id)?.view
+    // An adapter has caught this bug, and made a failure of it.
+    if (failure?.code === 'INTERNAL' && view?.state === 'running') this.#bugs.report(view.kind, failure.why)
     this.endAs(id, endOf(failure), figures)
   }
 
@@ -187,6 +201,7 @@ export class Jobs {
     Object.assign(view, end, { phase: end.state, endedAt: new Date(clock.wallMs()).toISOString() })
     if (end.state === 'done') view.doneBytes = Math.max(view.doneBytes, view.totalBytes)
     job.order = job.interruptedIn = undefined
+    job.untie?.()
     delete view.waitsForBudget
     this.#write([id, ...this.#forgetOld()], true)
     recordEnd(events, this.#viewOf(job))

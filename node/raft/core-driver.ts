@@ -7,7 +7,7 @@
  * node/raft/group.ts. When the group starts a new generation, this log ends and a new driver takes over.
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
-import type { Failure } from '../../protocols/errors.ts'
+import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { APPEND_BYTES_MAX, COMMIT_NOTE_MS } from '../../protocols/limits.ts'
 import { membersOf } from '../../protocols/raft/configuration.ts'
@@ -170,6 +170,9 @@ export class CoreDriver {
     try {
       this.#ticker.catchUp()
       for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) this.#step(next)
+    } catch (error) {
+      if (!(error instanceof GodwitError)) this.#endPeer(error)
+      throw error
     } finally {
       this.#feeding = false
     }
@@ -232,6 +235,14 @@ export class CoreDriver {
     if (index <= Math.max(this.#notedIndex, this.raft.writing.handed.commit)) return
     this.#notedIndex = index
     this.#ports.store.write([commitOp(this.#group, index)], false, () => {})
+  }
+
+  /** The log may be half changed. A request that has fed the event would contain the exception, so a timer throws it again. */
+  #endPeer(error: unknown): void {
+    this.stop()
+    this.#ports.clock.after(0, () => {
+      throw error
+    })
   }
 
   #proposeGathered(): void {

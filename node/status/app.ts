@@ -116,7 +116,7 @@ function app({ log, peer }: Serving): OpenAPIHono {
     const checked = checkParams('events', { whole: true, ...query, ...(last && { after: last }) })
     if (!checked.ok) return fail(c, checked.failure)
     try {
-      const body = streams.stream((follower) => peer.follow(checked.value as Params<'events'>, follower))
+      const body = streams.stream((...to) => peer.follow(checked.value as Params<'events'>, ...to))
       return c.body(body, 200, { 'content-type': EVENT_STREAM })
     } catch (error) {
       return fail(c, failureOf(error))

@@ -11,7 +11,10 @@ const BEAT_MS = 5_000
 /** For browsers: before they connect again. */
 const RETRY_MS = 2_000
 
-export type Source = (follower: (event: EventView, position: string) => void) => () => void
+export type Source = (
+  follower: (event: EventView, position: string) => void,
+  onFailure: () => void,
+) => () => void
 
 export class EventStreams {
   readonly #open = new Set<object>()
@@ -46,7 +49,7 @@ export class EventStreams {
     beat.unref()
     let unfollow = (): void => {}
     try {
-      unfollow = source((event, position) => push(`id: ${position}\ndata: ${jsonText(event)}\n\n`))
+      unfollow = source((event, position) => push(`id: ${position}\ndata: ${jsonText(event)}\n\n`), close)
     } catch (error) {
       close()
       throw error

@@ -69,6 +69,7 @@ function storeOn(database: Database<string>, pairs: readonly (readonly [string, 
         )
         written()
       } catch (error) {
+        if (error instanceof assert.AssertionError) throw error
         const behind = waiting
         waiting = []
         fail([...merged, ...behind], failureOf(error))
@@ -85,7 +86,7 @@ function storeOn(database: Database<string>, pairs: readonly (readonly [string, 
     write(batch, durable, done) {
       assert(!closed, 'a write after close')
       waiting.push({ batch, durable, done })
-      flushing ??= flush()
+      flushing ??= flush().catch(endProcess)
     },
     async close() {
       closed = true
@@ -93,6 +94,13 @@ function storeOn(database: Database<string>, pairs: readonly (readonly [string, 
       await database.close()
     },
   }
+}
+
+/** After a bug in a flush nothing is written any more. A rejection would only be logged, so this makes an uncaught exception of it. */
+function endProcess(error: unknown): void {
+  setImmediate(() => {
+    throw error
+  })
 }
 
 /** How many writes fit into one batch; at least one. */

@@ -56,7 +56,8 @@ export const BACKUP_SCHEDULE = {
   'backup.tend'(context, { done, params: { name: vm, rule } }) {
     const turn = context.points.backups.turnOf(vm, rule.to)
     const port = backupsOf(context)
-    const end = context.points.backups.begin(turn, rule)
+    const begun = context.points.backups.begin(turn, rule)
+    const end = begun && context.bugs.ensure(begun)
     if (end !== undefined)
       port.list(
         rule.to,
@@ -118,10 +119,16 @@ function tend(context: Context, subject: Subject, backups: readonly Backup[], do
           { name: last.point.name, site: homeNameOf(context, vm) ?? '' },
           () => {},
           (job) =>
-            drill(context, job, last, { path, check }, (outcome) => {
-              job.end(outcome)
-              ended()
-            }),
+            drill(
+              context,
+              job,
+              last,
+              { path, check },
+              context.bugs.ensure((outcome) => {
+                job.end(outcome)
+                ended()
+              }),
+            ),
         )
       done(ok(Math.min(backupInMs, drillInMs || DRILL_LOOK_MS)))
     }),

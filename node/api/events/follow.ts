@@ -15,6 +15,7 @@ import { matcher } from './list.ts'
 import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { EventView } from '../../rpc/views.ts'
+import { findPeer, findVm } from '../lookup.ts'
 
 /** Journals of other sites are not copied here, so this peer polls them. */
 const OTHERS_MS = 10_000
@@ -24,9 +25,11 @@ export function followEvents(
   context: Context,
   params: Params<'events'>,
   follower: (event: EventView, position: string) => void,
+  onFailure: () => void = () => {},
 ): () => void {
-  const { after, limit, since: _, ...query } = params
-  matcher(context, query)
+  const { after, limit, since: _, ...typed } = params
+  matcher(context, typed)
+  const query = { ...typed, ...idsOf(context, typed) }
   const { clock } = context.ports
   const tasks = new Tasks(clock)
   let positions: Positions = positionsNow(context)
@@ -76,10 +79,27 @@ export function followEvents(
     if (query.whole) lookElsewhere()
   }
   const known = after === undefined ? positions : parsePositions(after)
-  if (known === undefined) context.history.positionsAfter(after ?? '', begin)
-  else begin(known)
-  return () => {
+  const stop = (): void => {
     tasks.stop()
     unfollow()
   }
+  const fail = (): void => {
+    stop()
+    onFailure()
+  }
+  context.bugs.contain('a stream of events', fail, () => {
+    if (known === undefined) context.history.positionsAfter(after ?? '', begin)
+    else begin(known)
+  })
+  return stop
+}
+
+/** A stream stays with the VM and the peer that its names meant at its start, also when namesakes appear. */
+function idsOf(
+  context: Context,
+  typed: Pick<Params<'events'>, 'peer' | 'vm'>,
+): { peer?: string; vm?: string } {
+  const peer = typed.peer === undefined ? undefined : findPeer(context, typed.peer)
+  const vm = typed.vm === undefined ? undefined : findVm(context, typed.vm)
+  return { ...(peer?.ok && { peer: peer.value.id }), ...(vm?.ok && { vm: vm.value.id }) }
 }

@@ -109,7 +109,9 @@ function follow(
     forget(key)
     if (all.size >= FLEETS_MAX * FLEET_COUNT_MAX) forget(all.keys().next().value)
     all.set(key, work)
-    work.end = start((outcome) => Object.assign(work, { outcome, endedMs: clock.nowMs() })) ?? (() => {})
+    work.end =
+      start(context.bugs.ensure((outcome) => Object.assign(work, { outcome, endedMs: clock.nowMs() }))) ??
+      (() => {})
   }
   until(
     clock,

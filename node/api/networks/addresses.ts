@@ -41,8 +41,8 @@ export function issueAddress(
   attempt = 1,
 ): void {
   const { agreement, ports } = context
-  const taken = proposed.get(agreement) ?? new Set()
-  proposed.set(agreement, taken)
+  const taken = proposed.get(context.config) ?? new Set()
+  proposed.set(context.config, taken)
   until(
     ports.clock,
     ARRIVAL_MS,
@@ -131,8 +131,7 @@ function nextIssue({ agreement, config }: Context, name: string): Outcome<Issue>
   const [network, pool] = [networkNamed(mesh, name), openPool(agreement.site.state, mesh)]
   if (network === undefined)
     return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
-  const held =
-    pool && freeAddresses(network, pool).find(({ address }) => !proposed.get(agreement)?.has(address))
+  const held = pool && freeAddresses(network, pool).find(({ address }) => !proposed.get(config)?.has(address))
   if (held) return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
   return failed({
     code: 'NO_ADDRESS',

@@ -48,13 +48,19 @@ export const SNAPSHOTS = {
           const taken = (now: Taken): void => void (why = now.whyNotFrozen)
           const moment = { freeze, memory, taken, ...(member && { meet: member.meet }) }
           const order = { cause: 'snapshot', snapshot, moment, ...(description && { description }) } as const
-          captureSoon(context, job, vm.id, order, (made) => {
-            making.delete(`${vm.id} ${snapshot}`)
-            member?.end(made)
-            if (!made.ok) return job.end(made)
-            const guest = `${made.value.guest}${memory ? ', with its memory' : ''}`
-            job.end(ok({ ...describePoint(made.value), guest, ...(why && { notFrozen: why }) }))
-          })
+          captureSoon(
+            context,
+            job,
+            vm.id,
+            order,
+            context.bugs.ensure((made) => {
+              making.delete(`${vm.id} ${snapshot}`)
+              member?.end(made)
+              if (!made.ok) return job.end(made)
+              const guest = `${made.value.guest}${memory ? ', with its memory' : ''}`
+              job.end(ok({ ...describePoint(made.value), guest, ...(why && { notFrozen: why }) }))
+            }),
+          )
         })
       }),
     )

@@ -286,12 +286,13 @@ export function proposeSpec(
   changing.set(agreement, vms)
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
+  const end = context.bugs.ensure((outcome) => {
+    vms.delete(id)
+    done(outcome)
+  })
   const commit = (committed: Done<unknown>): void =>
     completeAddresses(context, { id, addresses, spec: next.spec }, (issued) =>
       issued.ok ? agreement.proposeSite(command, committed) : committed(issued),
     )
-  moves.siteTies.join({ ...next, id }, commit, (outcome) => {
-    vms.delete(id)
-    done(outcome)
-  })
+  moves.siteTies.join({ ...next, id }, commit, end)
 }

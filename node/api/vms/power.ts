@@ -176,10 +176,10 @@ function setWanted(
   const ended = cancelling === undefined ? besideMove(context, vm, answer, wanted) : answer
   const own = { command: wanted === 'running' ? 'vm start' : 'vm stop' }
   powerCommands.set(vm.id, own)
-  const done: Done<VmView> = (outcome) => {
+  const done: Done<VmView> = context.bugs.ensure((outcome) => {
     if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
     ended(outcome)
-  }
+  })
   recordWanted(context, vm, { wanted, kill, ...(move && { cancelling: move }) }, (outcome) => {
     if (!outcome.ok) return done(outcome)
     vms.resetFailures(vm.id)

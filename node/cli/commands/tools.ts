@@ -103,7 +103,8 @@ async function runPeer(session: Session): Promise<number> {
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])
   const log = openLog(config.log.level)
-  logBugs(log)
+  const { noteCrash } = await import('../../data-folder/crash-file.ts')
+  logBugs(log, (error) => noteCrash(config.dataDir, error))
   const { startPeer } = await import('../../start.ts')
   must(await up(config, log, startPeer, session.io.stopped()))
   return 0
@@ -113,11 +114,12 @@ async function runPeer(session: Session): Promise<number> {
  * After an uncaught exception a core may be in an inconsistent state, so the peer exits; its guests keep running. An unhandled
  * rejection comes from an adapter, mostly from a closed connection, because cores have no promises.
  */
-function logBugs(log: Log): void {
+function logBugs(log: Log, noteCrash: (error: unknown) => void): void {
   const stack = (error: unknown): string => String(error instanceof Error ? error.stack : error)
   process.on('unhandledRejection', (error) => log.error({ error: stack(error) }, 'unhandled rejection'))
   process.on('uncaughtException', (error) => {
     log.error({ error: stack(error) }, 'a bug: this peer exits, its guests keep running')
+    noteCrash(error)
     process.exit(1)
   })
 }
