@@ -13,22 +13,25 @@ import { ok } from '../../protocols/outcome.ts'
 import type { Breach } from '../placement/breaches.ts'
 import { findBreaches } from './placement/rule-checks.ts'
 import { showRecord } from './volumes/views.ts'
+import { leftByRemovals } from './lost-site/removed-hosts.ts'
+import { withAllVms } from './vms/all-vms.ts'
 
 export const STATUS = {
   status: (context, { done }) =>
     findRooms(context, (rooms) =>
-      findBreaches(context, (breaches) => {
-        const status = showStatus(context)
-        const known = knownTo(context, status, breaches)
+      withKnown(context, (known) => {
         const survival = survivalOf(known, rooms)
-        done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
+        done(ok({ ...known.status, problems: problemsOf(known), ...(survival && { survival }) }))
       }),
     ),
-  problems: (context, { done }) =>
-    findBreaches(context, (breaches) =>
-      done(ok(problemsOf(knownTo(context, showStatus(context), breaches)))),
-    ),
+  problems: (context, { done }) => withKnown(context, (known) => done(ok(problemsOf(known)))),
 } satisfies Handlers
+
+function withKnown(context: Context, run: (known: Known) => void): void {
+  withAllVms(context, () =>
+    findBreaches(context, (breaches) => run(knownTo(context, showStatus(context), breaches))),
+  )
+}
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({
   nowMs: context.ports.clock.wallMs(),
@@ -39,6 +42,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   jobs: showJobs(context),
   fleets: showFleets(context),
   recovered: recoveredVms(context),
+  ...leftByRemovals(context),
   breaches,
   lostVolumes: (context.agreement.site.state.volumes ?? [])
     .map((each) => showRecord(context, each))

@@ -1,5 +1,5 @@
 /** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
-import { withFault } from '../observation/own-reports.ts'
+import { withBug, withFault } from '../observation/own-reports.ts'
 import { isUnaccepted } from './signers/signers.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -100,6 +100,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
       ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
       ...withFault(self ? ports.routers.faults()[0] : (sample ?? told)?.routerFault),
+      ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
@@ -212,6 +213,7 @@ export function showSites(context: Context): SiteView[] {
         memoryCommittedMiB: seen?.digest.memoryCommittedMiB ?? 0,
         versions: seen?.digest.versions ?? [],
         reported: seen !== undefined,
+        ...(seen?.digest.missing && { leaderless: true }),
         ageMs: seen?.ageMs ?? 0,
         // All its peers were removed: nothing of it can change.
         stale: own.length > 0 && (seen?.stale ?? true),
@@ -407,7 +409,11 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     peersAlive: alive.length,
     ...(peersAsleep > 0 && { peersAsleep }),
     vms: sites.reduce((sum, { vms }) => sum + vms, 0),
-    vmsRunning: sites.reduce((sum, { vmsRunning }) => sum + vmsRunning, 0),
+    // An old report says what ran, and not what runs.
+    vmsRunning: sites.reduce(
+      (sum, { self, stale, vmsRunning }) => sum + (self || !stale ? vmsRunning : 0),
+      0,
+    ),
     jobsRunning: showJobs(context).filter(({ state }) => state === 'running').length,
     cutOffFrom: [...new Set(peers.map(({ site }) => site))].filter((site) => !reachable.has(site)),
     clockAheadMs: context.observation.clockAheadMs() ?? null,

@@ -70,6 +70,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import { countBy } from './vm-facts.ts'
 import { Liveness } from './liveness.ts'
 import { Comparisons } from './comparisons.ts'
+import type { Bugs } from '../events/bugs.ts'
 
 /** How soon a report that is due is published. */
 const TICK_MS = 250
@@ -90,6 +91,7 @@ type Ports = {
 
 type Dependencies = {
   readonly agreement: Agreement
+  readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
   readonly jobs: Jobs
   readonly vms: Vms
@@ -215,8 +217,11 @@ export class Observation {
     if (site.role === 'leader') return true
     if (site.leader !== '' || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
+    // A host that has not got the log yet would report a site without VMs.
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
-      (peer) => peer === this.#self || this.liveness.reachability(peer).reachable,
+      (peer) =>
+        site.state.hosts[peer] !== undefined &&
+        (peer === this.#self || this.liveness.reachability(peer).reachable),
     )
     return first === this.#self
   }
@@ -429,11 +434,11 @@ export class Observation {
       stateOf: (vm, host) => {
         if (host === this.#self) {
           const view = this.#deps.vms.view(vm)
-          return { state: view?.state ?? 'unknown', ...marksOf(view) }
+          return { state: view?.state ?? 'unknown', why: view?.why ?? '', ...marksOf(view) }
         }
         const sampled = this.sample(host)?.sample
         const reported = (sampled && vmsIn(sampled).get(vm)) ?? this.#moreVms.get(host)?.vms.get(vm)
-        return { state: reported?.state ?? 'unknown', ...marksOf(reported) }
+        return { state: reported?.state ?? 'unknown', why: reported?.why ?? '', ...marksOf(reported) }
       },
       running: (host) => this.running(host) ?? 0,
       sampleOf: (peer) => this.sample(peer)?.sample,

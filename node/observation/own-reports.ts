@@ -31,11 +31,15 @@ import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
 import { runOf } from '../vm/runtimes.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import type { BugMark, Bugs } from '../events/bugs.ts'
+import { placedIn } from '../fleets/members.ts'
+import type { SiteVm } from '../state/site.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
 type Sampled = {
+  readonly bugs: Pick<Bugs, 'mark'>
   readonly loadHistory: Pick<LoadHistory, 'disk'>
   readonly jobs: Jobs
   readonly traffic: Pick<SiteTraffic, 'report'>
@@ -49,7 +53,7 @@ export function ownSample(
     drivers,
     routers,
   }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
-  { loadHistory, jobs, traffic, vms }: Sampled,
+  { bugs, loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
   header: Header,
@@ -66,6 +70,7 @@ export function ownSample(
     driver: drivers.guests.accelerator,
     ...(drivers.guests.lacksKvm === true && { lacksKvm: true }),
     ...withFault(routers.faults()[0]),
+    ...withBug(bugs.mark()),
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
@@ -100,6 +105,8 @@ export function ownSample(
 
 export const withFault = (routerFault: RouterFault | undefined): { routerFault?: RouterFault } =>
   routerFault === undefined ? {} : { routerFault }
+
+export const withBug = (bug: BugMark | undefined): { bug?: BugMark } => (bug === undefined ? {} : { bug })
 
 function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
   if (disk === undefined) return {}
@@ -149,6 +156,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.memoryMiB,
     it.version,
     it.lacksKvm,
+    it.bug?.kind,
     it.routerFault?.network,
     diskAlarms(it, site.wallMs ?? 0),
   ])
@@ -175,11 +183,12 @@ const withoutMeasures = (key: string, value: unknown): unknown =>
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
-  const factsOf = ({ abilities, alerts, version, vms, vmsRunning }: Sample): string =>
+  const factsOf = ({ abilities, alerts, bug, version, vms, vmsRunning }: Sample): string =>
     JSON.stringify(
       [
         abilities?.deviceFaults,
         alerts,
+        bug?.kind,
         version,
         vmsRunning,
         vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)]),
@@ -192,7 +201,8 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
 /** What the digest needs besides the site's own records. */
 export type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
-  readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | keyof VmMarks>
+  readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'why' | keyof VmMarks>
+  /** It is 0 for a host that is silent. */
   readonly running: (host: PeerId) => number
   readonly sampleOf: (peer: PeerId) => Sample | undefined
   readonly versions: string[]
@@ -212,6 +222,14 @@ export function ownDigest(
   const all = Object.values(agreement.site.state.vms)
   const counts = countBy(all.map(({ host }) => host))
   const recommended = recommendationOf(agreement.site.state)
+  const isDown = ({ host, id, wanted }: SiteVm): boolean =>
+    wanted === 'running' && (running(host) === 0 || stateOf(id, host).state !== 'running')
+  const fleetsDown = Object.values(agreement.site.state.fleets ?? {})
+    .map((fleet) => ({
+      name: fleet.name,
+      vms: placedIn(agreement.site.state, fleet).filter(({ vm }) => isDown(vm)).length,
+    }))
+    .filter(({ vms }) => vms > 0)
   return {
     author: peer,
     ...header,
@@ -225,6 +243,7 @@ export function ownDigest(
     ...totals,
     ...(recommended && { recommended }),
     ...(agreement.site.state.fleets && { fleets: fleetReports(agreement.site.state) }),
+    ...(fleetsDown.length > 0 && { fleetsDown }),
     ...(missing && { missing: [...missing] }),
     vmsTotal: all.length,
     vmsRunning: hosts.reduce((sum, { id }) => sum + running(id), 0),
@@ -234,6 +253,8 @@ export function ownDigest(
       .slice(0, DIGEST_VMS_MAX)
       .map((vm) => {
         const { cpus, memoryMiB } = agreedSpec(vm)
+        const { why, ...seen } = stateOf(vm.id, vm.host)
+        const isAsWanted = seen.state === vm.wanted && !vm.deleting && !seen.slow
         return {
           id: vm.id,
           name: vm.name,
@@ -243,7 +264,10 @@ export function ownDigest(
           hostName: nameOfHost(agreement, vm.host),
           epoch: printEpoch(vm.epoch),
           wanted: vm.wanted,
-          ...stateOf(vm.id, vm.host),
+          ...seen,
+          ...(!isAsWanted && why && { why }),
+          ...(!isAsWanted && vm.move && { job: vm.move.m }),
+          ...(vm.deleting && { deleting: true }),
           cpus,
           memoryMiB,
         }
@@ -265,6 +289,7 @@ export function ownDigest(
           ...(sample.diskTrend && { diskTrend: sample.diskTrend }),
           ...(sample.lacksKvm === true && { lacksKvm: true }),
           ...withFault(sample.routerFault),
+          ...withBug(sample.bug),
         }),
       }
     }),

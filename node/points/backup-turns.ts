@@ -61,8 +61,10 @@ export class BackupTurns {
   marksOf(vm: VmId): VmMarks {
     const own = [...this.#asking.values()].filter(({ wanted }) => wanted.vm === vm)
     for (const kind of ['backup', 'drill'] as const) {
-      const why = own.find(({ whys }) => whys[kind] !== '')?.whys[kind]
-      if (why !== undefined) return { backupFault: { kind, why: why.slice(0, UNPROTECTED_WHY_MAX) } }
+      const failing = own.find(({ whys }) => whys[kind] !== '')
+      if (failing === undefined) continue
+      const { to, via } = failing.wanted.rule
+      return { backupFault: { kind, why: failing.whys[kind].slice(0, UNPROTECTED_WHY_MAX), to, via } }
     }
     return {}
   }

@@ -4,71 +4,62 @@
  *
  * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
  */
-import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
-import type { SignerView } from '../rpc/operations/signers.ts'
+import type { GroupView, JobView, PeerView, ProblemView, SiteView, VmView } from '../rpc/views.ts'
 import { budgetSentence, minuteOf } from '../rpc/budget-text.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
-import type { Recommendation } from '../placement/policy/advice.ts'
 import { cannotUpdate, hasStopped } from '../fleets/troubles.ts'
 import type { FleetSiteView, FleetStatus } from '../rpc/operations/rollouts.ts'
-import type { Advice } from '../state/policies.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
-import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 import { machineOf } from '../vm/twins.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
 import type { Breach } from '../placement/breaches.ts'
+import {
+  type Known,
+  type Recommended,
+  type Place,
+  type Lost,
+  type Level,
+  type Cases,
+  type Row,
+  namesOf,
+  placeOf,
+  placesOf,
+  isOut,
+  othersOf,
+  isPaused,
+  isFenced,
+  hasFailed,
+  isLost,
+  row,
+  vmsThat,
+  reasonsOf,
+  hostOf,
+  vmCommand,
+} from './row.ts'
+import { ABSENCES, hasLostGroup, isUndecided } from './absences.ts'
+import {
+  forBackup,
+  forFailed,
+  forLateReplica,
+  forNoPoints,
+  forSlow,
+  forTaken,
+  forUnarmed,
+  forUnsynced,
+  remedy,
+} from './remedies.ts'
 
-export type Known = {
-  readonly nowMs: number
-  readonly status: Omit<StatusView, 'problems'>
-  readonly sites: readonly SiteView[]
-  readonly peers: readonly PeerView[]
-  readonly vms: readonly VmView[]
-  readonly jobs: readonly JobView[]
-  readonly fleets?: readonly FleetStatus[]
-  readonly recovered?: readonly RecoveredVm[]
-  readonly signers?: readonly SignerView[]
-  /** This host names signers, and an older peer keeps them out of the mesh's log. */
-  readonly hasUnpublishedSigners?: boolean
-  /** Of this site. */
-  readonly breaches?: readonly Breach[]
-  readonly lostVolumes?: readonly Lost[]
-  /** Of this site's leader; and the steps that the leader of any site advises. */
-  readonly advice?: Pick<Advice, 'fault' | 'notices'> | undefined
-  readonly recommended?: readonly Recommended[]
-  /** The id of this site's witness in another site. */
-  readonly witness?: string | undefined
-  /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
-  readonly isEndpointOpen: boolean
-}
-
-type Recommended = Recommendation & { readonly name: string }
-type Place = { readonly site: string; readonly name: string }
-type Lost = Place & { readonly why: string }
-type Level = ProblemView['level']
-type Cases<C> = readonly [C, ...C[]]
-type Row<C> = {
-  readonly level: Level
-  readonly of: (known: Known) => readonly C[]
-  readonly title: (cases: Cases<C>, known: Known) => string
-  readonly text: (cases: Cases<C>, known: Known) => string
-  /** When it began, or when it happens: in ms, of each case. */
-  readonly since?: (one: C, known: Known) => number | undefined
-  readonly due?: (one: C) => number | undefined
-  /** The host on which to type the command, unless any will do. */
-  readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
-  readonly next: (cases: Cases<C>, known: Known) => readonly string[]
-  readonly does: (cases: Cases<C>, known: Known) => string
-}
+export type { Known }
 
 /** An election takes a few seconds, and is no problem. */
 const LEADERLESS_MS = 15_000
-/** A site without a leader publishes nothing, unless another of its peers speaks for it. */
-const UNREPORTED_MS = 60_000
+/** More problems of one kind fill a screen. */
+const APART_MAX = 5
 const QUOTA_SHARE_MAX = 0.95
 /** How long a move that failed is a problem. */
 const FAILED_MOVE_MS = 24 * 3_600_000
@@ -78,27 +69,12 @@ const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'
 
 const timeOf = (iso: string | null | undefined): number | undefined =>
   iso === null || iso === undefined ? undefined : Date.parse(iso)
-const namesOf = (all: readonly { readonly name: string }[]): string => listed(all.map(({ name }) => name))
-const placeOf = ({ site, name }: Place): string => `${site}/${name}`
-
-const placesOf = (all: readonly Place[]): string => listed(all.map(placeOf))
 const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site, name: status.peer })
 
-const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
-const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }) => !self && peers > 0)
 /** With a single other site, either of the two may be the one that is cut off. */
 const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersOf(known).every(isOut)
 const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
-/** Only where `vm resume` helps: not after the watchdog has fired, which sets `health`, nor after the lease has ended. */
-const isPaused = ({ copy, health, job, state, wanted }: VmView): boolean =>
-  state === 'paused' &&
-  health === undefined &&
-  copy?.state !== 'disarming' &&
-  wanted === 'running' &&
-  job === ''
-const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
-const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
 /** The way out for a VM whose disks do not come back: the newest state that is known of it. */
 function withoutDisks(vm: VmView): { words: string[]; does: string } {
@@ -127,25 +103,27 @@ function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
   })
 }
 
+const isNeeded = ({ vms }: Known, { id }: PeerView): boolean =>
+  vms.some(({ deleting, hostId, wanted }) => hostId === id && (wanted === 'running' || deleting))
+
 const unprotected =
   (kind: 'late' | 'paused') =>
   ({ vms }: Known): VmView[] =>
-    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm))
+    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm) && !isFenced(vm))
 
 const copyFault =
   (state: CopyMark['state']) =>
   ({ vms }: Known): VmView[] =>
     vms.filter((vm) => copyFaultOf(vm) === state && !isLost(vm))
 const copySince = ({ copy }: VmView): number | undefined => timeOf(copy?.since)
-const showCopies = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'show', ...vms.slice(0, 8).map(placeOf)]
+const showCopies = (vms: Cases<VmView>): string[] => vmCommand('show', vms)
 
 const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
   level: 'act',
   of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm)),
   title,
   text: ([vm], known) => sentence(vm.backupFault?.why ?? '', known),
-  next: ([vm]) => ['godwit', 'vm', 'show', placeOf(vm), '-o', 'yaml'],
-  does: () => 'see under protect.backups where they go, and which peer writes them',
+  ...remedy(forBackup),
 })
 
 const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
@@ -179,8 +157,6 @@ const fillsUp =
       return !isOut(peer) && (isDue ? isSoon : !isSoon && due !== undefined)
     })
 
-const row = <C>(made: Row<C>): Row<C> => made
-
 /** With a capital and a full stop. The name of a program stays as it is (`qemu-img: …`), and so does one that an operator gave. */
 function sentence(text: string, { jobs, peers, sites, vms }: Known): string {
   const names = [
@@ -192,21 +168,12 @@ function sentence(text: string, { jobs, peers, sites, vms }: Known): string {
   return `${isWord ? text.charAt(0).toUpperCase() : text.charAt(0)}${text.slice(1)}${/[.!?…]$/.test(text) ? '' : '.'}`
 }
 
-/** The title of a problem of VMs, from what one of them does and what several do. */
-const vmsThat =
-  (one: string, several: string) =>
-  (vms: Cases<VmView>): string =>
-    vms.length === 1
-      ? `${vms[0].name} at ${vms[0].site} ${one}`
-      : `${vms.length} VMs ${several}: ${placesOf(vms)}`
-const reasonsOf = (vms: Cases<VmView>): string =>
-  `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
 function illnessOf([vm]: Cases<VmView>): string {
   const { restarts = 0, why = '' } = vm.health ?? {}
   const often = restarts === 1 ? 'once' : `${restarts} times`
   return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
 }
-const resume = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)]
+const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
 
 type Budgeted = NonNullable<SiteView['budget']> & { readonly name: string }
 const budgetsOf = ({ sites }: Known): Budgeted[] =>
@@ -246,7 +213,7 @@ const showAtSite = ([{ fleet, site }]: Cases<FleetSiteView>): string[] => [
   site,
 ]
 
-const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
+const PRUNE = { next: () => ['godwit', 'image', 'prune'], does: () => 'delete images that nothing needs' }
 const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
 
 /** Hosts that have no KVM, although no operator has configured another accelerator. */
@@ -394,36 +361,37 @@ const rows = {
     readonly ageMs: number
   }>({
     level: 'act',
-    of: (known) => [
-      ...ownGroup(known, false).map(({ ageMs, missing }) => ({ name: known.status.site, missing, ageMs })),
-      ...othersOf(known)
-        .filter(
-          ({ ageMs, missingVoters, peersAlive, reported, stale }) =>
-            peersAlive > 0 && (missingVoters.length > 0 || (reported && stale && ageMs > UNREPORTED_MS)),
-        )
-        .map(({ ageMs, missingVoters: missing, name }) => ({
-          name,
-          missing,
-          ageMs: missingMs(known, name, missing) ?? ageMs,
-        })),
-    ],
+    of: (known) =>
+      [
+        ...ownGroup(known, false).map(({ ageMs, missing }) => ({ name: known.status.site, missing, ageMs })),
+        ...othersOf(known)
+          .filter(isUndecided)
+          .map(({ ageMs, missingVoters: missing, name }) => ({
+            name,
+            missing,
+            ageMs: missingMs(known, name, missing) ?? ageMs,
+          })),
+      ].filter(({ name }) => !hasLostGroup(known, name)),
     title: (sites) =>
       sites.length === 1
         ? `Site ${sites[0].name} cannot change its VMs`
         : `${sites.length} sites cannot change their VMs: ${namesOf(sites)}`,
     text: (sites) =>
-      `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on, and each host starts and stops its own; none can be created, changed or moved.`,
+      `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on, and each host starts and stops its own; none can be created, changed or moved. If its voters are lost for good, type godwit raft recover --group site/${sites[0].name} on one stopped peer that has its log.`,
     since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
     on: ([{ name }], { peers, status }) =>
       name === status.site ? undefined : peers.find((peer) => peer.site === name && !isOut(peer)),
     next: ([{ name }]) => ['godwit', 'raft', 'health', '--group', `site/${name}`],
     does: () => 'see which host is missing',
   }),
+  ...ABSENCES,
   'silent-host': row<PeerView>({
     level: 'act',
-    // One that was drained is off for maintenance.
+    // One that was drained is off for maintenance, unless a VM still needs it.
     of: (known) =>
-      known.peers.filter((peer) => isOut(peer) && !peer.draining && isReachable(known, peer.site)),
+      known.peers.filter(
+        (peer) => isOut(peer) && (!peer.draining || isNeeded(known, peer)) && isReachable(known, peer.site),
+      ),
     title: (peers) =>
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} does not answer`
@@ -455,14 +423,14 @@ const rows = {
   }),
   'waiting-vm': row<VmView>({
     level: 'act',
-    of: copyFault('disarming'),
+    of: ({ vms }) => vms.filter((vm) => (copyFaultOf(vm) === 'disarming' || isFenced(vm)) && !isLost(vm)),
     title: vmsThat('waits for a majority', 'wait for a majority'),
     text: ([{ copy, name }]) =>
       copy?.at === ''
         ? `${name} stays frozen or off, because ${copy.why}.`
         : `${name} is armed, and its host reaches neither ${copy?.at} nor a majority of its site. Its guest stays frozen or off, because ${copy?.at} may have taken it over. It goes on by itself once they answer.`,
     since: copySince,
-    on: ([{ host, site }]) => ({ site, name: host }),
+    on: hostOf,
     next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
     does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at || 'its standby'} is off`,
   }),
@@ -485,12 +453,7 @@ const rows = {
           ? `Its host, ${vms[0].site}/${vms[0].host}, has the reason.`
           : sentence(vms[0].why, known)
         : reasonsOf(vms),
-    next: (vms) =>
-      vms.length > 1
-        ? ['godwit', 'vm', 'list', '--filter', 'state=failed']
-        : ['godwit', 'vm', vms[0].why === '' ? 'show' : 'logs', placeOf(vms[0])],
-    does: (vms) =>
-      vms.length > 1 ? 'see all of them' : vms[0].why === '' ? 'see the reason' : 'see what it wrote last',
+    ...remedy(forFailed),
   }),
   'given-up-vm': row<VmView>({
     level: 'act',
@@ -501,7 +464,7 @@ const rows = {
     ),
     text: (vms) =>
       `${illnessOf(vms)} The guest runs on; godwit vm logs ${placeOf(vms[0])} shows what it wrote last.`,
-    next: (vms) => ['godwit', 'vm', 'restart', ...vms.slice(0, 8).map(placeOf), '--kill'],
+    next: (vms) => vmCommand('restart', vms, '--kill'),
     does: () => 'start anew with all restarts, once the cause is repaired',
   }),
   'unhealthy-vm': row<VmView>({
@@ -526,8 +489,7 @@ const rows = {
             vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`,
             known,
           ),
-    next: (vms) => ['godwit', 'vm', 'show', ...vms.slice(0, 8).map(placeOf)],
-    does: () => 'see the step and the host',
+    ...remedy(forSlow),
   }),
   'full-disk': disk('act'),
   'no-hypervisor': row<PeerView>({
@@ -551,7 +513,8 @@ const rows = {
 
   'stuck-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter((vm) => isPaused(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
+    of: ({ vms }) =>
+      vms.filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
     title: vmsThat('is paused', 'are paused'),
     text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
     next: resume,
@@ -574,8 +537,7 @@ const rows = {
     text: ([{ copy }], known) =>
       `${sentence(copy?.why ?? '', known)} New writes are on one host only, and no other host takes over by itself. The copy catches up once a host can hold it.`,
     since: copySince,
-    next: ([{ site }]) => ['godwit', 'peer', 'list', '--filter', `site=${site}`],
-    does: () => 'see the hosts of its site',
+    ...remedy(forUnsynced),
   }),
   'paused-protection': row<VmView>({
     level: 'act',
@@ -584,8 +546,7 @@ const rows = {
       `No recovery points are made of ${vms.length === 1 ? `${vms[0].name} at ${vms[0].site}` : `${vms.length} VMs: ${placesOf(vms)}`}`,
     text: ([vm], known) =>
       `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
-    on: ([{ host, site }]) => ({ site, name: host }),
-    ...PRUNE,
+    ...remedy(forNoPoints),
   }),
   'lost-volume': row<Lost>({
     level: 'act',
@@ -620,8 +581,8 @@ const rows = {
     of: fleetSites(cannotUpdate),
     title: (all) => `A fleet cannot be updated at ${sitesOf(all)}`,
     text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
-    next: showAtSite,
-    does: () => 'see its VMs',
+    next: ([{ fleet, site }]) => ['godwit', 'fleet', 'resume', fleet, '--site', site],
+    does: () => 'try again, once the cause is mended',
   }),
   'outdated-site': row<FleetSiteView>({
     level: 'act',
@@ -650,8 +611,7 @@ const rows = {
     text: ([vm], known) =>
       `${sentence(vm.unprotected?.why ?? '', known)} More than the rule allows would be lost with the host.`,
     since: ({ safeAt }) => timeOf(safeAt),
-    next: ([vm]) => ['godwit', 'vm', 'points', placeOf(vm)],
-    does: () => 'see which peer has which point',
+    ...remedy(forLateReplica),
   }),
   'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
   'failed-drill': backupFault(
@@ -659,15 +619,29 @@ const rows = {
     vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),
   ),
 
+  'peer-bug': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => peer.bug !== undefined && !isOut(peer)),
+    title: (peers) =>
+      peers.every(({ bug }) => bug?.kind === 'crash')
+        ? `Godwit has crashed on ${placesOf(peers)}`
+        : `Godwit keeps meeting a bug on ${placesOf(peers)}`,
+    text: ([{ bug }], known) =>
+      `${sentence(bug?.why ?? '', known)} Please report it with the stack trace from the peer's log. This is shown for a day, or until the peer is restarted.`,
+    since: ({ bug }) => bug?.atMs,
+    on: ([peer]) => peer,
+    next: () => ['godwit', 'peer', 'restart'],
+    does: () => 'clear it; guests run on',
+  }),
+
   'taken-over': row<TakenVm>({
     level: 'watch',
     of: ({ vms }) => vms.filter(isTaken),
     title: vmsThat('was taken over from a lost host', 'were taken over from lost hosts'),
     text: (vms, { peers }) => takeoverText(vms, peers),
     since: ({ takeover }) => timeOf(takeover.at),
-    next: ([vm]) => ['godwit', 'vm', 'move', placeOf(vm), '--to', vm.takeover.from],
-    does: ([vm], { peers }) =>
-      `move ${vm.name} back, if you want to${isOldHostBack(vm, peers) ? '' : `, once ${vm.takeover.from} answers`}`,
+    ...remedy(forTaken),
+    isApart: false,
   }),
   'unarmed-vm': row<VmView>({
     level: 'watch',
@@ -676,8 +650,7 @@ const rows = {
     text: ([{ copy }], known) =>
       `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && adviceFor(copy)}`,
     since: copySince,
-    next: showCopies,
-    does: () => 'see its standby',
+    ...remedy(forUnarmed),
   }),
   'lagging-copy': row<VmView>({
     level: 'watch',
@@ -729,7 +702,8 @@ const rows = {
   }),
   'paused-vm': row<VmView>({
     level: 'watch',
-    of: ({ vms }) => vms.filter((vm) => isPaused(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
+    of: ({ vms }) =>
+      vms.filter((vm) => isPaused(vm) && !isLost(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
     title: vmsThat('is paused', 'are paused'),
     text: ([{ why }], known) =>
       why === '' ? 'It keeps its memory, and does nothing.' : sentence(why, known),
@@ -739,7 +713,7 @@ const rows = {
   'sleeping-vm': row<VmView>({
     level: 'watch',
     of: ({ vms }) =>
-      vms.filter(({ job, state, wanted }) => state === 'asleep' && wanted === 'running' && job === ''),
+      vms.filter((vm) => vm.state === 'asleep' && vm.wanted === 'running' && vm.job === '' && !isLost(vm)),
     title: vmsThat('is asleep', 'are asleep'),
     text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
     next: resume,
@@ -763,7 +737,7 @@ const rows = {
     title: vmsThat('runs without a device', 'run without a device'),
     text: ([vm]) =>
       `${placeOf(vm)} lacks ${vm.deviceFault?.device}: ${vm.deviceFault?.why}. The guest gets it as soon as that is mended.`,
-    on: ([{ host, site }]) => ({ site, name: host }),
+    on: hostOf,
     ...DOCTOR,
   }),
   'root-qemu': row<VmView>({
@@ -774,7 +748,7 @@ const rows = {
         ? `The QEMU of ${vms[0].name} at ${vms[0].site} runs as root`
         : `The QEMUs of ${vms.length} VMs run as root: ${placesOf(vms)}`,
     text: () => 'A guest that breaks out of such a QEMU can read and change all files of its host.',
-    on: ([{ host, site }]) => ({ site, name: host }),
+    on: hostOf,
     ...DOCTOR,
   }),
   'filling-disk': disk('watch'),
@@ -899,8 +873,10 @@ const rows = {
 export const PROBLEMS = rows as unknown as Readonly<Record<string, Row<unknown>>>
 
 export function problemsOf(known: Known): ProblemView[] {
-  const found = Object.entries(PROBLEMS).flatMap(([kind, each]): ProblemView[] => {
-    const cases = each.of(known)
+  const groups = Object.entries(PROBLEMS).flatMap(([kind, each]) =>
+    groupsOf(each, known).map((cases) => ({ kind, each, cases })),
+  )
+  const found = groups.flatMap(({ cases, each, kind }): ProblemView[] => {
     if (!isCases(cases)) return []
     const { level, title, text, since, due, on, next, does } = each
     const first = (of: ((one: unknown, known: Known) => number | undefined) | undefined): string | null => {
@@ -925,6 +901,12 @@ export function problemsOf(known: Known): ProblemView[] {
     ]
   })
   return found.toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
+}
+
+function groupsOf({ isApart, of }: Row<unknown>, known: Known): unknown[][] {
+  const cases = of(known)
+  const apart = isApart ? APART_MAX : 0
+  return [...cases.slice(0, apart).map((one) => [one]), cases.slice(apart)]
 }
 
 const isRepeated = ({ peers }: Known, name: string): boolean =>

@@ -64,6 +64,7 @@ export type LocalState =
   | 'failed'
 
 export const PAUSED_BY_OPERATOR = 'paused by an operator'
+export const PAUSED_BY_LEASE = 'frozen: its lease has ended'
 const PAUSED: { readonly [R in PauseReason]: string } = {
   operator: PAUSED_BY_OPERATOR,
   asleep: 'it has suspended itself',
@@ -71,7 +72,7 @@ const PAUSED: { readonly [R in PauseReason]: string } = {
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
   watchdog: 'its watchdog has fired',
-  fenced: 'frozen: its lease has ended',
+  fenced: PAUSED_BY_LEASE,
 }
 
 /** Why a guest is paused, for people; empty when it is not. */

@@ -64,6 +64,10 @@ export const peerView = z.object({
     .boolean()
     .optional()
     .describe('true if its guests are emulated, or cannot run, although no operator has configured that'),
+  bug: z
+    .object({ kind: z.enum(['crash', 'repeated']), why: z.string(), atMs: z.number() })
+    .optional()
+    .describe('a crash of its peer, or a bug that has repeated, within the last day'),
   routerFault: z
     .object({ network: z.string(), why: z.string() })
     .optional()
@@ -138,6 +142,7 @@ export const siteView = z.object({
     .boolean()
     .describe('whether the site has published VMs and memory; otherwise they are unknown, and 0'),
   outOfSightSince,
+  leaderless: z.boolean().optional().describe('another site reports that it has no leader'),
   missingVoters: z
     .array(z.string())
     .describe(
@@ -227,8 +232,14 @@ export const vmView = z.object({
     .string()
     .optional()
     .describe('time of its newest recovery point that a holder of its replicas has'),
+  deleting: z.boolean().optional().describe('its deletion has begun'),
   backupFault: z
-    .object({ kind: z.enum(['backup', 'drill']), why: z.string() })
+    .object({
+      kind: z.enum(['backup', 'drill']),
+      why: z.string(),
+      to: z.string().optional(),
+      via: z.string().optional(),
+    })
     .optional()
     .describe('its scheduled backups fail, or the last drill of one has'),
   health: z

@@ -29,7 +29,14 @@ export type VmMarks = {
   readonly deviceFault?: { readonly device: string; readonly why: string } | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
-  readonly backupFault?: { readonly kind: 'backup' | 'drill'; readonly why: string } | undefined
+  readonly backupFault?:
+    | {
+        readonly kind: 'backup' | 'drill'
+        readonly why: string
+        readonly to?: string | undefined
+        readonly via?: string | undefined
+      }
+    | undefined
   readonly safeAt?: string | undefined
   readonly unprotected?: { readonly kind: 'late' | 'paused'; readonly why: string } | undefined
 }
@@ -44,7 +51,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
-    ...(backupFault && { backupFault }),
+    ...(backupFault && { backupFault: withRule(backupFault) }),
     ...(takeover && { takeover }),
     ...(health && { health }),
     ...(copy && { copy: withoutUnset(copy) }),
@@ -52,6 +59,11 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(unprotected && { unprotected }),
   }
 }
+
+const withRule = ({ to, via, ...fault }: NonNullable<VmMarks['backupFault']>) => ({
+  ...fault,
+  ...(to && via && { to, via }),
+})
 
 const withoutUnset = ({ isAutomatic, since, ...copy }: CopyMark) => ({
   ...copy,

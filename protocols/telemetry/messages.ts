@@ -86,6 +86,9 @@ const abilities = record({
 /** The first of a host's routers that fails. */
 const routerFault = record({ network: text(64), why: text(400) })
 
+/** A recent crash of a peer, or a bug that has repeated. */
+const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: counter })
+
 /** Measurements of a host. */
 const measured = {
   cpus: integer(0, 65_536),
@@ -161,7 +164,14 @@ const vmMarks = {
   /** The time of its newest recovery point that another peer holds, by its host's clock. ISO 8601. */
   safeAt: optional(text(32)),
   /** Its scheduled backups fail, or the last drill of one has. */
-  backupFault: optional(record({ kind: known('backup', 'drill'), why: clipped(UNPROTECTED_WHY_MAX) })),
+  backupFault: optional(
+    record({
+      kind: known('backup', 'drill'),
+      why: clipped(UNPROTECTED_WHY_MAX),
+      to: optional(clipped(4_096)),
+      via: optional(clipped(128)),
+    }),
+  ),
   /** A replica is late, or no points are made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
   /** It was taken from a lost host a short time ago. Times in ISO 8601. */
@@ -221,6 +231,7 @@ export const sample = codec(
     /** Its guests are emulated, or cannot run, although no operator has configured that. */
     lacksKvm: optional(boolean),
     routerFault: optional(routerFault),
+    bug: optional(bug),
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
@@ -251,6 +262,10 @@ const digestedVm = record({
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,
+  /** Why it is not as it is wanted, and the move for which it is down. */
+  why: optional(clipped(200)),
+  job: optional(clipped(26)),
+  deleting: optional(boolean),
   ...vmMarks,
   cpus: integer(0, 65_536),
   memoryMiB: counter,
@@ -272,6 +287,7 @@ const digestedHost = record({
   diskTrend: optional(diskTrend),
   lacksKvm: optional(boolean),
   routerFault: optional(routerFault),
+  bug: optional(bug),
 })
 
 const digestContent = {
@@ -300,6 +316,8 @@ const digestContent = {
   /** Voters that do not answer, while the site has no leader. */
   missing: optional(looseList(peerId, VOTERS_MAX)),
   fleets: optional(looseList(fleetReport, FLEETS_MAX)),
+  /** The fleets with VMs that are to run and do not, and how many those are. */
+  fleetsDown: optional(looseList(record({ name, vms: counter }), FLEETS_MAX)),
 }
 
 /** Of compact-digest.ts. */

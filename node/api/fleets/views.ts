@@ -13,6 +13,7 @@ import {
 import type { Context } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
+import { siteNamed } from '../../state/mesh.ts'
 
 export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))
@@ -101,7 +102,7 @@ const namesOf = ({ count, names }: NonNullable<ListedRevision['stoppedBy']>): st
   count > names.length ? `${names.join(', ')} and ${count - names.length} more` : listed(names)
 
 function showSite(
-  { agreement, config }: Context,
+  { agreement, config, observation }: Context,
   fleet: MeshFleet,
   { contact, name, report, row, wave }: SurveyedSite,
 ): FleetSiteView {
@@ -112,6 +113,8 @@ function showSite(
   const lasts = report?.state === 'held' || report?.state === 'left' || report?.state === 'stuck'
   const reported = isAboutAnother && !lasts ? 'pending' : report?.state
   const state = row === 'removed' || (row === 'pruned' && !report) ? row : (reported ?? 'pending')
+  const seen = observation.digest(siteNamed(agreement.mesh.state, name)?.id ?? '')
+  const down = seen?.digest.fleetsDown?.find((each) => each.name === fleet.name)?.vms ?? 0
   return {
     id: `${name}/${fleet.name}`,
     fleet: fleet.name,
@@ -121,12 +124,13 @@ function showSite(
     wave: (candidate && wave) ?? null,
     state,
     contact,
-    running: report?.running ?? 0,
+    running: seen?.stale ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,
     why:
       contact === 'outdated'
         ? `install godwit ${config.version} (feature level ${agreement.mesh.level}) or newer on all its hosts`
-        : (report?.why ?? ''),
+        : report?.why ||
+          (down > 0 ? `${down} of its VMs should run, and ${down === 1 ? 'does' : 'do'} not` : ''),
   }
 }

@@ -34,9 +34,7 @@ export const VM_LIST = {
   'vm.list'(context, { params, done }) {
     // names-file.ts calls it every few seconds, without parameters.
     if (!params.whole) return done(ok(showVms(context)))
-    withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, () =>
-      withFreshReplicas(context, () => done(ok(showVms(context)))),
-    )
+    withAllVms(context, () => withFreshReplicas(context, () => done(ok(showVms(context)))))
   },
 
   /** For another peer: VMs of this host, or of this site, in the order of their ids. */
@@ -63,6 +61,11 @@ export const VM_LIST = {
     else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
   },
 } satisfies Handlers
+
+/** Calls `run` once `showVms` has the VMs that gossip leaves out; at once if there are none. */
+export function withAllVms(context: Context, run: () => void): void {
+  withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, run)
+}
 
 function cutHosts({ agreement, config, observation }: Context): Source[] {
   const { peer: self, site } = config.identity

@@ -133,6 +133,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       state: isDownForMove(vm, state, why) ? 'moving' : state,
       why: why || whyLost(vm, host) || whyMoving(context, vm) || whyWished(context, vm),
       ...marks,
+      ...(vm.deleting && { deleting: true }),
       ...(copy && { copy }),
       cpus,
       memoryMiB,

@@ -8,6 +8,7 @@ import { publish } from './publish.ts'
 import type { FleetSite } from '../../../node/rpc/operations/fleet-sites.ts'
 import { failed } from '../../../protocols/outcome.ts'
 import { long } from '../../tier.ts'
+import { showFleets } from '../../../node/api/fleets/views.ts'
 
 type More = { vm?: object; update?: object; count?: unknown; locked?: string[] }
 
@@ -94,6 +95,19 @@ class Shop extends Mesh {
     this.value(this.at, `vm.${verb}`, { name, ...(verb === 'stop' && { kill: false }) })
   }
 }
+
+test('fleet status counts the VMs that run', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  for (const [method, running] of [
+    ['vm.pause', 0],
+    ['vm.resume', 1],
+  ] as const) {
+    shop.ask('bb-1', method, { name: 'till' })
+    shop.run(15_000)
+    t.like(showFleets(shop.context('aa-1')), [{ sites: [{ running }] }])
+  }
+})
 
 test('a good, a broken and a good revision keep the data disk and what the staff have changed', (t) => {
   const shop = new Shop()

@@ -63,6 +63,22 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'undecided-site': status({
     groups: [{ ...group, leader: '', missing: ['crane'], stale: true, ageMs: 60_000 }],
   }),
+  'lost-group': known({}, { lostGroups: [{ name: 'arlon', keeper: { site: 'aalst', name: 'aalst-1' } }] }),
+  'abandoned-site': known({}, { abandonedSites: ['ghent'] }),
+  'stranded-vm': known(vmWith({ hostState: 'removed' })),
+  'stopped-vm': known(vmWith({ state: 'stopped', why: 'autostart is off' })),
+  'unknown-site': known(
+    {},
+    {
+      sites: known().sites.map((site) =>
+        site.name === 'arlon' ? { ...site, reported: false, stale: true } : site,
+      ),
+    },
+  ),
+  'starting-vm': known(vmWith({ state: 'fetching' })),
+  'moving-vm': known(vmWith({ state: 'moving', job: jobView.id, why: 'it moves to heron' })),
+  'stopping-vm': known(vmWith({ state: 'stopping', wanted: 'stopped' })),
+  'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
   'silent-host': silentPeer(),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
@@ -123,6 +139,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
     }),
   ),
+  'peer-bug': peer({ bug: { kind: 'crash', why: 'TypeError: done is not a function', atMs: NOW } }),
   'taken-over': known(
     vmWith({
       takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },

@@ -53,6 +53,18 @@ test('each kind has a cause, and a command that exists', (t) => {
   }
 })
 
+test('VMs whose remedies differ are not joined', (t) => {
+  const whys = ['its site has no witness', 'heron cannot start it: port 80/tcp is in use']
+  const copy = { state: 'in-sync', at: 'heron', since: '2026-11-21T11:00:00.000Z' } as const
+  const unarmed = known({ change: (vm, at) => (whys[at] ? { ...vm, copy: { ...copy, why: whys[at] } } : vm) })
+  t.deepEqual(
+    problemsOf(unarmed)
+      .map(({ next }) => next.slice(1, 3).join(' '))
+      .toSorted(),
+    ['site witness', 'vm protect'],
+  )
+})
+
 test('what is to be done now comes first', (t) => {
   const both = known({ ...vmWith({ state: 'paused', why: 'paused by an operator' }), cut: ['arlon'] })
   t.deepEqual(kinds(both), ['cut-off-site', 'paused-vm'])
@@ -92,6 +104,6 @@ test('a disk is full when nothing is free, and a small one is shown in MiB', (t)
 test('a VM that was taken over can move back at once if its old host answers', (t) => {
   const does = (from: string) =>
     first(known(vmWith({ takeover: { from, how: 'lease', at: '2026-11-21T11:40:00Z', stateAt: '' } })))?.does
-  t.regex(does('gone') ?? '', /once gone answers$/)
+  t.is(does('removed'), 'see its recovery points')
   t.regex(does(known().peers[0]?.name ?? '') ?? '', /if you want to$/)
 })

@@ -1,0 +1,105 @@
+/** What a row of the table of problems gets and gives, and the words that rows share. */
+import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import type { SignerView } from '../rpc/operations/signers.ts'
+import { type RecoveredVm } from './recovered-sites.ts'
+import type { Recommendation } from '../placement/policy/advice.ts'
+import type { FleetStatus } from '../rpc/operations/rollouts.ts'
+import type { Advice } from '../state/policies.ts'
+import { listed } from '../base/text.ts'
+import type { Breach } from '../placement/breaches.ts'
+import { isHostSilent } from '../vm/vm-marks.ts'
+import { PAUSED_BY_LEASE } from '../reconcile/local-vm.ts'
+
+export type Known = {
+  readonly nowMs: number
+  readonly status: Omit<StatusView, 'problems'>
+  readonly sites: readonly SiteView[]
+  readonly peers: readonly PeerView[]
+  readonly vms: readonly VmView[]
+  readonly jobs: readonly JobView[]
+  readonly fleets?: readonly FleetStatus[]
+  readonly recovered?: readonly RecoveredVm[]
+  readonly lostGroups?: readonly LostGroup[]
+  /** Sites whose last host was removed with VMs on it. */
+  readonly abandonedSites?: readonly string[]
+  readonly signers?: readonly SignerView[]
+  /** This host names signers, and an older peer keeps them out of the mesh's log. */
+  readonly hasUnpublishedSigners?: boolean
+  /** Of this site. */
+  readonly breaches?: readonly Breach[]
+  readonly lostVolumes?: readonly Lost[]
+  /** Of this site's leader; and the steps that the leader of any site advises. */
+  readonly advice?: Pick<Advice, 'fault' | 'notices'> | undefined
+  readonly recommended?: readonly Recommended[]
+  /** The id of this site's witness in another site. */
+  readonly witness?: string | undefined
+  /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
+  readonly isEndpointOpen: boolean
+}
+
+export type Recommended = Recommendation & { readonly name: string }
+export type Place = { readonly site: string; readonly name: string }
+export type Lost = Place & { readonly why: string }
+/** A site whose majority was removed. `keeper` has its log, or a copy of it. */
+export type LostGroup = { readonly name: string; readonly keeper: Place | undefined }
+export type Level = ProblemView['level']
+export type Cases<C> = readonly [C, ...C[]]
+export type Row<C> = {
+  readonly level: Level
+  readonly of: (known: Known) => readonly C[]
+  /** Each case needs a command of its own, so the first few are not joined. */
+  readonly isApart?: boolean
+  readonly title: (cases: Cases<C>, known: Known) => string
+  readonly text: (cases: Cases<C>, known: Known) => string
+  /** When it began, or when it happens: in ms, of each case. */
+  readonly since?: (one: C, known: Known) => number | undefined
+  readonly due?: (one: C) => number | undefined
+  /** The host on which to type the command, unless any will do. */
+  readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
+  readonly next: (cases: Cases<C>, known: Known) => readonly string[]
+  readonly does: (cases: Cases<C>, known: Known) => string
+}
+
+export const namesOf = (all: readonly { readonly name: string }[]): string =>
+  listed(all.map(({ name }) => name))
+export const placeOf = ({ site, name }: Place): string => `${site}/${name}`
+
+export const placesOf = (all: readonly Place[]): string => listed(all.map(placeOf))
+export const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
+export const othersOf = ({ sites }: Known): SiteView[] =>
+  sites.filter(({ peers, self }) => !self && peers > 0)
+/** Only where `vm resume` helps: not after the watchdog has fired, which sets `health`, nor after the lease has ended. */
+export const isPaused = ({ copy, health, job, state, wanted, why }: VmView): boolean =>
+  state === 'paused' &&
+  why !== PAUSED_BY_LEASE &&
+  health === undefined &&
+  copy?.state !== 'disarming' &&
+  wanted === 'running' &&
+  job === ''
+export const isFenced = ({ state, why }: VmView): boolean => state === 'paused' && why === PAUSED_BY_LEASE
+export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
+export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
+
+export const row = <C>(made: Row<C>): Row<C> => made
+
+/** The title of a problem of VMs, from what one of them does and what several do. */
+export const vmsThat =
+  (one: string, several: string) =>
+  (vms: Cases<VmView>): string =>
+    vms.length === 1
+      ? `${vms[0].name} at ${vms[0].site} ${one}`
+      : `${vms.length} VMs ${several}: ${placesOf(vms)}`
+export const reasonsOf = (vms: readonly VmView[]): string =>
+  `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
+
+export const hostOf = ([{ host, site }]: Cases<VmView>): Place => ({ site, name: host })
+
+/** A line with more VMs is hard to read. The others are named once these are mended. */
+const VMS_TYPED_MAX = 8
+export const vmCommand = (verb: string, vms: readonly VmView[], ...flags: string[]): string[] => [
+  'godwit',
+  'vm',
+  verb,
+  ...vms.slice(0, VMS_TYPED_MAX).map(placeOf),
+  ...flags,
+]

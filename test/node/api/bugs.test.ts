@@ -1,0 +1,76 @@
+/** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
+import test from 'ava'
+import { OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { Node } from '../../../node/compose.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { formed } from '../problems/shops.ts'
+
+/** Makes the next call of a method throw. */
+function plant<T extends object>(part: T, method: keyof T): void {
+  const real = part[method]
+  const broken = (): never => {
+    part[method] = real
+    throw new TypeError('planted')
+  }
+  Object.assign(part, { [method]: broken })
+}
+
+test('a bug in a later callback ends its request, and is a problem at other sites once it repeats', (t) => {
+  const { ask, host, kinds, node, pass, wait } = formed()
+  host.failsOnBug = false
+  for (const expected of [[], ['peer-bug']]) {
+    plant(node.context.vms, 'resetFailures')
+    t.like(ask('vm.start', { name: 'till' }), { failure: { code: 'INTERNAL', why: 'planted' } })
+    t.is(node.context.powerCommands.size, 0)
+    pass(30_000)
+    t.deepEqual(kinds(), expected)
+  }
+  t.is(host.bugs.length, 2)
+  wait<void>((done) => host.stop(done))
+  wait<void>((done) => host.start(() => done()))
+  pass(30_000)
+  t.deepEqual(kinds(), [])
+})
+
+test('a bug ends its job, which releases what it held', (t) => {
+  const { ask, host, node, pass } = formed()
+  host.failsOnBug = false
+  plant(node.context.points.capturer, 'capture')
+  for (const end of [{ state: 'failed', code: 'INTERNAL' }, { state: 'done' }]) {
+    const { job } = must(ask('vm.snapshot', { name: 'till', snapshot: 'monday' })) as { job: string }
+    pass(5_000)
+    t.like(node.context.jobs.get(job), end)
+  }
+  t.is(host.bugs.filter((line) => line.startsWith('a bug has ended')).length, 1)
+})
+
+test('a stream stays with its VM when a namesake appears, and a bug ends only the stream', (t) => {
+  const { ask, cluster, create, pass } = formed()
+  const office = cluster.host('office-1')
+  const node = office.node as Node
+  const seen: string[] = []
+  const query = OPERATIONS.events.params.parse({ vm: 'till', whole: true })
+  node.follow(
+    query,
+    ({ site }) => seen.push(site),
+    () => seen.push('the end'),
+  )
+  create('kiosk-1')
+  must(ask('vm.stop', { name: 'till' }))
+  pass(20_000)
+  t.deepEqual([...new Set(seen)], ['shop'])
+  office.failsOnBug = false
+  plant(node.context.history, 'copied')
+  pass(20_000)
+  t.is(seen.at(-1), 'the end')
+})
+
+test('a bug fails a simulation, and one in a log ends the peer', (t) => {
+  const { ask, host, node, pass } = formed()
+  plant(node.context.vms, 'resetFailures')
+  t.throws(() => ask('vm.start', { name: 'till' }), { message: /a bug has ended vm.start/ })
+  host.failsOnBug = false
+  pass(1_000)
+  plant(host.store, 'write')
+  t.throws(() => ask('vm.stop', { name: 'till' }), { message: 'planted' })
+})

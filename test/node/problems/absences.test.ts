@@ -1,0 +1,50 @@
+/** "All is well" never stands over a VM that does not run, also at another site. */
+import test from 'ava'
+import { problemsOf } from '../../../node/problems/problems.ts'
+import { vmView } from '../../../node/rpc/views.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { known, vmWith } from './examples.ts'
+import { formed } from './shops.ts'
+
+test('a VM that is wanted and does not run is a problem in every state', (t) => {
+  for (const state of vmView.shape.state.options.filter((each) => each !== 'running'))
+    for (const job of ['', 'a move'])
+      for (const why of ['', 'frozen: its lease has ended'])
+        for (const hostState of ['alive', 'asleep', 'removed'] as const) {
+          const vm = { state, job, why, hostState }
+          t.is(problemsOf(known(vmWith(vm))).length, 1, JSON.stringify(vm))
+        }
+})
+
+test('the office names a VM that waits for an operator, with the reason and the way out', (t) => {
+  const { ask, host, pass, problems } = formed()
+  host.cutPower()
+  host.start(() => {})
+  pass(30_000)
+  t.like(problems(), [{ text: 'shop/till: autostart is off.', next: ['godwit', 'vm', 'start', 'shop/till'] }])
+  must(ask('vm.start', { name: 'shop/till' }, 'office-1'))
+  pass(15_000)
+  t.deepEqual(problems(), [])
+})
+
+test('a new box does not hide that the only host of its site is lost', (t) => {
+  const { ask, cluster, host, kinds, newBox, pass, problems, wait } = formed()
+  pass(60_000)
+  host.cutPower()
+  pass(40_000)
+  cluster.join(newBox, cluster.host('office-1'), () => {})
+  pass(60_000)
+  must(ask('peer.remove', { name: 'shop-1', force: true }, 'office-1'))
+  pass(20_000)
+  t.deepEqual(kinds(), ['lost-group', 'stranded-vm'])
+  t.like(must(ask('status', {}, 'office-1')), { vms: 1, vmsRunning: 0 })
+  const keeper = cluster.host(problems()[0]?.on ?? '')
+  wait<void>((done) => keeper.stop(done))
+  wait<void>((done) => keeper.recover('site/shop', done))
+  keeper.start(() => {})
+  pass(90_000)
+  t.deepEqual(
+    problems().map(({ next }) => next.join(' ')),
+    ['godwit vm failover shop/till --force'],
+  )
+})
