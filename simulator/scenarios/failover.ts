@@ -133,17 +133,6 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
     if (saved.length > 0) byHand(host, (up) => host.restoreGroup(desk.dice.pick(saved), up))
     return unplug(host, desk)
   },
-  // A backup is taken now, and put back at the end.
-  'folder restored'(host) {
-    const backup = host.backup()
-    return () => {
-      if (!host.running || host.pairing.isAsleep) return
-      byHand(host, (up) => {
-        host.restore(backup)
-        host.replace(up)
-      })
-    }
-  },
   'folder and log restored'(host, desk) {
     const [backup, heal] = [host.backup(), unplug(host, desk)]
     return () => {
@@ -153,6 +142,17 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
       byHand(host, (up) => {
         host.restore(backup)
         host.replace(() => host.restoreGroup(desk.dice.pick(saved), up))
+      })
+    }
+  },
+  // A backup is taken now, and put back at the end.
+  'folder restored'(host) {
+    const backup = host.backup()
+    return () => {
+      if (!host.running || host.pairing.isAsleep) return
+      byHand(host, (up) => {
+        host.restore(backup)
+        host.replace(up)
       })
     }
   },

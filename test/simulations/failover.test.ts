@@ -14,6 +14,6 @@ long('leases: a month without the failure of a host freezes no guest', (t) => {
 })
 
 test('failover: seeds hold, and reach every moment', (t) => {
-  // 47: two rival recoveries give way to each other. 75: a folder is restored with a lease and a grant of an earlier epoch.
+  // 47: two rival recoveries meet. 75: a folder is restored with a lease and a grant of an earlier epoch.
   seedsReachAll(t, { scenario: 'failover', peers: 3, seeds: 80, kept: [1, 75] })
 })
