@@ -15,6 +15,7 @@ import {
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
+import { failureWithTypedSites } from './hints.ts'
 import { askUntilTimeout } from './long-wait.ts'
 import { Session } from './session.ts'
 import { suggestionFor } from './suggestions.ts'
@@ -44,7 +45,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0
     const json = session === undefined ? wantsJson(own) : session.isJson
-    const failure = envelopeOf(error, session?.peer ?? '')
+    const failure = failureWithTypedSites(envelopeOf(error, session?.peer ?? ''), session?.words)
     const envelope =
       io === machine ? failure : { ...failure, next: nextAtPeer(failure.next, io.env['GODWIT_PEER'] ?? '') }
     io.err(error instanceof Incomplete && !json ? error.list : printError(envelope, json))

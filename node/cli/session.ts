@@ -11,6 +11,7 @@ import { VERSION } from '../base/version.ts'
 import type { Io, Values, Words } from './invocation.ts'
 import { Refused, usage } from './failures.ts'
 import { type Output, parseFormat, formatNames, render } from './formats.ts'
+import { withTypedSites } from './hints.ts'
 import { parseDuration } from './human.ts'
 import { askOlder } from './older-peer.ts'
 import { locate } from './socket-path.ts'
@@ -247,14 +248,15 @@ export class Session implements Typed {
   }
 
   note(text: string): void {
-    if (!this.has('quiet')) this.io.err(`${clean(text)}\n`)
+    if (!this.has('quiet')) this.io.err(`${clean(withTypedSites(text, this.words))}\n`)
   }
 
   /** Unlike a note it is also printed with --quiet, and only once. */
   warn(texts: readonly string[] = []): void {
     const { warnings } = this.#shared
-    for (const text of texts) if (!warnings.has(text)) this.io.err(`warning: ${clean(text)}\n`)
-    for (const text of texts) warnings.add(text)
+    const shown = texts.map((text) => withTypedSites(text, this.words))
+    for (const text of shown) if (!warnings.has(text)) this.io.err(`warning: ${clean(text)}\n`)
+    for (const text of shown) warnings.add(text)
   }
 
   /** Whether the peer closes the connection within this time. A peer that stops does so after it has unlocked its data folder. */

@@ -6,6 +6,7 @@ import type { Answered } from '../control/client.ts'
 import type { ErrorEnvelope } from '../control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
+import { failureWithTypedSites } from './hints.ts'
 import type { Session } from './session.ts'
 
 /** Fewer than a control socket accepts from one client, and not so many starts that a host has no CPU left. */
@@ -55,7 +56,7 @@ async function runFor(
   try {
     return { exit: await run(own), shown }
   } catch (error) {
-    const failure = envelopeOf(error, own.peer)
+    const failure = failureWithTypedSites(envelopeOf(error, own.peer), own.words)
     return { exit: failure.exit, shown, failure: { ...failure, details: { ...failure.details, name } } }
   }
 }

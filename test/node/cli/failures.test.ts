@@ -10,6 +10,18 @@ import { fakeIo, jobView, refusing, served, type, vmView } from './support.ts'
 const peer = await served()
 test.after.always(() => peer.end())
 
+test('a hint keeps the site that was typed', async (t) => {
+  const hintFor = (vm: string): string =>
+    `godwit vm set ${vm} --tag web, godwit vm snapshot list ${vm}; godwit backup list /usb ${vm}; ` +
+    'godwit vm stop web-2, godwit vm show dock/web or godwit vm create web'
+  const failing = await served({ 'vm.start': refusing({ code: 'USAGE', why: 'no', next: hintFor('web') }) })
+  t.teardown(() => failing.end())
+  for (const names of [['web'], ['harbour/web'], ['harbour/web', 'hill/web']]) {
+    const { stderr } = await type(failing, ['vm', 'start', ...names])
+    for (const name of names) t.true(stderr.includes(`try: ${hintFor(name)}\n`), stderr)
+  }
+})
+
 test('exit statuses are those of the failures', async (t) => {
   const failures: [failure: Failure, exit: number][] = [
     [{ code: 'HYPERVISOR', vm: 'web', why: 'no room' }, 1],
