@@ -105,6 +105,11 @@ const RULES: readonly Rule[] = [
     does: 'archive-and-release',
     why: lacksRight,
   },
+  {
+    when: (w, a) => w.deleting && w.hasVolumes === true && a.disks === 'lost',
+    does: 'none',
+    why: DISKS_LOST,
+  },
   { when: (w) => w.deleting && w.hasVolumes === true, does: 'none', why: 'its volumes are being stored' },
   { when: (w) => w.deleting, does: 'remove', why: 'it is being deleted' },
   { when: (w) => w.moving, does: 'none', why: 'it is being moved' },

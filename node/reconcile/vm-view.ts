@@ -40,6 +40,9 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
     return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
   const why = deps.blocked() ?? (sources.plan(local).why || pauseOf(local))
+  // A VM that is being deleted can neither be restored nor fail over, so its points and its copy are no way out.
+  if (why === DISKS_LOST && local.grant?.deleting === true)
+    return { state, why, epoch, lacksDisks: { hasPoint: false } }
   if (why === DISKS_LOST)
     return {
       state: local.grant?.wanted === 'running' ? 'failed' : state,

@@ -68,6 +68,24 @@ long('a VM without its disks does not move, and leaves no empty volume', (t) =>
   }),
 )
 
+long('a deletion that waits for volumes on missing disks can be forced', (t) =>
+  simulated(async (stage) => {
+    await stage.type({ peer: 'harbour-1' }, 'volume create data --size 1MiB'.split(' '))
+    const { advised, host, run, type } = await till(t, stage, '--volume data')
+    await run('vm snapshot create till')
+    host.cutPower()
+    await stage.linger()
+    t.regex((await type('vm delete till --yes')).err, /is recorded/)
+    host.unmountDisks()
+    host.start()
+    await advised('vm delete harbour/till --force')
+    await stage.linger()
+    await run('vm delete harbour/till --force --yes')
+    t.regex((await type('volume list')).out, /data .*lost/)
+    await stage.linger()
+  }),
+)
+
 for (const failover of ['automatic', 'manual'])
   long(`the standby takes a VM whose host lacks its disks: ${failover}`, (t) =>
     simulated(async (stage) => {
