@@ -7,7 +7,7 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { oneByOne, until } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
-import { nameOfPeer } from '../lookup.ts'
+import { findVm, nameOfPeer } from '../lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
 
 /** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
@@ -87,19 +87,26 @@ export function handOver(
 
 /** Has the VM's host take a point as it takes snapshots (node/points/following.ts): it may be of another site, or of an older version. */
 function sendAfterVm(
-  { config, points, ports, rpc }: Context,
+  context: Context,
   { id, vm }: Point,
   goesOn: () => boolean,
   done: (isTaken: boolean) => void,
 ): void {
+  const { config, points, ports, rpc } = context
   const endMs = ports.clock.nowMs() + FOLLOW_MS
   const isTaken = (): boolean => !points.holdings.has(vm, id)
   const offer = (): void =>
     rpc.callLocal('point.follow', { name: vm, holder: config.identity.peer, ids: [id] }, (told) => {
       if (!told.ok) return done(false)
       until(ports.clock, OFFER_MS, isTaken, (is) =>
-        is || !goesOn() || ports.clock.nowMs() >= endMs ? done(is) : offer(),
+        is || !goesOn() || ports.clock.nowMs() >= endMs ? done(is) : offerUnlessHeld(),
       )
     })
-  offer()
+  // A host that holds the point as a replica does not take it again, and never has it deleted here.
+  const offerUnlessHeld = (): void => {
+    const found = findVm(context, vm)
+    if (!found.ok || found.value.host === config.identity.peer) return offer()
+    rpc.call(found.value.host, 'point.read', { name: vm, id }, (held) => (held.ok ? done(true) : offer()))
+  }
+  offerUnlessHeld()
 }

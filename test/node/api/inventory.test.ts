@@ -94,6 +94,20 @@ longSerial(
 )
 
 longSerial(
+  'the last host of a site is removed after its VM has moved to the holder of its replicas',
+  played(async ({ history, run, sees }, t) => {
+    await run('peer remove hill-2 --yes')
+    await run('vm create db --image guest --host hill-1')
+    await run('vm protect db --every 10s --keep 24h --replica harbour-2 --rpo 30s')
+    await sees('vm points db', /harbour-2/)
+    const before = await history()
+    await run('vm move db --to harbour-2')
+    await run('peer remove hill-1 --yes')
+    t.deepEqual((await history()).slice(0, before.length), before)
+  }),
+)
+
+longSerial(
   'the volume of a VM whose host is dead survives on its standby',
   played(async ({ host, run, sees, volume }, t) => {
     await run(`${CREATE} --volume data`)
