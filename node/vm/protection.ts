@@ -80,13 +80,13 @@ export function minutesIn(keep: string): string | undefined {
 
 type Keeping = { readonly keep?: string | undefined; readonly backups?: readonly Keeping[] | undefined }
 
-/** Why a rule cannot be meant: it has minutes after a longer duration. Rules that are stored already, as `before`, stay valid. */
+/** Why a rule cannot be meant: it has minutes after a longer duration of a day or more. Stored rules, as `before`, stay valid. */
 export function whyMisread(rule: Keeping = {}, before: Keeping = {}): string | undefined {
   const keepsOf = (of: Keeping): string[] => [of, ...(of.backups ?? [])].flatMap(({ keep }) => keep ?? [])
   const isLate = ({ ms, unit }: Span, at: number, spans: readonly Span[]): boolean =>
-    unit === 'm' && spans.slice(0, at).some((earlier) => earlier.ms > ms)
+    unit === 'm' && spans.slice(0, at).some((earlier) => earlier.ms > ms && earlier.ms >= UNIT_MS.d)
   const keep = keepsOf(rule).find((each) => parseKeep(each)?.some(isLate) && !keepsOf(before).includes(each))
-  return keep && `keep ${keep}: ${minutesIn(keep)}`
+  return keep && `keep ${keep}: ${minutesIn(keep)}, and for minutes put them first`
 }
 
 /** The number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */

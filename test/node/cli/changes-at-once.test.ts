@@ -52,5 +52,5 @@ test('minutes after a longer duration are refused, unless the rule is stored alr
   const rule = { backups: [{ keep: '7d,4w,12m' }] }
   t.regex(whyMisread(rule) ?? '', /12mo/)
   t.is(whyMisread(rule, rule), undefined)
-  for (const keep of ['7d,4w,12mo', '30s,60m,7d', '12m']) t.is(whyMisread({ keep }), undefined)
+  for (const keep of ['7d,4w,12mo', '30s,60m,7d', '6h,30m', '12m']) t.is(whyMisread({ keep }), undefined)
 })
