@@ -125,6 +125,24 @@ long(
 )
 
 long(
+  'a VM that gets a disk while it is armed is armed again only with that disk',
+  play(async (t, stage, { find, read, run, write }) => {
+    await run('vm create till --image guest --host harbour-1 --rpo 0 --failover automatic')
+    const host = stage.cluster.host('harbour-1')
+    const isArmed = (): boolean =>
+      host.node?.context.agreement.site.state.vms[find('till')?.vm ?? '']?.pair?.state === 'armed'
+    await stage.until('its arming', isArmed)
+    await run('vm set till --add-disk 1MiB --now')
+    t.false(isArmed())
+    t.true(write('till', 1, 'sold'))
+    await stage.until('its second arming', isArmed)
+    host.cutPower()
+    await stage.until('the takeover', () => find('till') !== undefined)
+    t.is(read('till', 1), 'sold')
+  }),
+)
+
+long(
   'a container keeps its data through a move and a backup',
   play(async (t, stage, { read, run, write }) => {
     const { cluster } = stage
