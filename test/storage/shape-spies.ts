@@ -58,13 +58,13 @@ export const integer = spy(real.integer, between)
 export const number = spy(real.number, between)
 export const text = spy(real.text, (maxLength, minLength = 1) => fc.string({ minLength, maxLength }))
 export const bytes = spy(real.bytes, (maxLength, minLength = 0) => fc.uint8Array({ minLength, maxLength }))
-export const matching = spy(real.matching, (pattern) => fc.stringMatching(pattern))
-export const oneOf = spy(real.oneOf<string>, (...values) => fc.constantFrom(...values))
+export const matching = spy(real.matching, (pattern, _) => fc.stringMatching(pattern))
+export const oneOf = spy<string[]>(real.oneOf, (...values) => fc.constantFrom(...values))
 export const list = spy(real.list<unknown>, some)
 export const looseList = spy(real.looseList<unknown>, some)
 export const optional = spy(real.optional<unknown>, valuesOf)
 export const since = spy(real.since<unknown>, (_, shape) => valuesOf(shape))
-export const dictionary = spy(real.dictionary<unknown>, (item, _, key) =>
+export const dictionary = spy(real.dictionary<unknown>, (item, _, key?) =>
   fc
     .tuple(key ? valuesOf(key) : fc.constant('key'), valuesOf(item))
     .map(([name, value]) => ({ [String(name)]: value })),

@@ -1,6 +1,5 @@
 /** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
 import test from 'ava'
-import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { formed } from '../problems/shops.ts'
@@ -49,7 +48,7 @@ test('a stream stays with its VM when a namesake appears, and a bug ends only th
   const office = cluster.host('office-1')
   const node = office.node as Node
   const seen: string[] = []
-  const query = OPERATIONS.events.params.parse({ vm: 'till', whole: true })
+  const query = { vm: 'till', whole: true, level: 'info', limit: 100 } as const
   node.follow(
     query,
     ({ site }) => seen.push(site),
