@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds a small Linux guest as a raw disk: Debian's kernel, BusyBox, the QEMU guest agent, OpenSSH, iperf3, and with `database`
-# PostgreSQL. small-linux/ has what it starts. As root on Debian; takes seconds, and installs nothing.
+# PostgreSQL and mkfs.ext4. small-linux/ has what it starts. As root on Debian; takes seconds, and installs nothing.
 #
 #   small-linux.sh FOLDER IMAGE.raw [database]
 set -eu
@@ -13,7 +13,7 @@ export LD_LIBRARY_PATH="$all/usr/lib/x86_64-linux-gnu:$all/lib/x86_64-linux-gnu"
 
 cd "$work"
 needs() { apt-cache depends "$1" | awk '/Depends/ { print $2; exit }'; }
-programs="qemu-guest-agent openssh-server openssh-client iperf3 perl-base ${database:+$(needs postgresql)}"
+programs="qemu-guest-agent openssh-server openssh-client iperf3 perl-base ${database:+$(needs postgresql) e2fsprogs}"
 # Libraries that the host has are taken from there. PostgreSQL needs LLVM only to compile queries.
 libraries=$(apt-get install -s --no-install-recommends $programs | awk '/^Inst lib/ && !/llvm|z3|perl/ { print $2 }')
 apt-get -qq -o APT::Sandbox::User=root download "$(needs linux-image-cloud-amd64)" busybox-static mtools syslinux syslinux-common \
@@ -42,6 +42,8 @@ ln -s /sbin/shutdown "$root/etc/acpi/PWRF/00000080"
 if [ -n "$database" ]; then
   postgres=$(echo usr/lib/postgresql/*)
   add "$postgres/bin/postgres" "$postgres/bin/initdb" "$postgres/lib/plpgsql.so" "$postgres/lib/dict_snowball.so"
+  # The mke2fs of BusyBox makes no journal.
+  add $(find . -name mke2fs -o -name mkfs.ext4)
   cp -a --parents usr/share/postgresql "$root"
   install -d -o 101 -g 101 "$root/data" "$root/usr/share/zoneinfo"
   install -m 666 /dev/null "$root/dev/null"

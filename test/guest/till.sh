@@ -1,5 +1,6 @@
 #!/bin/sh
-# Makes a release of a till from the small Linux with PostgreSQL (small-linux.sh). It keeps its database on the second disk.
+# Makes a release of a till from the small Linux with PostgreSQL (small-linux.sh). It keeps its database on the second disk,
+# whose file system has a journal, so that it survives a power cut.
 # The database of a broken release works, but `selftest` fails. NEW_MIB of it are random.
 #
 #   till.sh SMALL.raw IMAGE.raw RELEASE good|broken NEW_MIB
@@ -14,9 +15,12 @@ cat >open <<'SCRIPT'
 mount -t proc proc /proc
 mount -t devtmpfs dev /dev
 if cmp -s -n 4096 /dev/vdb /dev/zero; then
-  mke2fs /dev/vdb >/dev/null && mount -t ext4 /dev/vdb /tmp && cp -a /data/* /tmp && chown 101 /tmp && chmod 700 /tmp && umount /tmp
+  # The templates are two thirds of the files, and an emulated guest takes seconds to copy or sync them one by one.
+  rm -rf /data/base/1 /data/base/4
+  printf 'autovacuum = off\nrecovery_init_sync_method = syncfs\n' >>/data/postgresql.conf
+  mkfs.ext4 -q -b 4096 -N 4096 -J size=4 /dev/vdb && mount -t ext4 /dev/vdb /tmp && cp -a /data/* /tmp && chown 101 /tmp && chmod 700 /tmp && umount /tmp
 fi
-mount -t ext4 /dev/vdb /data && exec start
+mount -t ext4 /dev/vdb /data && exec start database
 SCRIPT
 cat >close <<'SCRIPT'
 #!/bin/sh
