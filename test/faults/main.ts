@@ -7,6 +7,8 @@
  *
  * `npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]`: strikes a site with an armed VM (failover/strikes.ts).
  *
+ * `npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]`: lives a week of a chain of shops (chain/week.ts).
+ *
  * Exit status: 0 all held, 1 one did not, 2 usage.
  */
 import { parseArgs } from 'node:util'
@@ -18,13 +20,15 @@ import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
 import { strikeSites } from './failover/strikes.ts'
+import { liveWeeks } from './chain/week.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
 
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
   'npm run faults -- server [--count N] [--seed S]\n' +
-  'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n'
-const COUNTS = { migrate: 200, server: 20, failover: 100 }
+  'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n' +
+  'npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]\n'
+const COUNTS = { migrate: 200, server: 20, failover: 100, chain: 1 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
 /** Each has three hosts, which take 400 MiB. */
@@ -40,6 +44,7 @@ async function main(args: readonly string[]): Promise<number> {
   const print = (line: string): void => void process.stdout.write(`${line}\n`)
   // Earlier ones lose writes of a guest that moves without KVM. Its name also lets a standby start beside a frozen guest of this machine.
   useQemu10()
+  if (subject === 'chain') return liveWeeks(order, print)
   if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
   if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
   const dice = random(seed, 'destinations')
@@ -127,17 +132,27 @@ type Order = {
   readonly only: string
   readonly meshes: number
   readonly guest: 'counter' | 'server'
+  readonly hours: number
+  readonly packageFile: string | undefined
 }
 
 function parse(args: readonly string[]): Order | undefined {
   try {
     const text = { type: 'string' } as const
-    const options = { count: text, seed: text, mode: text, only: text, meshes: text, guest: text }
+    const options = {
+      count: text,
+      seed: text,
+      mode: text,
+      only: text,
+      meshes: text,
+      guest: text,
+      hours: text,
+      package: text,
+    }
     const { positionals, values } = parseArgs({ args: [...args], options, allowPositionals: true })
-    const [subject, ...more] = positionals
+    const [subject, ...more] = positionals as [Order['subject'], ...string[]]
     const { guest = 'counter' } = values
-    if ((subject !== 'migrate' && subject !== 'server' && subject !== 'failover') || more.length > 0)
-      return undefined
+    if (!Object.hasOwn(COUNTS, subject) || more.length > 0) return undefined
     if (guest !== 'counter' && guest !== 'server') return undefined
     const [seed, count, meshes] = [values.seed ?? 1, values.count ?? COUNTS[subject], values.meshes ?? 1].map(
       Number,
@@ -146,8 +161,19 @@ function parse(args: readonly string[]): Order | undefined {
     const isKnown = mode === undefined || mode === 'live' || mode === 'cold'
     const areNumbers =
       Number.isInteger(seed) && Number.isInteger(count) && count > 0 && meshes > 0 && meshes <= MESHES_MAX
-    if (!isKnown || !areNumbers) return undefined
-    return { subject, seed, count, mode, only: values.only ?? '', meshes, guest }
+    const hours = Number(values.hours ?? 0)
+    if (!isKnown || !areNumbers || !Number.isFinite(hours) || hours < 0) return undefined
+    return {
+      subject,
+      seed,
+      count,
+      mode,
+      only: values.only ?? '',
+      meshes,
+      guest,
+      hours,
+      packageFile: values.package,
+    }
   } catch {
     return undefined
   }
