@@ -211,6 +211,13 @@ export const EVENTS = {
     ({ from, name }) =>
       `${name} was taken over from ${from}, whose lease has ended; no flushed write is lost`,
   ),
+  'vm-disks-of-copy': row<Vm>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name }) =>
+      `${name} goes on with the disks that its synchronous copy has; later changes of its disks, discs and volumes are undone`,
+  ),
   'vm-copy-forced': row<Vm & { from: string; at: string }>(
     'warn',
     'failover',

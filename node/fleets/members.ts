@@ -237,10 +237,11 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   })
 }
 
-/** The disks as a revision ships them, by slot. */
+/** The disks as a revision ships them, by slot. It ships none for a VM that was adopted, which gives gaps. */
 export const pristineDisks = (base: VmSpec): DiskImage[] =>
   Array.from({ length: slotCount(slotted(base)) }, (_, slot) => {
-    const { sizeMiB = 0, source = GAP } = diskIn(base, slot) ?? {}
+    const { sizeMiB = 0, source } = diskIn(base, slot) ?? {}
+    if (source === undefined) return GAP
     return { image: source.image, bytes: Math.max(source.bytes, sizeMiB * MIB) }
   })
 

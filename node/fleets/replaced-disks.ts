@@ -15,7 +15,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import { fleetOfVm, type Head, type Member } from '../state/site-fleets.ts'
 import type { SiteState } from '../state/site.ts'
 import { changedKeys, restoredSpec } from '../vm/changed-spec.ts'
-import { diskIn, slotted } from '../vm/disk-slots.ts'
+import { diskIn, isGap, slotted } from '../vm/disk-slots.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import { baseOf } from './local-changes.ts'
@@ -48,9 +48,15 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
     return { ...entry, head: { ...head, failed: { revision: has.revision, digest: has.digest, why } } }
   }
   if (isRestore) return { member }
+  const disks = pristineDisks(baseOf(member))
+  const mayReturn = !head.isHeld && has.replace.every((slot) => !isGap(disks[slot]))
   // A revision that has failed must not run until the next update, and none begins while it is the target.
-  if (head.failed !== undefined && [head.target?.revision, revision?.number].includes(head.failed.revision)) {
-    const before = { had: has, spec: writeSpec(was), disks: pristineDisks(baseOf(member)), renewal: '' }
+  if (
+    mayReturn &&
+    head.failed !== undefined &&
+    [head.target?.revision, revision?.number].includes(head.failed.revision)
+  ) {
+    const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
     const back = returned(site, { member: { ...actual, before }, vm }, id)
     if (back.ok) return back.value
   }

@@ -257,6 +257,7 @@ export class Standby {
               { read, spec, revision: copy.point.revision },
             )
             this.#ports.propose(entry, (outcome) => {
+              if (outcome.ok && 'spec' in entry) events.record('vm-disks-of-copy', { vm, name })
               next(outcome)
             })
           },

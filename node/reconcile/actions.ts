@@ -66,6 +66,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
     const fetched: Done<void> = (outcome) => {
       if (renewal === undefined) local.hasImages = outcome.ok
       else if (outcome.ok) local.fetchedRenewal = renewal.id
+      local.unfetched = renewal && !outcome.ok ? { renewal: renewal.id, isStartTried: false } : undefined
       done(outcome)
     }
     fetchImages(local, ports, fetched, renewal?.disks)
@@ -141,6 +142,7 @@ const guestEnded =
 function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
   const { vm, grant } = local
   if (grant === undefined) return done(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+  if (local.unfetched !== undefined) local.unfetched.isStartTried = true
   const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
   if (unknown !== undefined)
     return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` }))

@@ -28,6 +28,8 @@ export type LocalVm = {
   hasImages: boolean
   /** The id of the renewal whose images were fetched. */
   fetchedRenewal?: string | undefined
+  /** The renewal whose download has failed, and whether a start was tried since. */
+  unfetched?: { readonly renewal: string; isStartTried: boolean } | undefined
   /** The operation in progress. */
   operation: Operation['kind'] | undefined
   /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */

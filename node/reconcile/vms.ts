@@ -258,6 +258,11 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.state === 'held'
   }
 
+  /** The id of the renewal whose images this host has failed to download. */
+  unfetchedRenewal(vm: VmId): string | undefined {
+    return this.#vms.get(vm)?.unfetched?.renewal
+  }
+
   /** Whether a guest of the VM exists here, or may. */
   hasGuest(vm: VmId): boolean {
     const local = this.#vms.get(vm)
@@ -411,7 +416,13 @@ export class Vms {
     if (local.isRead) return { kind: 'none', why: 'its disks are being stored as a recovery point' }
     const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
-    const open = this.#openRenewal(local)
+    // A download that fails does not keep the guest off: it runs on its present disks until the next attempt succeeds.
+    const startsFirst =
+      local.unfetched &&
+      machine === undefined &&
+      wanted.wanted === 'running' &&
+      (!local.unfetched.isStartTried || local.operation === 'start')
+    const open = startsFirst ? undefined : this.#openRenewal(local)
     const renewal = open && (open.id === local.fetchedRenewal ? 'ready' : 'unfetched')
     return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
   }

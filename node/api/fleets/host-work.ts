@@ -17,6 +17,8 @@ const WAIT_MS = 2_000
 const POINT_KEEP_MS = 7 * 86_400_000
 /** A point that no leader has asked for by then is too old for an update. */
 const POINT_FRESH_MS = 60_000
+/** An update waits so long for another recovery point of its VM, before that counts as a failed attempt. */
+const TURN_MS = 60_000
 
 const works = new WeakMap<Context, Map<string, Work>>()
 
@@ -50,10 +52,14 @@ export const FLEET_HOST_WORK = {
         failed({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' }),
       )
     const subject = JSON.stringify([grant?.epoch, grant?.spec, context.ports.drivers.disks.renewalOf(vm)])
-    const start = (ended: Done<DiskState>): void =>
-      points.capturer.capture(vm, { cause: 'update', keepMs: POINT_KEEP_MS }, (made) =>
-        ended(made.ok ? ok(made.value.disks) : made),
+    const isFree = (): boolean => !points.capturer.isCapturing(vm)
+    const start = (ended: Done<DiskState>): undefined => {
+      until(context.ports.clock, TURN_MS, isFree, () =>
+        points.capturer.capture(vm, { cause: 'update', keepMs: POINT_KEEP_MS }, (made) =>
+          ended(made.ok ? ok(made.value.disks) : made),
+        ),
       )
+    }
     follow(context, { key: vm, subject, freshMs: POINT_FRESH_MS }, start, (outcome) =>
       done(outcome.ok ? ok({ ...(outcome.value && { disks: [...outcome.value] }) }) : outcome),
     )
@@ -64,10 +70,16 @@ export const FLEET_HOST_WORK = {
     if (grant === undefined || view === undefined) return done(ok({}))
     const saved = points.holdings.of(id).find(({ point }) => point.id === renewal)?.point.disks
     const isRenewed = renewal === undefined || ports.drivers.disks.renewalOf(id) === renewal
-    const facts = { ...(saved && { saved }), ...(renewal && isRenewed && { renewed: renewal }) }
+    const unfetched = vms.unfetchedRenewal(id)
+    const facts = {
+      ...(unfetched && { unfetched }),
+      ...(saved && { saved }),
+      ...(renewal && isRenewed && { renewed: renewal }),
+    }
     const answer = (why?: string): void =>
       done(ok({ ...facts, ...(why !== undefined && { why: why.slice(0, 300) }) }))
     if (view.state === 'failed') return answer(view.why || 'it does not start')
+    if (!isRenewed && unfetched === renewal) return answer('its host cannot download its system disks')
     if (!isRenewed || machine?.paused === 'operator') return answer()
     if (view.state === 'paused') return answer(view.why || 'it is paused')
     if (view.state !== 'running')
@@ -92,7 +104,7 @@ export const FLEET_HOST_WORK = {
 function follow(
   context: Context,
   { freshMs, key, subject }: { key: string; subject: string; freshMs: number },
-  start: (ended: Done<DiskState>) => (() => void) | void,
+  start: (ended: Done<DiskState>) => (() => void) | undefined,
   done: Done<DiskState | undefined>,
 ): void {
   const { clock } = context.ports
