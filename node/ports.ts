@@ -61,7 +61,7 @@ export type Ports = {
   readonly blocks?: Blocks
   readonly images: ImageFiles
   readonly gateway: Gateway
-  /** Folders and buckets outside the mesh. A simulated peer has none. */
+  /** Folders and buckets outside the mesh. */
   readonly backups?: Backups
   readonly drivers: Drivers
   /** The ways into the guests of this host. */

@@ -5,11 +5,12 @@
 import { failureOf, GodwitError } from '../protocols/errors.ts'
 import type { ImageId } from '../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
-import { contentOf, point } from '../protocols/points.ts'
+import { contentOf } from '../protocols/points.ts'
+import type { Shape } from '../protocols/shape.ts'
 import { inOrder } from '../protocols/tasks.ts'
 import type { Backup, Backups, Task } from '../storage/backup/backups.ts'
 import { damaged } from '../storage/backup/objects.ts'
-import { nameOf } from '../storage/backup/repository.ts'
+import { backup as backupShape, drill as drillShape, nameOf } from '../storage/backup/repository.ts'
 import { dataBytesOf } from '../storage/images/manifest.ts'
 import { chunkIds, type Stores } from './disks.ts'
 import type { SimGuestImage } from './guest.ts'
@@ -80,7 +81,7 @@ export class SimBackups implements Backups {
       if (!images.ok) return end(images)
       this.#at(place, { task, writes: true }, end, ({ records }) => {
         const backup = { ...order, images: images.value, addedBytes }
-        records.set(nameOf(backup), asStored(backup))
+        records.set(nameOf(backup), asStored(backupShape, backup))
         return backup
       })
     })
@@ -138,7 +139,7 @@ export class SimBackups implements Backups {
     this.#at(place, {}, done, ({ drills }) => drills.get(vm))
 
   noteDrill: Backups['noteDrill'] = (place, vm, drill, done) =>
-    this.#at(place, {}, done, ({ drills }) => void drills.set(vm, drill))
+    this.#at(place, {}, done, ({ drills }) => void drills.set(vm, asStored(drillShape, drill)))
 
   #at<T>(
     place: string,
@@ -167,10 +168,8 @@ function outcomeOf<T>(work: () => T): Outcome<T> {
   }
 }
 
-function asStored(backup: Backup): Backup {
-  const read = JSON.parse(JSON.stringify(backup)) as Backup
-  return { ...read, point: point(read.point, nameOf(backup)) }
-}
+/** A record as a real repository reads it back. */
+const asStored = <T>(shape: Shape<T>, value: T): T => shape(JSON.parse(JSON.stringify(value)), 'a record')
 
 /** Undefined unless all of it is there. */
 function imageIn({ frames, manifests }: SimRepository, image: ImageId): SimGuestImage | undefined {

@@ -33,7 +33,7 @@ const storedImage = record({
 })
 export type StoredImage = Of<typeof storedImage>
 
-const backup = record({
+export const backup = record({
   point,
   /** The site of the VM when it was written. Older peers neither write nor read it. */
   site: optional(siteName),
@@ -48,7 +48,7 @@ const backup = record({
 export type Backup = Of<typeof backup>
 
 /** `why`: empty if it has passed. */
-const drill = record({ point: text(26), atMs: count, why: text(1_000) })
+export const drill = record({ point: text(26), atMs: count, why: text(1_000, 0) })
 export type Drill = Of<typeof drill>
 
 /** Of a record once it is unpacked. A spec and the groups of the largest disks take less. */

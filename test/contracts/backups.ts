@@ -51,7 +51,7 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     ])
     await toPromise((done) => b.backups.load(place, backup, TASK, done))
     t.deepEqual(await wordsOf(b, backup.point), ['one', '', 'two'])
-    const drill = { point: backup.point.id, atMs: 2, why: 'it hangs' }
+    const drill = { point: backup.point.id, atMs: 2, why: '' }
     await toPromise((done) => b.backups.noteDrill(place, backup.point.vm, drill, done))
     t.deepEqual(await toPromise((done) => a.backups.lastDrill(place, backup.point.vm, done)), drill)
   })
