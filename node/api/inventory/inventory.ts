@@ -3,10 +3,12 @@
  *
  * Invariant: a half that nobody could confirm is marked as such, and never taken for empty.
  */
+import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { orAfter, until } from '../../base/tasks.ts'
 import type { Answer, Asked, Params } from '../../rpc/operations.ts'
+import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { derived } from '../../state/mesh-index.ts'
@@ -14,6 +16,7 @@ import { isWitness, type SiteVm } from '../../state/site.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, type FoundPeer } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
+import { withAllVms } from '../vms/all-vms.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
 import { namesOf } from './sole-copies.ts'
@@ -145,18 +148,43 @@ function followHandOver(context: Context, occasion: Occasion, done: Done<Answer<
     state.run = run
     const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
     withCurrent(context, ['mesh'], () =>
-      handOver(context, occasion, goesOn, (left) => (run.end = { left, atMs: ports.clock.nowMs() })),
+      handOver(context, occasion, goesOn, (left) =>
+        withAllVms(context, () => (run.end = { left, atMs: ports.clock.nowMs() })),
+      ),
     )
   }
   const answer = (end: Run['end']): void => {
     if (end !== undefined && state.run === run) state.run = undefined
     if (end === undefined || run.occasion !== occasion) return done(ok({ copies: [], isBusy: true }))
-    // A site's catalog of images ends with its last host.
-    const isLast = Object.values(agreement.site.state.hosts).every(
-      (host) => host.id === self || isWitness(host),
-    )
-    const why = end.left.find(({ kind }) => kind !== 'image' || !isLast)?.why
+    const why = whyStillNeeded(context, occasion, end.left)
     done(ok({ copies: namesOf(end.left).slice(0, NAMED_MAX), ...(why && { why }) }))
   }
   until(ports.clock, ANSWER_MS, () => run.end, answer)
 }
+
+/** Why this peer cannot leave with the copies that no host has taken. Undefined if a warning is enough. */
+function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Left[]): string | undefined {
+  const { level, state } = context.agreement.site
+  const { peer: self } = context.config.identity
+  // A site's catalog of images ends with its last host.
+  const isLast = Object.values(state.hosts).every((host) => host.id === self || isWitness(host))
+  // An older peer takes images only from a host that goes to sleep.
+  const mayLoseImages = isLast || (occasion === 'removal' && level < LAST_COPIES)
+  const intact = new Set(
+    showVms(context)
+      .filter((vm) => vm.hostId !== self && hasItsDisks(vm))
+      .map(({ id }) => id),
+  )
+  return left.find(({ kind, what }) => {
+    if (kind === 'replica' && what !== undefined && 'point' in what) return !intact.has(what.point.vm)
+    return kind !== 'image' || !mayLoseImages
+  })?.why
+}
+
+/** In any other state the VM's host may still be fetching its disks from a replica, as after a failover. */
+const hasItsDisks = ({ deleting, hostState, lacksDisks, stale, state }: VmView): boolean =>
+  hostState === 'alive' &&
+  !stale &&
+  !deleting &&
+  lacksDisks === undefined &&
+  ['running', 'paused', 'asleep', 'stopped'].includes(state)

@@ -258,13 +258,20 @@ async function handOver(session: Session, peer: string): Promise<number> {
 /** Repeats a request, which waits for some seconds each time. A hand-over may take as long as a move. */
 async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Promise<T> {
   const endMs = session.io.nowMs() + session.timeoutOr(MOVE_MS)
-  for (let isFirst = true; ; isFirst = false) {
+  let drained: string | undefined
+  for (;;) {
     try {
       return await ask()
     } catch (error) {
       const failure = failureOf(error)
-      if (failure.code !== 'HANDING_OVER' || session.io.nowMs() >= endMs) throw error
-      if (isFirst) session.note(describeFailure(failure))
+      if (failure.code !== 'HANDING_OVER' || session.io.nowMs() >= endMs) {
+        // A request that is refused undoes only its own drain, and not that of an earlier round.
+        if (drained !== undefined)
+          session.warn([`${drained} stays drained; godwit peer drain ${drained} --undo ends that`])
+        throw error
+      }
+      if (drained === undefined) session.note(describeFailure(failure))
+      drained = failure.peer
     }
   }
 }

@@ -73,8 +73,8 @@ for (const [at, lines] of [
   )
 
 longSerial(
-  'the last host of a site sends history after its VM, and keeps replicas unless it is forced',
-  played(async ({ history, run, sees }, t) => {
+  'the last host of a site sends history after its VM, and stays for replicas only while they may be the last copy',
+  played(async ({ history, host, run, sees, stage }, t) => {
     await run('peer remove hill-2 --yes')
     await run('vm create db --image guest --host hill-1')
     await run('vm protect db --every 10s --keep 24h')
@@ -83,10 +83,17 @@ longSerial(
     await sees('vm points web', /hill-1/)
     await sees('vm points db', /schedule/)
     const before = await history()
-    await run('peer drain hill-1 --move-vms --to harbour')
+    await run('peer drain hill-1 --move-vms --to harbour-2')
+    host('harbour-1').cutPower()
+    await stage.until('hill misses the host of web', async () => {
+      const { out } = await stage.type({ peer: 'hill-1' }, ['vm', 'list', '--json'])
+      return /"hostState": ?"(unreachable|lost)"/.test(out)
+    })
     t.regex(await run('peer remove hill-1 --yes', 4), /still has the recovery points of web: no other host/)
+    await run('vm failover web --force --yes')
+    await stage.linger()
     t.regex(
-      await run('peer remove hill-1 --force --yes'),
+      await run('peer remove hill-1 --yes'),
       /leave the mesh with .*hill-1: the recovery points of web\n/,
     )
     t.deepEqual((await history()).slice(0, before.length), before)

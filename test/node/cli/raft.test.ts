@@ -98,6 +98,16 @@ test('peer remove refuses a peer with VMs, and names the commands to move or lea
   )
 })
 
+test('a removal that is refused after a round of its hand-over says that the peer stays drained', async (t) => {
+  const busy = refusing({ code: 'HANDING_OVER', peer: 'heron' })
+  const refused = refusing({ code: 'LAST_COPIES', peer: 'heron', copies: ['the image till'], why: 'no room' })
+  const said = await type(t, ['peer', 'remove', 'heron', '--yes'], {
+    'peer.remove': (_: unknown, call: number) => (call === 1 ? busy() : refused()),
+  })
+  t.is(said.exit, 4)
+  t.regex(said.err, /heron stays drained; godwit peer drain heron --undo/)
+})
+
 test('peer remove --force names the VMs that stay, and how to admit the peer again', async (t) => {
   const said = await type(t, ['peer', 'remove', 'heron', '--force', '--yes'])
   t.regex(said.err, /warning: these VMs exist only on heron: web, db/)
