@@ -1,5 +1,5 @@
 /** What the twins of a host promise to scenarios, through command lines at simulated peers. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -177,6 +177,12 @@ long(
     for (const slot of [0, 1]) writeFileSync(join(folder, `disk${slot}.raw`), 'twin')
     await run(`vm import ${folder} look`, 'hill-1')
     t.is(read('look', 1), 'sold')
+
+    // An older version has accepted this rule.
+    appendFileSync(join(folder, 'vm.yaml'), 'protect: { every: 1h, keep: "7d,4w,12m" }\n')
+    t.regex(await run(`vm import ${folder} older`, 'hill-1'), /warning: .*write 12mo/)
+    t.regex(await run('vm show older -o yaml', 'hill-1'), /7d,4w,12m/)
+    t.is(read('older', 1), 'sold')
   }),
 )
 

@@ -28,6 +28,7 @@ import { JOB_TIMEOUT, START_MS } from './job.ts'
 import { withSlots } from './vm-disk-flags.ts'
 import { MACHINE_FLAGS } from './vm-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import { isContainer, sharesKernel } from '../../vm/runtimes.ts'
 
 const SPEC_FILE = 'vm.yaml'
@@ -211,10 +212,13 @@ async function importVm(session: Session): Promise<number> {
   if (spec !== written) session.note(`${spec.name} gets isolation vm: a host does not mount imported disks`)
   const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false
+  // The rule was stored before, so it stays valid. `vm.create` would refuse it as a new one, and `vm.import` does not.
+  const misread = whyMisread(spec.protect)
+  if (misread !== undefined) session.warn([misread])
   // All that can be refused is, before hours of reading.
   const files = await Promise.all(spec.disks.map(({ image }) => diskFile(folder, image)))
   // A container has no spec without its image.
-  if (!isContainer(spec)) await session.get('vm.create', { spec: withoutImages(spec), start, dryRun: true })
+  if (!isContainer(spec)) await session.get('vm.create', { spec: forDryRun(spec), start, dryRun: true })
   const { site } = await session.get('status')
   if ((await session.get('vm.list')).some((vm) => vm.name === spec.name && vm.site === site))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
@@ -243,7 +247,7 @@ async function importVm(session: Session): Promise<number> {
     if (exit !== 0) return exit
   }
   const terms = { spec: { ...spec, disks }, start }
-  const answered = await (variables === undefined && !isContainer(spec)
+  const answered = await (variables === undefined && misread === undefined && !isContainer(spec)
     ? session.ask('vm.create', terms, START_MS)
     : session.ask('vm.import', { ...terms, variables: variables ?? '' }, START_MS))
   if (start) await untilRunning(session, answered.value.id, spec.name, session.io.nowMs() + session.timeoutMs)
@@ -266,11 +270,13 @@ async function specIn(session: Session, folder: string): Promise<NewSpec> {
   return name === spec.name ? spec : copiedSpec(spec as VmSpec, name, false)
 }
 
-/** For a trial of the rest of the spec. */
-const withoutImages = (spec: NewSpec): NewSpec => ({
-  ...spec,
-  disks: spec.disks.map(({ sizeMiB = 1 }) => ({ sizeMiB })),
-})
+/** The spec without its images, which are not imported yet, and without its `keep` rules. */
+function forDryRun(spec: NewSpec): NewSpec {
+  const tried = structuredClone(spec)
+  delete tried.protect?.keep
+  for (const rule of tried.protect?.backups ?? []) delete rule.keep
+  return { ...tried, disks: spec.disks.map(({ sizeMiB = 1 }) => ({ sizeMiB })) }
+}
 
 /** Undefined for a blank disk. A spec from elsewhere names no file outside its folder. */
 async function diskFile(folder: string, image: string | undefined): Promise<string | undefined> {
