@@ -19,6 +19,13 @@ export async function restoreAll(
   const site = session.text('site')
   const last = lastOfEach(backups.filter(({ at }) => Date.parse(at) <= (terms.atMs ?? Infinity)))
   const wanted = last.filter((each) => each.site === (site ?? each.site))
+  const siteless = last.filter((each) => !each.site && !wanted.includes(each))
+  session.warn(
+    siteless.map(
+      ({ name, vm }) =>
+        `${name} is left out, because its backups record no site. If it belongs to ${site}: godwit backup restore ${path} ${vm} --to ${session.text('to') ?? site}`,
+    ),
+  )
   if (wanted.length === 0) usage(`${path} has no such backups`, `godwit backup list ${path}`)
   const names = wanted.map((each) => (each.site ? `${each.site}/${each.name}` : each.name))
   if (!(await agreed(session, `Bring back those of ${listed(names)} that the mesh lacks?`))) return 1

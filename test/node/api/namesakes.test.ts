@@ -133,6 +133,10 @@ longSerial(
       'prune /nas hill/till --keep 1d',
     ])
       t.regex(await run(`backup ${line}`, 2), new RegExp(ids.join('.*')))
+    t.regex(
+      await run('backup restore /nas --all --site hill', 2),
+      new RegExp(`left out.*${ids[1]} --to hill`),
+    )
     await run(`backup restore /nas ${ids[1]} --to hill`)
     t.deepEqual(running(), ['hill/till'])
   }),
