@@ -3,7 +3,6 @@ import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { Agreement } from '../../agreement/agreement.ts'
 import { until } from '../../base/tasks.ts'
 import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
@@ -44,7 +43,7 @@ import { whyNotHeld } from '../../state/volumes.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
-const changing = new WeakMap<Agreement, Set<VmId>>()
+const changing = new WeakMap<Context['config'], Set<VmId>>()
 
 export const VM_CHANGES = {
   'vm.set'(context, call) {
@@ -282,8 +281,8 @@ export function proposeSpec(
   done: Done<unknown>,
 ): void {
   const { agreement, moves } = context
-  const vms = changing.get(agreement) ?? new Set()
-  changing.set(agreement, vms)
+  const vms = changing.get(context.config) ?? new Set()
+  changing.set(context.config, vms)
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
   const end = context.bugs.ensure((outcome) => {

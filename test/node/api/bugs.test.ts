@@ -1,5 +1,7 @@
 /** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
 import test from 'ava'
+import { scopedContext } from '../../../node/api/scoped-context.ts'
+import { proposeSpec } from '../../../node/api/vms/changes.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { formed } from '../problems/shops.ts'
@@ -72,4 +74,17 @@ test('a bug fails a simulation, and one in a log ends the peer', (t) => {
   pass(1_000)
   plant(host.store, 'write')
   t.throws(() => ask('vm.stop', { name: 'till' }), { message: 'planted' })
+})
+
+test("a request changes no spec while one of the peer's own loops does", (t) => {
+  const { node, pass } = formed()
+  const vm = Object.values(node.context.agreement.site.state.vms)[0]!
+  const command = { kind: 'vm-spec', vm: vm.id, name: vm.name, spec: vm.spec } as const
+  const ends: string[] = []
+  for (const context of [node.context, scopedContext(node.context)])
+    proposeSpec(context, vm, command, command, (outcome) =>
+      ends.push(outcome.ok ? 'ok' : outcome.failure.code),
+    )
+  pass(5_000)
+  t.deepEqual(ends, ['BUSY', 'ok'])
 })
