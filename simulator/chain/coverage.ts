@@ -1,5 +1,4 @@
 /** Which operations have succeeded in a run and which keys of a spec its guests have had, and what a batch of runs has left out. */
-import { z } from 'zod'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { storedSpec } from '../../node/vm/spec.ts'
 import type { Exchange } from '../terminals.ts'
@@ -49,7 +48,7 @@ export class Coverage {
 /** All that has to take part: `vm.move`, `spec.disks.volume`. */
 export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
-  const keys = keysOf(z.toJSONSchema(storedSpec, { unrepresentable: 'any' }) as Schema, 'spec')
+  const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')
   // A removed disk has the keys of a disk.
   return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.'))]
 }

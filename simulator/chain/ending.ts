@@ -11,7 +11,7 @@ import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
-import { type Ailment, ailmentsOf } from './checkers/health.ts'
+import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
 import { recoverLog } from './faults.ts'
 import { type Line, piped } from './script.ts'
 import { OFFICE, type Vm } from './shops.ts'
@@ -117,7 +117,7 @@ async function followAdvice(chain: Chain): Promise<boolean> {
   return left.length === 0
 }
 
-async function takeAdvice(chain: Chain, { next: [program, ...words], on }: ProblemView): Promise<void> {
+async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }: ProblemView): Promise<void> {
   const at = chain.shops.up().find(({ terms }) => terms.name === on.split('/').at(-1)) ?? officeOf(chain)
   const command = COMMANDS.find(({ name }) => `${words.join(' ')} `.startsWith(`${name} `))
   if (command?.name === 'raft recover')
@@ -129,7 +129,11 @@ async function takeAdvice(chain: Chain, { next: [program, ...words], on }: Probl
   // Any other command that works on a host would work on the real one.
   if (program !== 'godwit' || command?.worksOn !== undefined) return
   const asks = command !== undefined && optionsOf(command).some(({ flags }) => flags.includes('--yes'))
-  await type(chain, at, { words: asks ? [...words, '--yes'] : words })
+  const vm = chain.shops.vmAt(words[2] ?? '')
+  if (vm !== undefined && /--rpo [^0]|--failover manual/.test(words.join(' ')) && canBeArmed(chain.shops, vm))
+    chain.flag('no way out', vm.address, `status advises to give up protection that it can have: ${text}`)
+  const filled = words.map((word) => word.replace('NAME=file:PATH', 'pay=env:PAY'))
+  await type(chain, at, { words: asks ? [...filled, '--yes'] : filled })
 }
 
 /** *Armed* means that the standby starts the VM. */

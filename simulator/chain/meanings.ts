@@ -70,6 +70,7 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   forward: () => ({ touches: /^nics/ }),
   require: () => ({ touches: /^placement/ }),
   cdrom: () => ({ touches: /^disks/ }),
+  nic: () => ({ touches: /^nics/ }),
   image: () => ({ touches: /^disks/, destroys: /^disk 1$/ }),
   'disk-size': () => ({ touches: /^disks/ }),
   'add-disk': () => ({ touches: /^disks/ }),

@@ -3,11 +3,15 @@ import { type Aspects, aspectsOf } from '../aspects.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
 
+/** A takeover by lease needs no command. It drops a waiting change of disks whose image only the lost host has. */
+const BY_TAKEOVER = /^(host|disks|volume )/
+
 export class Changes {
   readonly #shops: Shops
   readonly #orders: Orders
   readonly #flag: Flag
   readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
+  readonly #takenOver = new Set<string>()
   #lookedMs = 0
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -56,6 +60,7 @@ export class Changes {
     if (order.end !== 'done' || order.isLasting === true || order.vms.size > 1) return
     const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
     for (const [key, value] of Object.entries(order.sets ?? {})) {
+      if (this.#takenOver.has(vm.id) && BY_TAKEOVER.test(key)) continue
       const found = aspects[key] ?? ''
       if (found !== value && !others.some((other) => allows(other, key, found)))
         this.#flag('false success', vm.address, `${key} is "${found}" after ${order.text}`)
@@ -63,13 +68,10 @@ export class Changes {
   }
 
   #isAllowed(before: Vm, vm: Vm, key: string, value: string): boolean {
-    // A takeover by lease needs no command.
-    if (
-      key === 'host' &&
-      before.record.pair?.standby === vm.host.terms.id &&
-      vm.record.origin?.takeover?.how === 'lease'
-    )
-      return true
+    if (before.host !== vm.host && vm.record.origin?.takeover?.how === 'lease') {
+      this.#takenOver.add(vm.id)
+      if (BY_TAKEOVER.test(key)) return true
+    }
     // The log may learn much later of a start, a stop, or an arrival from another site.
     const isLate = key === 'wanted' || before.site !== vm.site
     return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))

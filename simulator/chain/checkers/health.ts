@@ -12,6 +12,18 @@ export function ailmentsOf(shops: Shops): Ailment[] {
   })
 }
 
+/** Whether its site has three hosts in service, and nothing in its spec keeps one of them from being its standby. */
+export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
+  const hosts = shops
+    .up(site)
+    .filter(({ node, terms }) => node?.context.agreement.mesh.state.peers[terms.id]?.draining !== true)
+  const isChoosy =
+    spec.placement !== undefined ||
+    spec.devices !== undefined ||
+    spec.nics.some(({ bridge, forwards }) => (bridge ?? forwards) !== undefined)
+  return spec.protect?.rpo === '0' && hosts.length === 3 && !isChoosy && spec.dependsOn.length === 0
+}
+
 function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   const { deleting, move, wanted } = vm.record
   const guest = shops.guestOf(vm)
