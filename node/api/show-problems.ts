@@ -14,6 +14,7 @@ import type { Breach } from '../placement/breaches.ts'
 import { findBreaches } from './placement/rule-checks.ts'
 import { showRecord } from './volumes/views.ts'
 import { leftByRemovals } from './lost-site/removed-hosts.ts'
+import { withRemedyFacts } from './remedy-facts.ts'
 import { withAllVms } from './vms/all-vms.ts'
 
 export const STATUS = {
@@ -29,7 +30,9 @@ export const STATUS = {
 
 function withKnown(context: Context, run: (known: Known) => void): void {
   withAllVms(context, () =>
-    findBreaches(context, (breaches) => run(knownTo(context, showStatus(context), breaches))),
+    findBreaches(context, (breaches) =>
+      withRemedyFacts(context, knownTo(context, showStatus(context), breaches), run),
+    ),
   )
 }
 

@@ -177,9 +177,16 @@ const diskAlarms = (
   (diskTrend?.fullMs ?? Infinity) - wallMs < DISK_ALARMS.dueMs,
 ]
 
-/** These change with each replica, and with each attempt. That there is one is a fact. */
-const withoutMeasures = (key: string, value: unknown): unknown =>
-  key === 'safeAt' || key === 'why' ? value !== undefined : value
+/**
+ * `safeAt` changes with each replica, and a reason with each attempt: that there is one is a fact. Other sites choose their advice by the
+ * reason of a lasting fault of a copy, a late replica or a failed VM, so its words are a fact too, without its figures.
+ */
+function withoutMeasures(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  if (key !== 'safeAt' && key !== 'why') return value
+  const isLasting = this['since'] !== undefined || this['kind'] === 'late' || this['state'] === 'failed'
+  if (key === 'why' && isLasting && typeof value === 'string') return value.replaceAll(/\S*\d\S*/g, '')
+  return value !== undefined
+}
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {

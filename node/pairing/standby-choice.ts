@@ -73,8 +73,8 @@ export class StandbyChoice {
   /** Why the standby has said that it could not start the VM now. */
   whyUnprepared(): string | undefined {
     const { fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
-    const why = lacks ?? fault
-    if (why !== undefined) return cannotStart(why)
+    if (lacks !== undefined) return cannotStart(lacks)
+    if (fault !== undefined) return `cannot start it yet: ${fault}`
     return isFetching === true ? 'is fetching what its next start needs' : undefined
   }
 

@@ -21,7 +21,7 @@ import {
   vmCommand,
   vmsThat,
 } from './row.ts'
-import { forStopped, remedy } from './remedies.ts'
+import { forStopped, forStranded, remedy } from './remedies.ts'
 
 /** A site without a leader publishes nothing, unless another of its peers speaks for it. */
 const UNREPORTED_MS = 60_000
@@ -71,9 +71,6 @@ const withGap =
 const statesOf = (vms: readonly VmView[]): string =>
   reasonsOf(vms.map((vm) => ({ ...vm, why: vm.why || `its state is ${vm.state}` })))
 
-const wasRecovered = ({ recovered = [] }: Known, site: string): boolean =>
-  recovered.some(({ from }) => from === site)
-
 export const ABSENCES = {
   'lost-group': row<LostGroup>({
     level: 'act',
@@ -92,30 +89,30 @@ export const ABSENCES = {
     text: ([site]) =>
       `The hosts of ${site} were removed while they had VMs. A new host can join the site; godwit site remove ${site} --force gives up the VMs that are still there.`,
     next: ([site], known) =>
-      wasRecovered(known, site)
+      known.unrecoverable?.has(site)
         ? ['godwit', 'site', 'remove', site, '--force']
         : ['godwit', 'site', 'recover', site, '--to', known.status.site, '--force'],
     does: ([site], known) =>
-      wasRecovered(known, site)
-        ? 'give up what was not recovered'
+      known.unrecoverable?.has(site)
+        ? 'give up the VMs that are left, which have no replica'
         : 'start its protected VMs from their replicas',
   }),
   'stranded-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter(({ hostState }) => hostState === 'removed'),
-    isApart: true,
+    of: ({ abandonedSites = [], vms }) =>
+      vms.filter(({ hostState, site }) => hostState === 'removed' && !abandonedSites.includes(site)),
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
     text: ([vm]) =>
       `No other host starts ${vm.name} by itself. If it has no copy, replica or backup, godwit vm delete ${placeOf(vm)} --force gives it up.`,
-    next: ([vm], known) =>
+    ...remedy((vm: VmView, known) =>
       // Without a leader at its site, a failover would make a fork elsewhere.
       hasLostGroup(known, vm.site)
-        ? vmCommand('points', [vm])
-        : vmCommand(vm.deleting ? 'delete' : 'failover', [vm], '--force'),
-    does: ([vm], known) => {
-      if (hasLostGroup(known, vm.site)) return 'see from what it can come back, once its site has a leader'
-      return vm.deleting ? 'end its deletion' : 'bring it back on another host'
-    },
+        ? {
+            next: vmCommand('points', [vm]),
+            does: 'see from what it can come back, once its site has a leader',
+          }
+        : forStranded(vm, known),
+    ),
   }),
   'stopped-vm': row<VmView>({
     level: 'act',

@@ -42,17 +42,8 @@ import {
   vmCommand,
 } from './row.ts'
 import { ABSENCES, hasLostGroup, isUndecided } from './absences.ts'
-import {
-  forBackup,
-  forFailed,
-  forLateReplica,
-  forNoPoints,
-  forSlow,
-  forTaken,
-  forUnarmed,
-  forUnsynced,
-  remedy,
-} from './remedies.ts'
+import { forBackup, forFailed, forMissingDisks, forNoPoints, forSlow, forTaken, remedy } from './remedies.ts'
+import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
 
 export type { Known }
 
@@ -75,24 +66,6 @@ const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site,
 const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersOf(known).every(isOut)
 const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
-
-/** The way out for a VM whose disks do not come back: the newest state that is known of it. */
-function withoutDisks(vm: VmView): { words: string[]; does: string } {
-  if (vm.copy?.at)
-    return {
-      words: ['failover', placeOf(vm), '--force'],
-      does: 'run it from its copy, if the disks are lost',
-    }
-  if (vm.lacksDisks?.hasPoint || vm.safeAt)
-    return {
-      words: ['restore', placeOf(vm), '--at', '1s'],
-      does: 'go back to its newest point, if the disks are lost',
-    }
-  return {
-    words: ['delete', placeOf(vm), '--force'],
-    does: 'give it up, if the disks are lost and it has no backup',
-  }
-}
 
 /** The older first. An id that tells no machine has no twin. */
 function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
@@ -440,8 +413,7 @@ const rows = {
     title: vmsThat('lacks its disks', 'lack their disks'),
     text: ([vm]) =>
       `${vm.site}/${vm.host} does not find the disks of ${vm.name}, and makes no new ones. If they are on a disk that is not mounted, mount it and restart that peer. From a backup, godwit backup restore brings them back.`,
-    next: ([vm]) => ['godwit', 'vm', ...withoutDisks(vm).words],
-    does: ([vm]) => withoutDisks(vm).does,
+    ...remedy(forMissingDisks),
   }),
   'failed-vm': row<VmView>({
     level: 'act',
@@ -562,9 +534,10 @@ const rows = {
     of: ({ breaches = [] }) => breaches,
     title: (all) => `${namesOf(all)} ${all.length === 1 ? 'breaks a rule' : 'break rules'} of placement`,
     text: ([{ name, why }]) =>
-      `For ${name}, ${why}. Guests run on; godwit rebalance moves VMs to hosts of their site that keep the rules.`,
-    next: ([{ name }], { status }) => ['godwit', 'vm', 'explain', placeOf({ site: status.site, name })],
-    does: () => 'see which hosts it can have',
+      `For ${name}, ${why}. Guests run on; godwit vm explain ${name} shows which hosts it can have.`,
+    on: thisPeer,
+    next: () => ['godwit', 'rebalance'],
+    does: () => 'move VMs to hosts of their site that keep the rules',
   }),
   'stopped-rollout': row<FleetStatus>({
     level: 'act',

@@ -1,9 +1,12 @@
 /** The command that leads out of a problem of a VM, where that depends on the cause. Causes are matched on the text of the VM's host. */
+import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../rpc/views.ts'
-import { isOut, type Known, type Place, placeOf, type Row, vmCommand } from './row.ts'
+import { copyFaultOf } from '../vm/copy-advice.ts'
+import { hostPort } from '../vm/forwards.ts'
+import { hasFailed, isLost, isOut, type Known, type Place, placeOf, type Row, vmCommand } from './row.ts'
 import { isOldHostBack, type TakenVm } from './takeovers.ts'
 
-type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
+export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 
 /** The part of a row that says what to type, for the first of its cases. */
 export const remedy = <C>(
@@ -14,6 +17,23 @@ export const remedy = <C>(
   next: ([one], known) => of(one, known).next,
   does: ([one], known) => of(one, known).does,
 })
+
+/** Above the ports of common services, and below those that Linux gives to outgoing connections. */
+const SPARE_PORTS = { first: 20_000, count: 10_000 }
+
+/** Whether its remedy builds on its spec or its rule. */
+export function needsDetail(vm: VmView): boolean {
+  if (isLost(vm)) return vm.hostState === 'removed'
+  return (
+    vm.lacksDisks !== undefined ||
+    (hasFailed(vm) && takenPortOf(vm) !== undefined) ||
+    lacksHolder(vm) ||
+    ['in-sync', 'out-of-sync'].includes(copyFaultOf(vm) ?? '')
+  )
+}
+
+export const lacksHolder = ({ unprotected }: VmView): boolean =>
+  /would be on|peer or site/.test(unprotected?.why ?? '')
 
 export function forStopped(vm: VmView): Remedy {
   const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
@@ -28,63 +48,87 @@ export function forStopped(vm: VmView): Remedy {
 }
 
 export function forFailed(vm: VmView, known: Known): Remedy {
+  if (vm.why.includes('are sealed for')) return sealAgain(vm)
   const canMove = otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
+  // This comes before a move, because the port may be taken on the other hosts too.
+  const forwards = withSparePort(vm, known)
+  if (forwards !== undefined)
+    return {
+      next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
+      does: `give it another port, unless you stop what has that one${canMove ? ' or move the VM' : ''}`,
+    }
   if (canMove && /port .* in use|bridge/.test(vm.why))
     return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
-  const help = /sealed/.test(vm.why) ? `seal ${placeOf(vm)} --secret NAME=file:PATH` : `logs ${placeOf(vm)}`
-  return { next: vmCommand('start', [vm]), does: `try again, once the cause is mended (godwit vm ${help})` }
-}
-
-export function forUnsynced(vm: VmView, known: Known): Remedy {
-  const hosts = otherHosts(vm, known).filter(({ site }) => site === vm.site)
-  if (hosts.every(isUsable))
-    return {
-      next: vmCommand('protect', [vm], '--rpo', 'off'),
-      does: 'do without a copy, if no host of its site can hold one',
-    }
-  const [drained] = hosts.filter(({ draining }) => draining)
-  if (drained !== undefined) return endDrain(drained)
   return {
-    next: ['godwit', 'peer', 'list', '--filter', `site=${vm.site}`],
-    does: 'see the hosts of its site',
+    next: vmCommand('start', [vm]),
+    does: `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`,
   }
 }
 
-export function forUnarmed(vm: VmView, { peers }: Known): Remedy {
-  if (
-    /is armed after|is stopping|is being moved|does not (answer|renew)/.test(vm.copy?.why ?? '') &&
-    !vm.copy?.why.includes('cannot start')
+export const sealAgain = (vm: VmView): Remedy => ({
+  next: vmCommand('seal', [vm], '--secret', 'NAME=file:PATH', '--for', vm.site),
+  does: 'seal them for its site, with one --secret for each',
+})
+
+const takenPortOf = ({ why }: VmView): string | undefined =>
+  /port (\d+\/\w+) of its host is in use/.exec(why)?.[1]
+
+/** All that `--forward` replaces. The new port differs from VM to VM, and from one attempt to the next if it is taken too. */
+function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
+  const taken = takenPortOf(vm)
+  const forwards = details?.get(vm.id)?.spec.nics.find(({ kind }) => kind === 'user')?.forwards ?? []
+  if (!forwards.some((each) => hostPort(each) === taken)) return undefined
+  const drawn = hash('sha256', `${vm.id} ${taken}`, 'buffer').readUInt32BE()
+  const spare = SPARE_PORTS.first + (drawn % SPARE_PORTS.count)
+  return forwards.map((each) =>
+    hostPort(each) === taken ? each.replace(/\d+(?=:[^:]+$)/, `${spare}`) : each,
   )
-    return { next: vmCommand('show', [vm]), does: 'see its standby' }
-  const drained = peers.find(({ draining, site }) => draining && site === vm.site)
-  if (drained !== undefined) return endDrain(drained)
-  const far = peers.filter((peer) => peer.site !== vm.site && isUsable(peer))
-  const witness = far.find(({ self }) => self) ?? far[0]
-  if (witness !== undefined && vm.copy?.why.includes('no witness'))
-    return {
-      next: ['godwit', 'site', 'witness', vm.site, placeOf(witness)],
-      does: 'give its site a third vote',
-    }
-  return {
-    next: vmCommand('protect', [vm], '--failover', 'manual'),
-    does: 'do without automatic failover, if that cannot be mended',
-  }
 }
 
-export function forLateReplica(vm: VmView, known: Known): Remedy {
-  if (!/would be on|peer or site/.test(vm.unprotected?.why ?? ''))
-    return { next: vmCommand('points', [vm]), does: 'see which peer has which point' }
-  const hosts = otherHosts(vm, known).filter(isUsable)
-  const holder = hosts.find(({ site }) => site !== vm.site) ?? hosts[0]
-  return holder === undefined
-    ? {
-        next: vmCommand('protect', [vm], '--no-replicas'),
-        does: 'do without replicas, unless you add a host',
-      }
-    : {
-        next: vmCommand('protect', [vm], '--replica', holder.site),
-        does: `keep its replicas at ${holder.site}, in place of all holders of its rule`,
-      }
+/** The newest state that is known of the VM. */
+export function forMissingDisks(vm: VmView, known: Known): Remedy {
+  const giveUp = {
+    next: vmCommand('delete', [vm], '--force'),
+    does: 'give it up, if the disks are lost and it has no backup',
+  }
+  if (vm.deleting) return giveUp
+  if (vm.copy?.at)
+    return {
+      next: vmCommand('failover', [vm], '--force'),
+      does: 'run it from its copy, if the disks are lost',
+    }
+  if (vm.lacksDisks?.hasPoint || vm.safeAt)
+    return {
+      next: vmCommand('restore', [vm], '--at', '1s'),
+      does: 'go back to its newest point, if the disks are lost',
+    }
+  if (!known.details?.has(vm.id))
+    return { next: vmCommand('show', [vm], '-o', 'yaml'), does: 'see under protect whether it has backups' }
+  return fromBackup(vm, known) ?? giveUp
+}
+
+/** For a VM whose host was removed, at a site that has a leader. */
+export function forStranded(vm: VmView, known: Known): Remedy {
+  const next = vmCommand('delete', [vm], '--force')
+  if (vm.deleting) return { next, does: 'end its deletion' }
+  if (!known.unrecoverable?.has(vm.id))
+    return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
+  // A VM that its site still has would be restored on the host that is gone.
+  const backup = fromBackup(vm, known)
+  if (backup === undefined) return { next, does: 'give it up, because no peer has a copy or a replica' }
+  return { next, does: `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}` }
+}
+
+function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
+  const rules = details?.get(vm.id)?.protect?.backups ?? []
+  const rule = rules.find(({ via }) => peerNamed(peers, via, vm.site)) ?? rules[0]
+  if (rule === undefined) return undefined
+  const on = peerNamed(peers, rule.via, vm.site)
+  return {
+    ...(on && { on }),
+    next: ['godwit', 'backup', 'restore', rule.to, placeOf(vm)],
+    does: 'go back to its newest backup, if the disks are lost',
+  }
 }
 
 export function forBackup(vm: VmView, { peers }: Known): Remedy {
@@ -139,14 +183,9 @@ export function forTaken(vm: TakenVm, { peers }: Known): Remedy {
   }
 }
 
-const isUsable = (peer: PeerView): boolean => !isOut(peer) && !peer.draining
+export const isUsable = (peer: PeerView): boolean => !isOut(peer) && !peer.draining && peer.state !== 'asleep'
 
-const endDrain = (peer: PeerView): Remedy => ({
-  next: ['godwit', 'peer', 'drain', placeOf(peer), '--undo'],
-  does: `use ${peer.name} again, once its maintenance is over`,
-})
-
-const otherHosts = ({ hostId }: VmView, { peers }: Known): PeerView[] =>
+export const otherHosts = ({ hostId }: VmView, { peers }: Known): PeerView[] =>
   peers.filter(({ id, witness }) => id !== hostId && !witness)
 
 /** A name without a site means the peer of `site`, or the only one of that name. */

@@ -8,6 +8,8 @@ import type { Advice } from '../state/policies.ts'
 import { listed } from '../base/text.ts'
 import type { Breach } from '../placement/breaches.ts'
 import { isHostSilent } from '../vm/vm-marks.ts'
+import type { VmSpec } from '../vm/spec.ts'
+import type { Protection } from '../vm/spec-protection.ts'
 import { PAUSED_BY_LEASE } from '../reconcile/local-vm.ts'
 
 export type Known = {
@@ -22,6 +24,10 @@ export type Known = {
   readonly lostGroups?: readonly LostGroup[]
   /** Sites whose last host was removed with VMs on it. */
   readonly abandonedSites?: readonly string[]
+  /** By the id of a VM whose remedy needs it, if its site has answered. */
+  readonly details?: ReadonlyMap<string, Detail>
+  /** The ids of stranded VMs, and the names of abandoned sites, for which all peers have said that they hold nothing to bring back. */
+  readonly unrecoverable?: ReadonlySet<string>
   readonly signers?: readonly SignerView[]
   /** This host names signers, and an older peer keeps them out of the mesh's log. */
   readonly hasUnpublishedSigners?: boolean
@@ -37,6 +43,7 @@ export type Known = {
   readonly isEndpointOpen: boolean
 }
 
+export type Detail = { readonly spec: Pick<VmSpec, 'nics'>; readonly protect?: Protection | undefined }
 export type Recommended = Recommendation & { readonly name: string }
 export type Place = { readonly site: string; readonly name: string }
 export type Lost = Place & { readonly why: string }

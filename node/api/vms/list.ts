@@ -169,7 +169,10 @@ function whyMoving(context: Context, { move }: SiteVm): string {
   return `it moves to ${uniqueNameOf(context, move.host)}${window === undefined ? '' : ` at ${window}`}`
 }
 
-function whyLost({ deleting }: SiteVm, { name, state }: Host): string {
+function whyLost(
+  { deleting }: Pick<VmView, 'deleting'>,
+  { name, state }: Pick<Host, 'name' | 'state'>,
+): string {
   const isLost = isHostSilent(state)
   if (deleting) return isLost ? `it is deleted when ${name} is back` : 'it is being deleted'
   if (!isLost) return ''
@@ -212,13 +215,14 @@ function vmsElsewhere(context: Context): VmView[] {
     if (seen === undefined) return []
     const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
       ...vm,
+      why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
       // A digest does not say it, and the mesh's log has each move between sites.
       job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
       site: site.name,
       createdAt: createdAt(vm.id),
       hostState: hostState(context, vm.hostId),
       ageMs,
-      stale: isLate,
+      stale: isLate || isHostSilent(hostState(context, vm.hostId)),
     })
     const digested = seen.digest.vms.map(({ host, hostName, ...vm }) =>
       view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale),

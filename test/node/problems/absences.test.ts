@@ -32,6 +32,7 @@ test('a new box does not hide that the only host of its site is lost', (t) => {
   pass(60_000)
   host.cutPower()
   pass(40_000)
+  t.like(must(ask('vm.list', {}, 'office-1')), [{ stale: true, why: 'shop-1 is unreachable' }])
   cluster.join(newBox, cluster.host('office-1'), () => {})
   pass(60_000)
   must(ask('peer.remove', { name: 'shop-1', force: true }, 'office-1'))
@@ -45,6 +46,6 @@ test('a new box does not hide that the only host of its site is lost', (t) => {
   pass(90_000)
   t.deepEqual(
     problems().map(({ next }) => next.join(' ')),
-    ['godwit vm failover shop/till --force'],
+    ['godwit vm delete shop/till --force'],
   )
 })

@@ -1,0 +1,66 @@
+/** Which command is advised for which cause. */
+import test from 'ava'
+import { type Known, problemsOf } from '../../../node/problems/problems.ts'
+import { type Detail, placeOf } from '../../../node/problems/row.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
+import { known } from './examples.ts'
+
+const well = known()
+const till = well.vms.find(({ site }) => site === 'arlon') as VmView
+const copy = { at: 'b', since: '2026-11-21T11:00:00.000Z' }
+
+function advised(change: Partial<VmView>, detail?: Partial<Detail>, more?: Partial<Known>): string {
+  const details = new Map<string, Detail>(
+    detail && [[till.id, { spec: { nics: [] }, protect: {}, ...detail }]],
+  )
+  const [problem] = problemsOf({ ...well, vms: [{ ...till, ...change }], details, ...more })
+  return problem?.next.slice(1).join(' ').replace(placeOf(till), 'VM') ?? ''
+}
+
+test('a cause that passes costs no protection', (t) => {
+  for (const state of ['in-sync', 'out-of-sync'] as const)
+    for (const why of [
+      'b is unknown',
+      'b cannot vote now',
+      'b is fetching what its next start needs',
+      'b cannot start it yet: a timeout',
+      'no host can hold its copy: b is unreachable',
+    ])
+      t.is(advised({ copy: { ...copy, state, why } }, {}), 'vm show VM', why)
+})
+
+test('a VM that can have no copy keeps its replicas, or gets one', (t) => {
+  const alone = { copy: { ...copy, state: 'out-of-sync', why: 'its site has no other host' } } as const
+  t.is(advised(alone, {}), 'vm protect VM --rpo off --failover manual --replica head-office')
+  t.is(
+    advised(alone, { protect: { replicas: ['gone', 'aalst'], remoteRpo: '30s' } }),
+    'vm protect VM --rpo 30s --failover manual --replica aalst',
+  )
+  t.is(advised(alone), 'vm show VM')
+})
+
+test('only the port that is taken changes, and secrets are sealed for the site of the VM', (t) => {
+  const spec = { nics: [{ kind: 'user', forwards: ['8022:22', '127.0.0.1:80:80'] }] } as Detail['spec']
+  t.regex(
+    advised({ state: 'failed', why: 'port 80/tcp of its host is in use' }, { spec }),
+    /^vm set VM --forward 8022:22 --forward 127.0.0.1:2\d{4}:80$/,
+  )
+  t.is(
+    advised({ state: 'failed', why: 'the secrets of till are sealed for another site' }),
+    'vm seal VM --secret NAME=file:PATH --for arlon',
+  )
+})
+
+test('nothing is given up that may still come back', (t) => {
+  const lost = { state: 'failed', lacksDisks: { hasPoint: false } } as const
+  const backups = [{ to: '/mnt/usb', via: till.host, every: '1d' }]
+  t.is(advised(lost, { protect: { backups } }), 'backup restore /mnt/usb VM')
+  t.is(advised(lost), 'vm show VM -o yaml')
+  t.is(advised({ hostState: 'removed' }), 'vm failover VM --force')
+  const abandonedSites = ['ghent']
+  t.is(advised({}, {}, { abandonedSites }), 'site recover ghent --to head-office --force')
+  t.is(
+    advised({}, {}, { abandonedSites, unrecoverable: new Set(abandonedSites) }),
+    'site remove ghent --force',
+  )
+})
