@@ -294,7 +294,7 @@ export const FEATURES: readonly Feature[] = [
   {
     level: CHECKED_CHANGES,
     name: 'changes that name what they build on',
-    gates: 'field `basis` of `vm-spec`, `site-protect` and `operator-set`',
+    gates: 'field `basis` of `vm-spec`, `site-protect`, `site-policy` and `operator-set`',
     until:
       "of two changes at once of a site's protection or an operator's rights, or of a spec during an election, one can be lost",
   },

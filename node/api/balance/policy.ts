@@ -8,12 +8,16 @@ import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { atNamedSite } from '../sites/ask-site.ts'
+import { basedOn } from '../../state/basis.ts'
 
 /** Two reads of the site's log and a proposal, over a slow link. */
 const timeoutMs = 9_000
 
 type Version = { readonly version: number; readonly text: string; readonly restores?: number }
-type Change = Call<{ readonly site?: string | undefined; readonly dryRun: boolean }, PolicyView>
+type Change = Call<
+  { readonly site?: string | undefined; readonly dryRun: boolean; readonly ifVersion?: number | undefined },
+  PolicyView
+>
 
 export const POLICY = {
   'policy.show': (context, call) =>
@@ -48,12 +52,16 @@ function change(context: Context, call: Change, wanted: () => Omit<Version, 'ver
     const off = agreement.site.lacks(PLACEMENT)
     if (off !== undefined) return done(failed(off))
     const [before, policy] = [versionOf(context), wanted()]
+    const { ifVersion } = params
+    if (ifVersion !== undefined && ifVersion !== before.version)
+      refuse({ code: 'STALE', what: 'the policy', expected: `${ifVersion}`, found: `${before.version}` })
+    const read = ifVersion !== undefined && basedOn(agreement.site, ifVersion)
     const isSame = policy.text === before.text
     const view = show(context, { ...policy, version: before.version + Number(!isSame) })
     const changed = changesOf(show(context, before).effective, view.effective)
     if (isSame || params.dryRun) return done(ok({ ...view, changed }))
     agreement.proposeSite(
-      { kind: 'site-policy', ...policy, atMs: Math.floor(ports.clock.wallMs()) },
+      { kind: 'site-policy', ...policy, ...read, atMs: Math.floor(ports.clock.wallMs()) },
       (outcome) => {
         if (!outcome.ok) return done(outcome)
         withCurrent(context, ['site'], () => {

@@ -1,9 +1,10 @@
 /** `site prices`: the best start window by a site's hourly table, and that table from a spreadsheet. */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
-import { usage } from '../failures.ts'
+import { envelopeOf, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readBytes, textOf } from '../text-input.ts'
+import { retryOnConflict } from '../spec-change.ts'
 
 export const SITE_PRICES: Command = {
   name: 'site prices',
@@ -49,14 +50,21 @@ async function prices(session: Session): Promise<number> {
       )
       return 0
     }
-    const { written } = await session.get('policy.show', { site })
-    const unit = session.text('unit') ?? written.prices?.unit ?? usage('--unit is missing: EUR/kWh, gCO2/kWh')
-    const applied = await session.get('policy.apply', {
-      site,
-      policy: { ...written, prices: { unit, hourly } },
-    })
+    const applied = await retryOnConflict(session, () => putPrices(session, site, hourly))
     session.note(`version ${applied.version} of the policy of ${applied.site} has these prices`)
   }
   await session.print('site-prices', 'site.prices', { site, hours })
   return 0
+}
+
+async function putPrices(session: Session, site: string | undefined, hourly: number[]) {
+  const { version, written } = await session.get('policy.show', { site })
+  const unit = session.text('unit') ?? written.prices?.unit ?? usage('--unit is missing: EUR/kWh, gCO2/kWh')
+  const params = { site, policy: { ...written, prices: { unit, hourly } } }
+  return session.get('policy.apply', { ...params, ifVersion: version }).catch((error: unknown) => {
+    const { code, message } = envelopeOf(error, '')
+    const isOlderPeer = code === 'UNSUPPORTED' || message.includes('ifVersion')
+    if (!isOlderPeer) throw error
+    return session.get('policy.apply', params)
+  })
 }

@@ -80,7 +80,11 @@ export const BALANCE = {
   'policy.show': { ...policy, params: ofSite.extend({ version }), changes: false },
   'policy.apply': {
     ...policy,
-    params: ofSite.extend({ policy: writtenPolicy, dryRun: flag }),
+    params: ofSite.extend({
+      policy: writtenPolicy,
+      dryRun: flag,
+      ifVersion: version.describe('refuse it unless this version is in force'),
+    }),
     changes: true,
   },
   'policy.rollback': { ...policy, params: ofSite.extend({ version, dryRun: flag }), changes: true },

@@ -1,22 +1,25 @@
 /** The commands for a site's policy, and for the advice of its leader. */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { POLICY_VERSIONS_KEPT } from '../../../protocols/limits.ts'
-import { ok } from '../../../protocols/outcome.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
 import { advice, policyFields } from '../policies.ts'
 import { OPERATOR, VOTER } from '../proposers.ts'
+import { basis, whyOutdated } from '../basis.ts'
 
 export const POLICY_COMMANDS = {
   /** The same keys again make no version. */
-  'site-policy': siteRow(policyFields)({
+  'site-policy': siteRow({ ...policyFields, basis })({
     level: PLACEMENT,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, policy) {
+    apply(state, { basis: read, ...policy }) {
       const { policies = [] } = state
       const { text = '{}', version = 0 } = policies.at(-1) ?? {}
       if (text === policy.text) return ok(undefined)
+      const outdated = whyOutdated('the policy', read, version)
+      if (outdated !== undefined) return failed(outdated)
       state.policies = [...policies, { version: version + 1, ...policy }].slice(-POLICY_VERSIONS_KEPT)
       delete state.advice
       return ok(undefined)
