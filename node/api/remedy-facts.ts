@@ -31,13 +31,15 @@ export function withRemedyFacts(context: Context, known: Known, run: (known: Kno
   for (const [key, { atMs }] of inquiries) if (clock.nowMs() - atMs > KEPT_MS) inquiries.delete(key)
   const details = new Map<string, Detail>()
   const unrecoverable = new Set<string>()
+  // A host that sleeps is not asked, and may hold a replica.
+  const areAllAwake = known.peers.every(({ state }) => state !== 'asleep')
   const learn = (subject: VmView | string, done: (value: undefined) => void): void => {
     const key = typeof subject === 'string' ? subject : subject.id
     const inquiry = inquiries.get(key) ?? inquire(context, subject)
     inquiries.set(key, inquiry)
     const take = (facts: Facts | undefined): void => {
       if (facts?.detail !== undefined) details.set(key, facts.detail)
-      if (facts?.isUnrecoverable === true) unrecoverable.add(key)
+      if (facts?.isUnrecoverable === true && areAllAwake) unrecoverable.add(key)
       done(undefined)
     }
     until(clock, Math.max(0, inquiry.atMs + WAIT_MS - clock.nowMs()), () => inquiry.facts, take)

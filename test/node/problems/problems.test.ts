@@ -57,8 +57,9 @@ test('VMs whose remedies differ are not joined', (t) => {
   const whys = ['its site has no witness', 'heron cannot start it: port 80/tcp is in use']
   const copy = { state: 'in-sync', at: 'heron', since: '2026-11-21T11:00:00.000Z' } as const
   const unarmed = known({ change: (vm, at) => (whys[at] ? { ...vm, copy: { ...copy, why: whys[at] } } : vm) })
+  const details = new Map(unarmed.vms.map(({ id }) => [id, { spec: { nics: [] }, protect: {} }]))
   t.deepEqual(
-    problemsOf(unarmed)
+    problemsOf({ ...unarmed, details })
       .map(({ next }) => next.slice(1, 3).join(' '))
       .toSorted(),
     ['site witness', 'vm protect'],
