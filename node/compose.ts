@@ -97,8 +97,13 @@ export class Node {
     const { mismatch } = binding
     // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
     const world = mismatch === undefined ? given : { ...given, ...isolatedPorts(identity.peer, given.clock) }
-    const ports = { ...world, store: binding.store, transport: blamingTransport(world.transport, counts) }
-    const bugs = new Bugs(ports, ports.crash)
+    const bugs = new Bugs(world, world.crash)
+    const ports = {
+      ...world,
+      store: binding.store,
+      transport: blamingTransport(world.transport, counts, bugs),
+    }
+    ports.guestAccess.reportBugsTo((error) => bugs.report('access to a guest', error))
     const jobs = new Jobs(ports, identity.peerName, bugs)
     const history = new EventHistory(ports)
     const changed = (): void => {
@@ -153,6 +158,7 @@ export class Node {
       ...shared,
       ...later,
       border: network.border,
+      bugs,
       images,
       mismatch,
       changed,

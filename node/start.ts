@@ -14,7 +14,7 @@ import { operatorsOf } from './api/peers/operators.ts'
 import { accessWith } from './api/peers/viewer-tokens.ts'
 import type { Log } from './base/log.ts'
 import { VERSION } from './base/version.ts'
-import { forgetCrash, lastCrash } from './data-folder/crash-file.ts'
+import { crashBefore, forgetCrash } from './data-folder/crash-file.ts'
 
 const GIB = 1024 ** 3
 
@@ -58,7 +58,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
     },
-    { ...ports, crash: lastCrash(config.dataDir) },
+    { ...ports, crash: crashBefore(config.dataDir, ports.boot, Date.now()) },
     () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
   const { agreement, binding } = node.context

@@ -168,6 +168,8 @@ export type SourceEvent =
   /** The owning log has had m, and now has a later move of the VM instead. */
   | { readonly kind: 'superseded' }
   | { readonly kind: 'cancel'; readonly why: string }
+  /** As `cancel`, for a failure that another attempt would meet again. */
+  | { readonly kind: 'abort'; readonly failure: Failure }
   | { readonly kind: 'tick' }
 
 type Step = 'reserve' | 'intend' | 'mark'
@@ -357,6 +359,9 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return source.phase === 'offering'
         ? giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: 'the log has a later move' })
         : []
+
+    case 'abort':
+      return giveUp(source, event.failure)
 
     case 'cancel':
       return giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: event.why })

@@ -11,6 +11,7 @@ import type { GuestStream } from '../../protocols/guest/stream.ts'
 import type { ConsoleWire, GuestPort, GuestVm } from '../drivers/guest-port.ts'
 import { lastScreen } from './last-screen.ts'
 import { Scrollback } from './scrollback.ts'
+import { guardWith, type ReportBug } from '../events/stream-guards.ts'
 
 export type Watcher = {
   readonly stream: GuestStream
@@ -36,6 +37,7 @@ type Seat = Watcher & {
 export class ConsoleHub {
   readonly #vm: GuestVm
   readonly #onEmpty: () => void
+  readonly #guard: ReturnType<typeof guardWith>
   readonly #output = new Scrollback()
   #seats: Seat[] = []
   #typist: Seat | undefined
@@ -43,13 +45,14 @@ export class ConsoleHub {
   #isClosed = false
 
   /** @param onEmpty called when the last visitor has left, or the guest has ended */
-  constructor(port: GuestPort, vm: GuestVm, onEmpty: () => void) {
+  constructor(port: GuestPort, vm: GuestVm, onEmpty: () => void, report: ReportBug) {
+    this.#guard = guardWith(report, (failure) => this.#end(failure))
     this.#vm = vm
     this.#onEmpty = onEmpty
     port.console(vm, (outcome) => {
       if (!outcome.ok) this.#end(outcome.failure)
       else if (this.#isClosed) outcome.value.close()
-      else this.#begin(outcome.value)
+      else this.#guard(() => this.#begin(outcome.value))()
     })
   }
 
@@ -101,16 +104,20 @@ export class ConsoleHub {
   #begin(wire: ConsoleWire): void {
     this.#wire = wire
     this.#output.append(wire.recent)
-    wire.onData((bytes) => {
-      this.#output.append(bytes)
-      for (const seat of this.#seats) this.#pump(seat)
-    })
-    wire.onDrain(() => {
-      for (const seat of this.#seats) {
-        if (seat.unused > 0) seat.stream.used(seat.unused)
-        seat.unused = 0
-      }
-    })
+    wire.onData(
+      this.#guard((bytes) => {
+        this.#output.append(bytes)
+        for (const seat of this.#seats) this.#pump(seat)
+      }),
+    )
+    wire.onDrain(
+      this.#guard(() => {
+        for (const seat of this.#seats) {
+          if (seat.unused > 0) seat.stream.used(seat.unused)
+          seat.unused = 0
+        }
+      }),
+    )
     wire.onClose(() =>
       this.#end({ code: 'GUEST_UNREACHABLE', vm: this.#vm.name, what: 'console', why: 'ended' }),
     )

@@ -4,7 +4,7 @@
  * which has the device.
  */
 import type { Clock } from '../../protocols/clock.ts'
-import { type Failure, failureOf } from '../../protocols/errors.ts'
+import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { encodeFailure } from '../../protocols/failure.ts'
 import { guestFrame, PROTOCOL } from '../../protocols/guest/messages.ts'
 import { GuestStream } from '../../protocols/guest/stream.ts'
@@ -27,6 +27,7 @@ import { forward } from './forward.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
 import { isCommand } from '../vm/check-text.ts'
+import { guardWith, type ReportBug } from '../events/stream-guards.ts'
 
 /** What a ticket is for. */
 export type Visit = {
@@ -75,6 +76,9 @@ export class GuestAccess {
   /** By VM, port and operator. */
   readonly #quietUntilMs = new Map<string, number>()
   #channels = 0
+  #report: ReportBug = (error) => {
+    throw error
+  }
 
   constructor(ports: GuestAccessPorts) {
     this.#ports = ports
@@ -84,6 +88,11 @@ export class GuestAccess {
       channel: (from, channel) => this.#accept(from, channel),
       request: (from, frame, reply) => ports.logs.answer(from, frame, reply),
     })
+  }
+
+  /** From then on a bug closes its stream, and does not end the peer. */
+  reportBugsTo(report: ReportBug): void {
+    this.#report = report
   }
 
   /** On the guest's host: the ticket with which a channel may be opened. */
@@ -139,7 +148,8 @@ export class GuestAccess {
         timer.cancel()
         receive = this.#open(from, channel, first.kind === 'open' ? first.ticket : '')
       } catch (error) {
-        this.#ports.transport.blame(from, failureOf(error).code)
+        if (error instanceof GodwitError) this.#ports.transport.blame(from, failureOf(error).code)
+        else this.#report(error)
         channel.close()
       }
     })
@@ -215,14 +225,20 @@ export class GuestAccess {
   }
 
   #newHub(vm: GuestVm): ConsoleHub {
-    const hub: ConsoleHub = new ConsoleHub(this.guests, vm, () => {
-      if (this.#hubs.get(vm.id) === hub) this.#hubs.delete(vm.id)
-    })
+    const hub: ConsoleHub = new ConsoleHub(
+      this.guests,
+      vm,
+      () => {
+        if (this.#hubs.get(vm.id) === hub) this.#hubs.delete(vm.id)
+      },
+      this.#report,
+    )
     this.#hubs.set(vm.id, hub)
     return hub
   }
 
   #screen({ vm }: Visit, channel: Channel, note: Note): GuestStream {
+    const guard = guardWith(this.#report, () => channel.close())
     let wire: Wire | undefined
     let unused = 0
     const stream: GuestStream = new GuestStream(channel, {
@@ -242,13 +258,17 @@ export class GuestAccess {
       if (isClosed) return outcome.value.close()
       wire = outcome.value
       note('opens the screen of')
-      wire.onData((bytes) => {
-        if (!stream.write(bytes)) wire?.pause()
-      })
-      wire.onDrain(() => {
-        if (unused > 0) stream.used(unused)
-        unused = 0
-      })
+      wire.onData(
+        guard((bytes) => {
+          if (!stream.write(bytes)) wire?.pause()
+        }),
+      )
+      wire.onDrain(
+        guard(() => {
+          if (unused > 0) stream.used(unused)
+          unused = 0
+        }),
+      )
       wire.onClose(() => stream.close())
     })
     return stream

@@ -1,6 +1,6 @@
 /** A move to this host: performs the effects of migration/move/destination.ts. */
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
-import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../migration/move/attempt.ts'
@@ -93,7 +93,20 @@ export class Inbound {
     return this.isOver && this.destination.phase === 'dropped' && this.destination.why === ''
   }
 
+  /** A bug refuses the move while this host has only fetched images for it. A GodwitError blames the sender of a message. */
   feed(event: DestinationEvent): void {
+    const isSeeding = (): boolean => ['seeding', 'seeded'].includes(this.destination.phase)
+    const wasSeeding = isSeeding()
+    try {
+      this.#advance(event)
+    } catch (error) {
+      if (error instanceof GodwitError || !wasSeeding || !isSeeding()) throw error
+      this.#deps.bugs.report('a move to this host', error)
+      this.#advance({ kind: 'failed', failure: failureOf(error) })
+    }
+  }
+
+  #advance(event: DestinationEvent): void {
     const { destination } = this
     const { vms } = this.#deps
     if (event.kind === 'message') this.#learn(event.message)

@@ -1,6 +1,6 @@
 /** A move from this host: performs the effects of migration/move/source.ts. Its job (move-job.ts) reports its progress. */
 import { imagesOf } from '../../protocols/disk-state.ts'
-import { describeFailure } from '../../protocols/errors.ts'
+import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import {
@@ -147,7 +147,19 @@ export class Outbound {
     if (this.ended) this.job.tick()
   }
 
+  /** A bug ends only the move until that has touched the guest. After that it ends the peer, whose next start goes by what is on disk. */
   feed(event: SourceEvent): void {
+    const wasPreparing = isPreparing(this.source)
+    try {
+      this.#advance(event)
+    } catch (error) {
+      if (!wasPreparing || !isPreparing(this.source)) throw error
+      this.#deps.bugs.report('a move from this host', error)
+      this.#advance({ kind: 'abort', failure: failureOf(error) })
+    }
+  }
+
+  #advance(event: SourceEvent): void {
     if (this.ended) return
     const { agreement, clock, transport, vms } = this.#deps
     const { source } = this

@@ -17,6 +17,7 @@ import type { SiteCommand } from '../state/site-machine.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import { fullName } from '../state/peer-names.ts'
+import type { Bugs } from '../events/bugs.ts'
 
 export type Dependencies = {
   readonly self: PeerId
@@ -30,6 +31,7 @@ export type Dependencies = {
   readonly border: { readonly isClosed: boolean; disowns(peer: PeerId): boolean }
   readonly vms: Vms
   readonly jobs: Jobs
+  readonly bugs: Pick<Bugs, 'report'>
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly pull: Pull

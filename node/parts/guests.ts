@@ -48,12 +48,14 @@ import type { HandOver } from '../routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { VolumeKeeper } from '../volumes/keeper.ts'
 import { deviceMark, releasedBy } from '../reconcile/held-devices.ts'
+import type { Bugs } from '../events/bugs.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly jobs: Jobs
+  readonly bugs: Pick<Bugs, 'report'>
   readonly budgets: Pick<Budgets, 'spentOn'>
   readonly images: Pick<Images, 'pull' | 'retention' | 'whenIndexed'>
   /** Why the data folder may not be acted on; undefined when it may. */
@@ -102,6 +104,7 @@ export class Guests {
     this.moves = new Moves({
       ...ports,
       border: deps.border,
+      bugs: deps.bugs,
       self,
       site,
       wallTime: limits.wallTime,

@@ -5,11 +5,15 @@
 import { GodwitError } from '../../protocols/errors.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { isUnknown } from '../../protocols/shape.ts'
-import type { Service, Transport } from '../../protocols/transport.ts'
+import type { Channel, Service, Transport } from '../../protocols/transport.ts'
+import type { Bugs } from '../events/bugs.ts'
+import { guardChannel } from '../events/stream-guards.ts'
 
+/** With `bugs`, a bug in serving a channel closes only that channel. */
 export function blamingTransport(
   transport: Transport,
   counts: { badFrame(protocol: string): void },
+  bugs?: Pick<Bugs, 'report'>,
 ): Transport {
   /** Returns the GodwitError that the handler threw, if it did. */
   const run = (from: string, protocol: string, handle: () => void): GodwitError | undefined => {
@@ -46,9 +50,13 @@ export function blamingTransport(
     blame: (peer, why) => transport.blame(peer, why),
     serve(protocol, service) {
       const { frame, request, channel } = service
+      const guarded = (each: Channel): Channel =>
+        bugs ? guardChannel(each, (error) => bugs.report(protocol, error)) : each
       const wrapped: Service = {
         ...(frame && { frame: (from, bytes) => void run(from, protocol, () => frame(from, bytes)) }),
-        ...(channel && { channel: (from, each) => void run(from, protocol, () => channel(from, each)) }),
+        ...(channel && {
+          channel: (from, each) => void run(from, protocol, () => channel(from, guarded(each))),
+        }),
         ...(request && {
           request: (from, bytes, reply) => {
             const error = run(from, protocol, () => request(from, bytes, reply))

@@ -600,7 +600,7 @@ const rows = {
         ? `Godwit has crashed on ${placesOf(peers)}`
         : `Godwit keeps meeting a bug on ${placesOf(peers)}`,
     text: ([{ bug }], known) =>
-      `${sentence(bug?.why ?? '', known)} Please report it with the stack trace from the peer's log. This is shown for a day, or until the peer is restarted.`,
+      `${sentence(bug?.why ?? '', known)} Please report it with the peer's log. This is shown for a day, or until the peer is restarted.`,
     since: ({ bug }) => bug?.atMs,
     on: ([peer]) => peer,
     next: () => ['godwit', 'peer', 'restart'],

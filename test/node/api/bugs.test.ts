@@ -5,6 +5,9 @@ import { proposeSpec } from '../../../node/api/vms/changes.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { formed } from '../problems/shops.ts'
+import { guardChannel } from '../../../node/events/stream-guards.ts'
+import { localChannels } from '../../../node/guest-access/local-channel.ts'
+import { World } from '../../../simulator/world.ts'
 
 /** Makes the next call of a method throw. */
 function plant<T extends object>(part: T, method: keyof T): void {
@@ -87,4 +90,37 @@ test("a request changes no spec while one of the peer's own loops does", (t) => 
     )
   pass(5_000)
   t.deepEqual(ends, ['BUSY', 'ok'])
+})
+
+test('a bug at either end of a move that has not touched its guest ends only the move', (t) => {
+  const { ask, cluster, host, node, pass } = formed()
+  const kiosk = cluster.host('kiosk-1')
+  host.failsOnBug = false
+  kiosk.failsOnBug = false
+  const hour = (new Date(node.context.ports.clock.wallMs()).getUTCHours() + 12) % 23
+  const window = { from: hour * 60, until: hour * 60 + 30 }
+  for (const plantBug of [
+    () => plant(node.context.vms.moving, 'noteOf'),
+    () => plant((kiosk.node as Node).context.vms.moving, 'arrivalOf'),
+  ]) {
+    const { job } = must(ask('vm.move', { name: 'till', to: 'kiosk', window })) as { job: string }
+    pass(5_000)
+    plantBug()
+    pass(10_000)
+    t.like(node.context.jobs.get(job), { state: 'failed' })
+    t.like(must(ask('vm.list')), [{ site: 'shop', state: 'running', job: '' }])
+  }
+})
+
+test('a bug in serving a channel closes it', (t) => {
+  const world = new World(1)
+  const [near, far] = localChannels('peer', world.clock(0))
+  const seen: string[] = []
+  guardChannel(far, (error) => seen.push(String(error))).onFrame(() => {
+    throw new TypeError('planted')
+  })
+  near.onClose(() => seen.push('closed'))
+  near.send(Uint8Array.of(1))
+  world.run(1_000)
+  t.deepEqual(seen, ['TypeError: planted', 'closed'])
 })

@@ -36,7 +36,14 @@ function opened(recent = '', isReadOnly = false, when = (open: () => void): unkn
     console: (_: unknown, done: Done<ConsoleWire>) => when(() => done(ok(wire))),
   } as unknown as GuestPort
   const state = { isEmpty: false }
-  const hub = new ConsoleHub(port, { id: 'harbour1-x', name: 'web' }, () => (state.isEmpty = true))
+  const hub = new ConsoleHub(
+    port,
+    { id: 'harbour1-x', name: 'web' },
+    () => (state.isEmpty = true),
+    (error) => {
+      throw error
+    },
+  )
   return { hub, guest, state }
 }
 

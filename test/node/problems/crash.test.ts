@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { forgetCrash, lastCrash, noteCrash } from '../../../node/data-folder/crash-file.ts'
+import { crashBefore, forgetCrash, lastCrash, noteCrash } from '../../../node/data-folder/crash-file.ts'
 import { Bugs } from '../../../node/events/bugs.ts'
 import { World } from '../../../simulator/world.ts'
 
@@ -17,4 +17,13 @@ test('the next process reports a crash for a day, or until an orderly stop', asy
   t.is(bugs.mark(), undefined)
   await forgetCrash(folder)
   t.is(lastCrash(folder), undefined)
+})
+
+test('the third kill in a row is a crash, unless the host has booted or the peer was stopped', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-crash-'))
+  t.teardown(() => rmSync(folder, { recursive: true }))
+  const start = (boot: string): boolean => crashBefore(folder, boot, 1_000) !== undefined
+  t.deepEqual(['a', 'a', 'b', 'b', 'b', 'b'].map(start), [false, false, false, false, false, true])
+  await forgetCrash(folder)
+  t.false(start('b'))
 })
