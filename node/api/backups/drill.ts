@@ -25,6 +25,8 @@ const CHECK_MS = 10 * 60_000
 /** For which a guest without a check has to run. */
 const RUN_MS = 20_000
 const AGAIN_MS = 2_000
+/** For a site to get room or a majority again. */
+const CLEAN_UP = { everyMs: 10_000, forMs: 86_400_000 }
 
 type Order = { readonly path: string; readonly check?: string | undefined }
 
@@ -68,7 +70,7 @@ export function drill(
     )
   }
   const end: Done<unknown> = (outcome) =>
-    deleteDrillVm(context, as, (deleted) => report(outcome.ok ? deleted : outcome))
+    cleanUpDrill(context, job, (deleted) => report(outcome.ok ? deleted : outcome))
   const refused = whyNotRestored(context, point)
   if (refused !== undefined) return report(failed(refused))
   // Reading alone would skip the chunks that this peer has.
@@ -78,13 +80,13 @@ export function drill(
     path,
     [backup],
     [],
-    next(end, () =>
+    next(report, () =>
       read(
         context,
         job,
         path,
         backup,
-        next(end, () => {
+        next(report, () => {
           const started = next<JobView['result']>(end, ({ id = '' }) =>
             watchDrillVm(context, job, { id, name: point.name }, checks, end),
           )
@@ -97,6 +99,19 @@ export function drill(
 
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
+
+/** What has failed a drill often fails the deletion of its VMs too. The job lasts until they are gone, because no other would delete them. */
+export function cleanUpDrill(context: Context, job: PointJob, done: Done<unknown>): void {
+  const { clock } = context.ports
+  const endMs = clock.nowMs() + CLEAN_UP.forMs
+  const attempt = (): void =>
+    deleteDrillVms(context, job.id, (deleted) => {
+      if (deleted.ok || clock.nowMs() >= endMs) return done(deleted)
+      job.phase('cleaning up')
+      clock.after(CLEAN_UP.everyMs, attempt)
+    })
+  attempt()
+}
 
 /** All VMs of the drill with this job id. */
 export function deleteDrillVms(context: Context, id: string, done: Done<unknown>): void {

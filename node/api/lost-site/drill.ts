@@ -14,7 +14,7 @@ import type { JobView } from '../../rpc/views.ts'
 import { isCommand } from '../../vm/check-text.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { deleteDrillVms, drillName, passedText, watchDrillVm } from '../backups/drill.ts'
+import { cleanUpDrill, drillName, passedText, watchDrillVm } from '../backups/drill.ts'
 import type { Context } from '../context.ts'
 import { createFrom } from '../points/copy.ts'
 import type { PointJob } from '../points/point-jobs.ts'
@@ -26,8 +26,7 @@ export function drillSite(context: Context, job: PointJob, plan: Plan): void {
   const report = new Report(context, job, plan)
   let open = plan.steps.length + 1
   const close = (): void => {
-    if (--open === 0)
-      deleteDrillVms(context, job.id, (deleted) => (deleted.ok ? report.end() : job.end(deleted)))
+    if (--open === 0) cleanUpDrill(context, job, (deleted) => (deleted.ok ? report.end() : job.end(deleted)))
   }
   const start = ({ point, vm }: Step, next: () => void): void => {
     const checks = checksOf(specOf(point))
