@@ -54,6 +54,8 @@ export type HostPorts = Shared & {
   whyAlone(vm: VmId): string | undefined
   /** Why a host of the site cannot serve now, after its name: "is lost", "is draining". */
   whyAway(host: PeerId): string | undefined
+  /** Whether it has left the mesh. Its site's log may still list it. */
+  isRemoved?(host: PeerId): boolean
   /** The best host for a copy besides `except`, or why there is none. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
   /** The rule of the VM that a takeover by this host would break, or what the host lacks to start it, after its name. */

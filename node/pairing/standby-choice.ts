@@ -81,7 +81,8 @@ export class StandbyChoice {
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
     const { clock, self, site } = this.#ports
     const { host } = this
-    const isLost = host === undefined || site.state.hosts[host] === undefined
+    const isLost =
+      host === undefined || site.state.hosts[host] === undefined || this.#ports.isRemoved?.(host) === true
     const isUnnamed = host !== undefined && wish.preferred.length > 0 && !wish.preferred.includes(host)
     const isLacking = (each = ''): boolean =>
       wish.isAutomatic && this.#readiness?.of(each)?.lacks !== undefined

@@ -131,6 +131,7 @@ type OfHost =
   | 'rpc'
   | 'seed'
   | 'whyAlone'
+  | 'isRemoved'
   | 'whyAway'
   | 'whyNoMajority'
   | 'whyRuledOut'
@@ -156,6 +157,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   return {
     rpc,
     whyAway,
+    isRemoved: (host) => isRemoved(agreement.mesh.state, host),
     readinessOf: (vm) => new Readiness({ ...ports, rpc }, vm),
     grants: () => vms.grants(),
     wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
