@@ -112,7 +112,7 @@ export class Chain {
   }
 
   /** Waits until the shop has acknowledged such a row that is sent from now on. */
-  untilSale(shop: Shop, how = 'any more', fits = (_: Sale): boolean => true): Promise<void> {
+  untilSale(shop: Shop, how = 'any more', fits: (sale: Sale) => boolean = () => true): Promise<void> {
     const nowMs = Date.now()
     return this.until(() => {
       const sale = this.ledger(shop).sales.at(-1)

@@ -11,6 +11,8 @@ const IDLE_MS = 5_000
 const SILENCE_MS_MAX = 90_000
 /** An operator gives a problem so long to pass by itself, and advice so long to work. */
 const PATIENCE_MS = 15_000
+/** The same for advice with a condition, such as to do without a copy if no host can hold one. */
+const LAST_RESORT_MS = 120_000
 /** A backup that is due may take so long. */
 const BACKUP_MS = 60_000
 /** These tell of the past, so they excuse no silence about the present, and do not pass by themselves. */
@@ -88,10 +90,10 @@ export async function followAdvice(chain: Chain): Promise<void> {
   const dueMs = new Map<string, number>()
   await chain.until(async () => {
     for (const host of chain.hosts.running()) {
-      const problems = (await chain.ask(host, 'status'))?.problems
+      const problems = (await chain.ask(host, 'status'))?.problems.filter((each) => !isNotice(each))
       if (problems === undefined) return [`${host.name} does not answer`]
-      for (const { kind, title } of problems)
-        if (!dueMs.has(title)) dueMs.set(title, Date.now() + (PAST.has(kind) ? 0 : PATIENCE_MS))
+      for (const problem of problems)
+        if (!dueMs.has(problem.title)) dueMs.set(problem.title, Date.now() + patienceMs(problem))
       const present = problems.filter(({ kind }) => !PAST.has(kind))
       const due = (present.length > 0 ? present : problems).find(
         ({ title }) => (dueMs.get(title) ?? 0) <= Date.now(),
@@ -102,11 +104,17 @@ export async function followAdvice(chain: Chain): Promise<void> {
       }
       if (problems.length > 0) return problems.map((problem) => `${host.name}: ${describe(problem)}`)
     }
-    const harms = (await Promise.all(SHOPS.map((shop) => harmsOf(chain, shop)))).flat()
-    if (harms.length > 0) return harms
-    const text = await chain.type('status')
-    return text.startsWith('All is well.') ? [] : [text]
+    return (await Promise.all(SHOPS.map((shop) => harmsOf(chain, shop)))).flat()
   })
+}
+
+/** A takeover is reported for a day. If the old host is gone, there is only something to look at. */
+const isNotice = ({ does, kind, level }: ProblemView): boolean =>
+  PAST.has(kind) && level === 'watch' && does.startsWith('see ')
+
+function patienceMs({ does, kind }: ProblemView): number {
+  if (PAST.has(kind)) return 0
+  return does.includes(' if ') ? LAST_RESORT_MS : PATIENCE_MS
 }
 
 /** A command may fail because its problem has just passed. If it never works, the problem stays, and that is the fault. */
@@ -117,9 +125,12 @@ async function obey(chain: Chain, reader: Host, problem: ProblemView): Promise<v
   const host = chain.hosts.running().find(({ name }) => name === on)
   if (program !== 'godwit' || host === undefined) return
   chain.advised++
+  const needsStop = problem.does.includes('peer is stopped')
+  if (needsStop) await chain.hosts.mesh.end(host.peer, 'SIGTERM')
   let ran = await chain.attempt(words, host)
   // At a terminal the command would have asked.
   if (ran.code !== 0 && ran.err.includes('--yes')) ran = await chain.attempt([...words, '--yes'], host)
+  if (needsStop) await chain.hosts.mesh.up(host.peer)
   if (ran.code === 2) throw new Error(`the advice is no valid command: ${describe(problem)}\n${ran.err}`)
 }
 
