@@ -8,7 +8,7 @@ import { Client } from '../server/client.ts'
 import { portsOf, type Shop } from './hosts.ts'
 import { Ledger, type Sale } from './ledger.ts'
 
-const PAUSE_MS = 700
+const PAUSE_MS = 1_000
 /** Starts psql once the port is open, which costs far less than a psql for each try. */
 const WHEN_OPEN = [
   'bash',

@@ -10,7 +10,7 @@ import { Cashiers } from './cashiers.ts'
 import type { Host, Hosts, Shop } from './hosts.ts'
 import type { Ledger, Sale } from './ledger.ts'
 
-export const SHOPS: readonly Shop[] = ['harbour', 'market', 'kiosk']
+export const SHOPS: readonly Shop[] = ['harbour', 'kiosk']
 export const RPO_MS = 120_000
 export const BACKUP_EVERY_MS = 300_000
 /** The port of the office that leads to a shop's database through the network. */

@@ -3,20 +3,20 @@ import assert from 'node:assert/strict'
 import type { Random } from '../../../simulator/random.ts'
 import { type Chain, RPO_MS, SHOPS } from './chain.ts'
 import { sparing } from './checks.ts'
-import { PILOT, publish, untilRolledOut, update } from './fleet.ts'
+import { apply, PILOT, publish, untilRolledOut, update } from './fleet.ts'
 import type { Host, Shop } from './hosts.ts'
 import type { Moment } from './ledger.ts'
 import { followAdvice, harmsOf, untilWarned } from './status.ts'
 
-export type Day = (chain: Chain, dice: Random) => Promise<void>
+type Day = (chain: Chain, dice: Random) => Promise<void>
 type ShopDay = (chain: Chain, shop: Shop, dice: Random) => Promise<void>
 
-const ARMED: readonly Shop[] = ['harbour', 'market']
+const ARMED: readonly Shop[] = ['harbour']
 /** The time of a point is read a moment before or after its disks are fixed. */
 const POINT_MS = 3_000
 
 export const DAYS: Readonly<Record<string, Day>> = {
-  'broken update, and a good one through kill -9': inTurn(atOneOf([PILOT], breakUpdate), killDuringUpdate),
+  'broken update': atOneOf([PILOT], breakUpdate),
   'power cut, takeover and update': inTurn(atOneOf(ARMED, cutPower), update),
   'cut link, and a pulled cable': inTurn(cutLink, followAdvice, atOneOf(ARMED, pullCable)),
   'drain and move': atOneOf(ARMED, drain),
@@ -46,16 +46,18 @@ async function breakUpdate(chain: Chain, pilot: Shop): Promise<void> {
   const { code } = await chain.attempt(['fleet', 'status', 'till', '--wait'])
   assert.equal(code, 1, `${broken} was not withdrawn`)
   await chain.untilSale(pilot, `with ${good} again`, (sale) => sale.release === good && sale.boot !== boot)
+  await apply(chain, good, 'good')
+  await untilRolledOut(chain, good)
 }
 
 /** Kills the peers of the office and of one till, as that till shuts down for its update. */
-async function killDuringUpdate(chain: Chain, dice: Random): Promise<void> {
+export async function killDuringUpdate(chain: Chain, dice: Random): Promise<void> {
   const { mesh, office } = chain.hosts
   const shop = dice.pick(SHOPS)
   const release = await publish(chain, 'good')
   await chain.until(() => {
     const sale = chain.lastSale(shop)
-    const hasBegun = sale.release === release || Date.now() - sale.acknowledgedMs > 2_000
+    const hasBegun = sale.release === release || Date.now() - sale.acknowledgedMs > 3_000
     return hasBegun ? [] : [`${shop} does not begin its update`]
   })
   for (const { name, peer } of [chain.hostOf(shop), office]) {

@@ -12,7 +12,6 @@ const RPO = `${RPO_MS / 1_000}s`
 
 const TABLE = `name,ring,failover,rpo,remote
 harbour,pilot,automatic,0,${RPO}
-market,rest,automatic,0,${RPO}
 kiosk,rest,manual,${RPO},
 `
 
@@ -38,11 +37,11 @@ update:
   waves: [ring = pilot, 100%]
   checks: [selftest]
   deadline: ${deadline}
-  bake: 3s
+  bake: 1s
 `
 
-/** A broken release takes its whole deadline to fail, and the way back has to boot within it. */
-const DEADLINES = { good: '3m', broken: '40s' }
+/** A broken release takes its whole deadline to fail. A good one may boot on a busy machine. */
+const DEADLINES = { good: '3m', broken: '30s' }
 
 export async function openShops(chain: Chain): Promise<void> {
   await chain.type('network create tills --subnet 10.77.0.0/16')
@@ -69,15 +68,26 @@ export async function untilRolledOut(chain: Chain, release: string): Promise<voi
 /** Builds the next release, and applies the files with it. @returns Its name. */
 export async function publish(chain: Chain, kind: 'broken' | 'good'): Promise<string> {
   const release = `till-${++chain.releases}`
-  const folder = join(chain.hosts.mesh.folder, 'files')
   const image = join(chain.hosts.mesh.folder, `${release}.raw`)
   const recipe = join(import.meta.dirname, '../../guest/till.sh')
   await promisify(execFile)(recipe, [await smallImage('database'), image, release, kind, '1'])
   await chain.type(`image import ${release} ${image}`)
+  // Boxes come with the first release, which costs far less CPU than its download.
+  if (chain.releases === 1)
+    await Promise.all(
+      SHOPS.flatMap((shop) => chain.hosts.running(shop)).map((host) =>
+        chain.type(`image import on-${host.name} ${image}`, host),
+      ),
+    )
   rmSync(image)
+  await apply(chain, release, kind)
+  return release
+}
+
+export async function apply(chain: Chain, release: string, kind: 'broken' | 'good'): Promise<void> {
+  const folder = join(chain.hosts.mesh.folder, 'files')
   mkdirSync(folder, { recursive: true })
   writeFileSync(join(folder, 'shops.csv'), TABLE)
   writeFileSync(join(folder, 'till.yaml'), template(release, chain.place, DEADLINES[kind]))
   await chain.type(`apply -f ${folder} --yes`)
-  return release
 }

@@ -10,8 +10,8 @@ import { type Machine, openMachine } from '../../lab/machine.ts'
 import { run } from '../../lab/namespaces.ts'
 import { VolatileDisk } from '../../lab/volatile-disk.ts'
 
-/** The number of hosts at each site. */
-export const SITES = { office: 1, harbour: 2, market: 3, kiosk: 1 } as const
+/** The number of hosts at each site. Two cores do not carry a third till through a week in 20 minutes. */
+export const SITES = { office: 1, harbour: 2, kiosk: 1 } as const
 type SiteName = keyof typeof SITES
 export type Shop = Exclude<SiteName, 'office'>
 

@@ -3,8 +3,8 @@ import { random } from '../../../simulator/random.ts'
 import { keepLogs } from '../kept-logs.ts'
 import { Chain, SHOPS } from './chain.ts'
 import { closeDay } from './checks.ts'
-import { DAYS } from './days.ts'
-import { openShops, update } from './fleet.ts'
+import { DAYS, killDuringUpdate } from './days.ts'
+import { openShops } from './fleet.ts'
 import { Hosts } from './hosts.ts'
 import { StatusWatch } from './status.ts'
 
@@ -38,7 +38,8 @@ export async function liveWeeks(order: Order, print: Print): Promise<number> {
         const dice = random(order.seed, `${name} ${week}`)
         if (!(await live(chain, name, () => day(chain, dice), print))) return 1
       }
-      if (!(await live(chain, 'an update after all that', () => update(chain), print))) return 1
+      const update = () => killDuringUpdate(chain, random(order.seed, `update ${week}`))
+      if (!(await live(chain, 'an update after all that, through kill -9', update, print))) return 1
       print(
         `seed ${order.seed}: week ${week} held after ${secondsSince(startMs)} s; ${figures(chain, watch)}`,
       )
