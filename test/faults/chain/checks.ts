@@ -1,4 +1,5 @@
 /** What must hold each evening, and around a command that names one shop. */
+import assert from 'node:assert/strict'
 import { Client } from '../server/client.ts'
 import { type Chain, publishedPort, refuse, SHOPS } from './chain.ts'
 import type { Shop } from './hosts.ts'
@@ -62,6 +63,7 @@ async function factsOf(chain: Chain, shop: Shop, sinceMs: number): Promise<strin
   await chain.untilSale(shop)
   const till = await chain.till(shop)
   const backups = (await chain.backups(shop)).filter(({ at }) => Date.parse(at) > sinceMs)
+  assert(till !== undefined && backups.length > 0, `${shop}/till or its backups are not listed`)
   return [
     `the guest of ${shop} with boot id ${chain.lastSale(shop).boot} on ${chain.hostOf(shop).name}`,
     `the VM ${till?.id} of ${shop} with epoch ${till?.epoch}`,

@@ -64,7 +64,7 @@ export class StatusWatch {
     const harms = await harmsOf(chain, shop)
     for (const host of chain.hosts.all.filter(({ site }) => site === shop || site === 'office')) {
       const key = `${host.name} ${shop}`
-      if (harms.length === 0 || (await warns(chain, host, shop)) !== false) {
+      if (harms.length === 0 || host.peer.process === undefined || (await warns(chain, host, shop))) {
         this.#silentSince.delete(key)
         continue
       }
@@ -81,7 +81,7 @@ export class StatusWatch {
 /** Waits until `status` at the office has a problem with that shop. */
 export function untilWarned(chain: Chain, shop: Shop): Promise<void> {
   return chain.until(async () =>
-    (await warns(chain, chain.hosts.office, shop)) === true ? [] : [`status does not name ${shop}`],
+    (await warns(chain, chain.hosts.office, shop)) ? [] : [`status does not name ${shop}`],
   )
 }
 
@@ -134,11 +134,11 @@ async function obey(chain: Chain, reader: Host, problem: ProblemView): Promise<v
   if (ran.code === 2) throw new Error(`the advice is no valid command: ${describe(problem)}\n${ran.err}`)
 }
 
-/** Whether `status` on that host has a present problem with the shop. Undefined if its peer does not answer. */
-async function warns(chain: Chain, host: Host, shop: Shop): Promise<boolean | undefined> {
+/** Whether `status` on that host answers, and has a present problem that names the shop. */
+async function warns(chain: Chain, host: Host, shop: Shop): Promise<boolean> {
   const status = await chain.ask(host, 'status')
-  return status?.problems.some(
-    (problem) => !PAST.has(problem.kind) && (host.site === shop || describe(problem).includes(shop)),
+  return (status?.problems ?? []).some(
+    (problem) => !PAST.has(problem.kind) && describe(problem).includes(shop),
   )
 }
 
