@@ -79,15 +79,18 @@ export function receiveCompactDigest(reports: Reports, frame: Uint8Array, arriva
 }
 
 function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verdict {
-  const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report): number[] => [
+  const last = reports.digests.get(report.site)?.value
+  // A host that misses its leader may be the one that was cut off. The term then goes on, so the later of their digests counts.
+  const isDisputed = (last?.leaderless ?? false) !== (report.leaderless ?? false)
+  const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report, atMs: number): number[] => [
     term,
+    isDisputed ? atMs : 0,
     Number(leaderless ?? false),
     life,
     sequence,
     // A fresh load comes under the number of the digest before it.
     quiet === true ? wallMs : 0,
   ]
-  const last = reports.digests.get(report.site)?.value
   const verdict = keepNewest(reports.digests, report.site, report, arrival, order)
   if (verdict !== 'accept') return verdict
   if (last !== undefined) reports.earlierDigests.set(report.site, last)
@@ -124,7 +127,7 @@ function keepNewest<T extends Sample | Report>(
   key: string,
   report: T,
   { from, nowMs, siteOf }: Arrival,
-  orderOf: (report: T) => readonly number[],
+  orderOf: (report: T, atMs: number) => readonly number[],
 ): Verdict {
   if (report.author !== from) return 'reject'
   const site = siteOf(from)
@@ -132,7 +135,7 @@ function keepNewest<T extends Sample | Report>(
   if (site !== report.site) return 'reject'
   const last = kept.get(key)
   if (last !== undefined) {
-    const difference = compare(orderOf(report), orderOf(last.value))
+    const difference = compare(orderOf(report, nowMs), orderOf(last.value, last.atMs))
     // After a long silence lower numbers are accepted: the author's clock was set back, or its group was recovered.
     if (difference === 0 || (difference < 0 && nowMs - last.atMs < SILENCE_MS)) return 'ignore'
     // A peer that has missed such a report must not bring back the one before it.

@@ -108,6 +108,19 @@ test('compact digests: the newest counts, also of a peer that speaks for a site 
   t.is(receive(PEERS.tower, { sequence: 9, term: 9 }), 'reject')
 })
 
+test('a host that was cut off does not hide the later digests of the leader of its term', (t) => {
+  const observed = newReports()
+  const receive = (author: string, change: Partial<Digest>, nowMs: number): Verdict => {
+    const frame = pack(exampleDigest({ author, wallMs: 1, ...change }), 600_000)
+    return receiveCompactDigest(observed, frame, { from: author, nowMs, siteOf })
+  }
+  const alone = { missing: [PEERS.quay] }
+  t.is(receive(PEERS.crane, alone, 20_000), 'accept')
+  t.is(receive(PEERS.quay, { sequence: 1 }, 5_000), 'ignore')
+  t.is(receive(PEERS.quay, { sequence: 2 }, 25_000), 'accept')
+  t.is(receive(PEERS.crane, alone, 20_000), 'ignore')
+})
+
 test('a digest is stale once the next ones are missing, and soon when its author is gone', (t) => {
   const observed = newReports()
   const frame = pack(exampleDigest({ wallMs: 1 }), 600_000)
