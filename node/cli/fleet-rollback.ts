@@ -61,6 +61,8 @@ function targetOf(name: string, history: readonly RevisionView[], to: number | u
   const earlier = history.filter(({ state }) => state === 'stable')
   const [stable, newest, next] = [earlier.pop(), history.at(-1), `godwit fleet history ${name}`]
   if (to !== undefined) {
+    // After a failed rollout, this is how an operator decides to stay on the stable revision.
+    if (to === stable?.revision && newest?.state === 'withdrawn') return to
     if (to === stable?.revision) usage(`revision ${to} is the stable one already`, next)
     return earlier.some(({ revision }) => revision === to)
       ? to

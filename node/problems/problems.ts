@@ -546,8 +546,14 @@ const rows = {
     text: ([{ name, state, why }], known) =>
       `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they are back, or after godwit fleet promote ${name}.`}`,
     since: ({ since }) => timeOf(since),
-    next: ([{ name }]) => ['godwit', 'fleet', 'status', name],
-    does: () => 'see each site',
+    next: ([{ name, stable, state }]) =>
+      state === 'failed' && stable !== null
+        ? ['godwit', 'fleet', 'rollback', name, '--to', String(stable)]
+        : ['godwit', 'fleet', 'status', name],
+    does: ([{ stable, state }]) =>
+      state === 'failed' && stable !== null
+        ? `stay on revision ${stable} (add --sign-with if its sites have signers)`
+        : 'see each site',
   }),
   'failed-update': row<FleetSiteView>({
     level: 'act',

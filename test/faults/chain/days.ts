@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { Random } from '../../../simulator/random.ts'
 import { type Chain, RPO_MS, SHOPS } from './chain.ts'
 import { sparing } from './checks.ts'
-import { apply, PILOT, publish, untilRolledOut, update } from './fleet.ts'
+import { PILOT, publish, untilRolledOut, update } from './fleet.ts'
 import type { Host, Shop } from './hosts.ts'
 import type { Moment } from './ledger.ts'
 import { followAdvice, harmsOf, untilWarned } from './status.ts'
@@ -46,8 +46,7 @@ async function breakUpdate(chain: Chain, pilot: Shop): Promise<void> {
   const { code } = await chain.attempt(['fleet', 'status', 'till', '--wait'])
   assert.equal(code, 1, `${broken} was not withdrawn`)
   await chain.untilSale(pilot, `with ${good} again`, (sale) => sale.release === good && sale.boot !== boot)
-  await apply(chain, good, 'good')
-  await untilRolledOut(chain, good)
+  await followAdvice(chain)
 }
 
 /** Kills the peers of the office and of one till, as that till shuts down for its update. */

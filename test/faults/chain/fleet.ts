@@ -80,14 +80,10 @@ export async function publish(chain: Chain, kind: 'broken' | 'good'): Promise<st
       ),
     )
   rmSync(image)
-  await apply(chain, release, kind)
-  return release
-}
-
-export async function apply(chain: Chain, release: string, kind: 'broken' | 'good'): Promise<void> {
   const folder = join(chain.hosts.mesh.folder, 'files')
   mkdirSync(folder, { recursive: true })
   writeFileSync(join(folder, 'shops.csv'), TABLE)
   writeFileSync(join(folder, 'till.yaml'), template(release, chain.place, DEADLINES[kind]))
   await chain.type(`apply -f ${folder} --yes`)
+  return release
 }

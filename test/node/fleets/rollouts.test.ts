@@ -140,6 +140,19 @@ longSerial('after a recovery of the log, numbers go above those that it has lost
   t.regex(await fleet(WAIT, 'dd-1'), /^0 .*at 4 of 5 sites/s)
 })
 
+longSerial('the advice after a failed rollout ends the problem', async (t) => {
+  const advice = (): string | undefined =>
+    mesh
+      .value<Answer<'status'>>('bb-1', 'status', {})
+      .problems.find(({ kind }) => kind === 'stopped-rollout')
+      ?.next.slice(2)
+      .join(' ')
+  await apply('broken')
+  t.regex(await fleet(WAIT), /^1 /)
+  t.regex(await fleet(`${advice()} --wait --timeout 3m`), /^0 .*changes no site/s)
+  t.is(advice(), undefined)
+})
+
 longSerial('a rollback signs only what a signer has signed, and a site with signers takes it', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-rollback-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
