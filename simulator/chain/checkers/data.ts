@@ -135,7 +135,8 @@ export class Data {
   ): Disk | undefined {
     const all = [...this.#disks].filter((disk) => disk.volume === volume)
     if (volume === undefined) return all.find((disk) => disk.vm === vm && disk.slot === slot)
-    const near = all.filter((disk) => disk.site === host.terms.site)
+    // A guest runs at its new site before the log there has it.
+    const near = all.filter((disk) => disk.site === host.terms.site || disk.vm === vm)
     const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
     // A volume may come back under another name, when its own is taken. Its data is then accounted for.
     if (known === undefined && found !== undefined && follows(found, found.disk.last))
