@@ -52,7 +52,7 @@ function withDisksOfCopy({ copy, record }: Take): string {
   const { removedDisks: removed = [], ...present } = specOf(record)
   const copied = specOf(copy.point)
   const disks: SlottedDisk[] = []
-  const removedDisks = (copied.removedDisks ?? []).map(({ volume: _, ...gap }) => gap)
+  const removedDisks = (copied.removedDisks ?? []).map(({ volume: _volume, ...gap }) => gap)
   for (const { mountable, ...disk } of slotted(copied)) {
     const kept = diskIn(present, disk.slot)
     const gone = diskIn({ disks: removed }, disk.slot)

@@ -55,6 +55,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'point.delete': { takenUnder: EPOCH },
   'vm.snapshot.group': { names: ['web', 'db'] },
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
+  'backup.revive': { point: POINT },
   'replica.offer': { point: POINT },
   'policy.apply': { policy: POLICY },
   'policy.test': { policy: POLICY },

@@ -32,7 +32,7 @@ function deskOf(t: ExecutionContext, stage: Parameters<Parameters<typeof simulat
       (await items('vm points db')).flatMap(({ cause = '', id }) =>
         /snapshot|schedule/.test(cause) ? [id] : [],
       ),
-    apply(text: string): Promise<string> {
+    apply: (text: string): Promise<string> => {
       const folder = mkdtempSync(join(tmpdir(), 'godwit-inventory-'))
       t.teardown(() => rmSync(folder, { recursive: true }))
       writeFileSync(join(folder, 'all.yaml'), text)

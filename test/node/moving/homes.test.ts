@@ -37,7 +37,10 @@ function proposals(promisedTo: string | undefined, site = emptySite()): SiteComm
 
 test('the host that holds the VM writes it down under the epoch that was given by force', (t) => {
   const [adoption, ...more] = proposals(undefined)
-  t.like(adoption, { kind: 'vm-adopt', m, vm, host: 'hill-2', epoch: forced })
+  t.like(adoption, {
+    kind: 'vm-transition',
+    step: { kind: 'vm-adopt', m, vm, host: 'hill-2', epoch: forced },
+  })
   t.deepEqual(more, [])
   const site = emptySite()
   applySite(site, adoption as SiteCommand, 99)
