@@ -33,6 +33,7 @@ export class StandbyChoice {
     const { clock } = this.#ports
     const [before, wasAway, nowMs] = [this.host, this.#awaySinceMs !== undefined, clock.nowMs()]
     this.host = wish && (before ?? standbyOf(record))
+    if (this.#ports.isRemoved?.(this.host ?? '') === true) this.host = undefined
     const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined
     this.#awaySinceMs = isAway ? (this.#awaySinceMs ?? nowMs) : undefined
     // The host that a move has left has no copy yet, so nobody waits for one that is being drained.
@@ -81,8 +82,7 @@ export class StandbyChoice {
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
     const { clock, self, site } = this.#ports
     const { host } = this
-    const isLost =
-      host === undefined || site.state.hosts[host] === undefined || this.#ports.isRemoved?.(host) === true
+    const isLost = host === undefined || site.state.hosts[host] === undefined
     const isUnnamed = host !== undefined && wish.preferred.length > 0 && !wish.preferred.includes(host)
     const isLacking = (each = ''): boolean =>
       wish.isAutomatic && this.#readiness?.of(each)?.lacks !== undefined

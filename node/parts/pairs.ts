@@ -170,7 +170,9 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
         const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
         return { ...host, published, available: why === '', why }
       })
-      const hosts = withSiteArchs(all).filter(({ id }) => !except.includes(id))
+      const hosts = withSiteArchs(all).filter(
+        ({ id }) => !except.includes(id) && !isRemoved(agreement.mesh.state, id),
+      )
       return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
     },
     whyRuledOut(vm, standby) {

@@ -110,7 +110,7 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
 }
 
 /** `isActive`: it is to run, and its host answers. */
-export type Twin = FoundVm & { readonly isActive: boolean }
+type Twin = FoundVm & { readonly isActive: boolean }
 /** `silent`: names of the sites that may have a further one. The machine is gone only if both lists are empty. */
 export type Machine = { readonly vms: readonly Twin[]; readonly silent: string[] }
 
