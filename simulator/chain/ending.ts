@@ -12,6 +12,7 @@ import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
+import { machineOf } from './checkers/twins.ts'
 import { recoverLog } from './faults.ts'
 import { type Line, piped } from './script.ts'
 import { OFFICE, type Vm } from './shops.ts'
@@ -78,6 +79,7 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   )
     recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
   await terminals.sleep(CALM_MS)
+  await endDrains(chain)
   if (survivor === undefined) await type(chain, office, `site recover ${site} --to ${OFFICE} --force --yes`)
   else {
     for (const { address } of stranded()) await type(chain, survivor, `vm failover ${address} --force --yes`)
@@ -163,6 +165,7 @@ async function pullPlug(chain: Chain): Promise<void> {
 async function readEverything(chain: Chain): Promise<void> {
   const { data, shops } = chain
   const sinceMs = shops.world.nowMs
+  await endDrains(chain)
   await chain.terminals.sleep(POLL_MS)
   await until(chain, READ_MS, async () => {
     const lines = data.unseenSince(sinceMs).flatMap(({ site, vm, volume }) => {
@@ -174,6 +177,14 @@ async function readEverything(chain: Chain): Promise<void> {
               .vms()
               .values()
               .find((each) => each.site === site && volumeIn(each.record, volume))
+      // Of a VM and its fork only one runs at a time.
+      const twin = shops
+        .guests()
+        .find(
+          (guest) =>
+            holder && guest.vm !== holder.id && machineOf(guest) === machineOf({ ...holder, vm: holder.id }),
+        )
+      if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]
       return free === undefined
@@ -186,6 +197,12 @@ async function readEverything(chain: Chain): Promise<void> {
   })
   for (const disk of data.unseenSince(sinceMs))
     chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
+}
+
+async function endDrains(chain: Chain): Promise<void> {
+  const office = officeOf(chain)
+  for (const { draining, name } of Object.values(office.node?.context.agreement.mesh.state.peers ?? {}))
+    if (draining) await type(chain, office, `peer drain ${name} --undo`)
 }
 
 async function problemsAt({ terminals }: Chain, host: SimHost): Promise<ProblemView[]> {

@@ -7,8 +7,8 @@
 export type Line = { readonly words: readonly string[]; readonly stdin?: string | undefined }
 
 type When = { readonly atMs: number; readonly host: string }
-export type Typing = When & Line
-export type Strike = When & { readonly fault: string; readonly forMs: number }
+type Typing = When & Line
+type Strike = When & { readonly fault: string; readonly forMs: number }
 export type Step = Typing | Strike
 
 /** A command line without `godwit`. No word has a space, and a document for standard input follows `<<<`. */

@@ -10,22 +10,16 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   const isWaking = ({ host }: Guest): boolean =>
     shops.world.nowMs - (shops.wokeMs.get(host) ?? -Infinity) <= WAKING_MS
   const guests = shops.guests().filter((guest) => !isWaking(guest))
-  for (const machineOf of [({ vm }: Guest): string => vm, macOfGuest])
-    for (const twins of Map.groupBy(guests, machineOf).values()) {
+  for (const identityOf of [({ vm }: Guest): string => vm, machineOf])
+    for (const twins of Map.groupBy(guests, identityOf).values()) {
       if (twins.length < 2 || twins.filter((guest) => !isGivenUp(orders, guest)).length < 2) continue
       const where = twins.map(({ host, spec }) => `${spec.name} on ${host.terms.name}`)
       flag('runs twice', `${twins[0]?.host.terms.site}/${twins[0]?.spec.name}`, where.join(' and '))
     }
 }
 
-const macs = new WeakMap<object, string>()
-
-function macOfGuest({ life, spec, vm }: Guest): string {
-  if (spec.nics.length === 0) return vm
-  const mac = macs.get(life) ?? spec.nics[0]?.mac ?? macOf(vm, 0)
-  macs.set(life, mac)
-  return mac
-}
+export const machineOf = ({ spec: { nics }, vm }: Pick<Guest, 'spec' | 'vm'>): string =>
+  nics.length === 0 ? vm : (nics[0]?.mac ?? macOf(vm, 0))
 
 /** Whether an operator has given up the VM at this site, or has moved it here after that. */
 function isGivenUp(orders: Orders, { host, vm }: Guest): boolean {
