@@ -4,12 +4,13 @@
  */
 import { all, until } from '../base/tasks.ts'
 import { needsDetail } from '../problems/remedies.ts'
-import type { Detail, Known } from '../problems/row.ts'
+import { type Detail, type Known, runningTwinOf } from '../problems/row.ts'
 import type { VmView } from '../rpc/views.ts'
 import { derived } from '../state/mesh-index.ts'
 import type { Context } from './context.ts'
 import { findRemains } from './lost-site/remains.ts'
 import { findPoints } from './points/catalog.ts'
+import { showVms } from './vms/list.ts'
 import { findSite } from './sites/ask-site.ts'
 
 /** Two round trips over a slow link. A later answer serves the next request. */
@@ -59,9 +60,11 @@ function inquire(context: Context, subject: VmView | string): Inquiry {
 }
 
 function askAboutSite(context: Context, name: string, done: (facts: Facts) => void): void {
-  findRemains(context, findSite(context, name).id, ({ missing, vms }) =>
-    done({ isUnrecoverable: missing.length === 0 && vms.every((vm) => vm.isGone || !vm.hasReplica) }),
-  )
+  findRemains(context, findSite(context, name).id, ({ missing, vms }) => {
+    const listed = showVms(context)
+    const canRecover = vms.some((vm) => !vm.isGone && vm.hasReplica && !runningTwinOf(vm, listed))
+    done({ isUnrecoverable: missing.length === 0 && !canRecover })
+  })
 }
 
 function askAboutVm(context: Context, { hostState, id }: VmView, done: (facts: Facts) => void): void {

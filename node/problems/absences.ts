@@ -94,7 +94,7 @@ export const ABSENCES = {
         : ['godwit', 'site', 'recover', site, '--to', known.status.site, '--force'],
     does: ([site], known) =>
       known.unrecoverable?.has(site)
-        ? 'give up the VMs that are left, which have no replica'
+        ? 'give up the VMs that are left, which have no replica or run elsewhere as forks'
         : 'start its protected VMs from their replicas',
   }),
   'stranded-vm': row<VmView>({

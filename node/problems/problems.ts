@@ -36,6 +36,7 @@ import {
   hasFailed,
   isLost,
   row,
+  runningTwinOf,
   vmsThat,
   reasonsOf,
   hostOf,
@@ -907,7 +908,8 @@ const armedText = (vms: readonly VmView[]): string =>
 /** Names the command for the first of the VMs that are lost with a host or a site: one that has a replica, if any has. */
 function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
   const lost = vms.filter(isThere)
-  const vm = lost.find(({ safeAt }) => safeAt !== undefined) ?? lost[0]
+  const isDown = (each: VmView): boolean => runningTwinOf(each, vms) === undefined
+  const vm = lost.find((each) => each.safeAt !== undefined && isDown(each)) ?? lost.find(isDown)
   if (vm === undefined) return ''
   const isCopied = vm.copy?.at && sites.some((site) => site.name === vm.site && !isOut(site))
   const source = isCopied ? `its copy on ${vm.copy?.at}` : 'a recovery point'

@@ -3,7 +3,17 @@ import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
 import { hostPort } from '../vm/forwards.ts'
-import { hasFailed, isLost, isOut, type Known, type Place, placeOf, type Row, vmCommand } from './row.ts'
+import {
+  hasFailed,
+  isLost,
+  isOut,
+  type Known,
+  type Place,
+  placeOf,
+  type Row,
+  runningTwinOf,
+  vmCommand,
+} from './row.ts'
 import { isOldHostBack, type TakenVm } from './takeovers.ts'
 
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
@@ -35,8 +45,12 @@ export function needsDetail(vm: VmView): boolean {
 export const lacksHolder = ({ unprotected }: VmView): boolean =>
   /would be on|peer or site/.test(unprotected?.why ?? '')
 
-export function forStopped(vm: VmView): Remedy {
+export function forStopped(vm: VmView, { vms }: Known): Remedy {
   const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
+  const awaited = vms.find((each) => each.site === vm.site && each.name === name)
+  const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined
+  if (twin !== undefined)
+    return { next: vmCommand('stop', [twin]), does: `make way for ${name}, which has the same addresses` }
   if (name !== undefined)
     return { next: vmCommand('start', [{ ...vm, name }]), does: 'start what it waits for' }
   return /not confirmed|may hold the VM|may have taken it over/.test(vm.why)
@@ -92,6 +106,8 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
     does: 'give it up, if the disks are lost and it has no backup',
   }
   if (vm.deleting) return giveUp
+  const replaced = forReplaced(vm, known)
+  if (replaced !== undefined) return replaced
   if (vm.copy?.at)
     return {
       next: vmCommand('failover', [vm], '--force'),
@@ -111,12 +127,24 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
 export function forStranded(vm: VmView, known: Known): Remedy {
   const next = vmCommand('delete', [vm], '--force')
   if (vm.deleting) return { next, does: 'end its deletion' }
+  const replaced = forReplaced(vm, known)
+  if (replaced !== undefined) return replaced
   if (!known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
   // A VM that its site still has would be restored on the host that is gone.
   const backup = fromBackup(vm, known)
   if (backup === undefined) return { next, does: 'give it up, because no peer has a copy or a replica' }
   return { next, does: `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}` }
+}
+
+/** A VM does not come back while a twin of it runs, such as a fork. */
+function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
+  const twin = runningTwinOf(vm, vms)
+  if (twin === undefined) return undefined
+  return {
+    next: vmCommand('delete', [vm], '--force'),
+    does: `give it up, because ${placeOf(twin)} runs in its place; to bring it back instead, stop that VM first`,
+  }
 }
 
 function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {

@@ -8,6 +8,7 @@ import type { Advice } from '../state/policies.ts'
 import { listed } from '../base/text.ts'
 import type { Breach } from '../placement/breaches.ts'
 import { isHostSilent } from '../vm/vm-marks.ts'
+import { isSameMachine } from '../vm/twins.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 import { PAUSED_BY_LEASE } from '../reconcile/local-vm.ts'
@@ -86,6 +87,9 @@ export const isPaused = ({ copy, health, job, state, wanted, why }: VmView): boo
 export const isFenced = ({ state, why }: VmView): boolean => state === 'paused' && why === PAUSED_BY_LEASE
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
+/** The VM because of which a start or a failover of this one fails with TWIN_RUNS. */
+export const runningTwinOf = ({ id }: Pick<VmView, 'id'>, vms: readonly VmView[]): VmView | undefined =>
+  vms.find((vm) => vm.id !== id && vm.wanted === 'running' && !isLost(vm) && isSameMachine(vm.id, id))
 
 export const row = <C>(made: Row<C>): Row<C> => made
 

@@ -2,6 +2,7 @@
 import test from 'ava'
 import { problemsOf } from '../../../node/problems/problems.ts'
 import { vmView } from '../../../node/rpc/views.ts'
+import { twinId } from '../../../node/vm/twins.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { known, vmWith } from './examples.ts'
 import { formed } from './shops.ts'
@@ -14,6 +15,23 @@ test('a VM that is wanted and does not run is a problem in every state', (t) => 
           const vm = { state, job, why, hostState }
           t.is(problemsOf(known(vmWith(vm))).length, 1, JSON.stringify(vm))
         }
+})
+
+test('no advice starts a VM beside its fork', (t) => {
+  const base = known()
+  const [first] = base.vms
+  if (first === undefined) return t.fail()
+  const id = (digit: string): string => `aaaaaaaa-${digit.repeat(26)}`
+  const db = { ...first, id: id('1'), name: 'db' }
+  const fork = { ...first, id: twinId(id('2'), db.id), name: 'fork' }
+  const advice = (...vms: (typeof first)[]): string[] =>
+    problemsOf({ ...base, vms }).map(({ next }) => next.slice(2).join(' ').replace(`${db.site}/`, ''))
+  const off = { state: 'stopped', wanted: 'stopped' } as const
+  t.deepEqual(advice({ ...db, hostState: 'removed' }, fork), ['delete db --force'])
+  t.deepEqual(advice({ ...db, hostState: 'removed' }, { ...fork, ...off }), ['failover db --force'])
+  t.deepEqual(advice({ ...db, state: 'failed', lacksDisks: { hasPoint: true } }, fork), ['delete db --force'])
+  const waiting = { ...first, state: 'stopped', why: 'it waits for db to run' } as const
+  t.deepEqual(advice(waiting, { ...db, ...off }, fork), ['stop fork'])
 })
 
 test('the office names a VM that waits for an operator, with the reason and the way out', (t) => {
