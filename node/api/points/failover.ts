@@ -20,6 +20,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
+import { cancelForLostSource } from '../moves/lost-source.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { isLostAtHost } from '../vms/list.ts'
 import { checkNoTwinRuns } from '../vms/resolver.ts'
@@ -60,7 +61,7 @@ export const FAILOVER = {
     const copy = context.pairs.copies.of(name)
     if (copy?.id === point && fork === undefined)
       return runJob(context, { kind: 'failover', subject: copy.point.name }, done, (job) =>
-        withCurrent(context, ['site'], () => takeCopy(context, job, copy)),
+        withLostVm(context, job, copy.point, (vm) => takeCopy(context, job, vm, copy)),
       )
     findPoints(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, { point }) : found
@@ -72,7 +73,7 @@ export const FAILOVER = {
           checkNoTwinRuns(context, { id: name, name: fetched.value.name }, (alone) => {
             if (!alone.ok) return job.end(alone)
             if (fork === undefined)
-              withCurrent(context, ['site'], () => takeOver(context, job, fetched.value))
+              withLostVm(context, job, fetched.value, (vm) => takeOver(context, job, vm, fetched.value))
             else makeFork(context, job, fetched.value, { as: fork, start })
           })
         }),
@@ -81,11 +82,8 @@ export const FAILOVER = {
   },
 } satisfies Handlers
 
-function takeOver(context: Context, job: PointJob, point: Point): void {
+function takeOver(context: Context, job: PointJob, vm: SiteVm, point: Point): void {
   const { agreement, config, ports } = context
-  const found = lostVm(context, job, point)
-  if (!found.ok) return job.end(found)
-  const vm = found.value
   const { epoch, id, name } = vm
   const from = uniqueNameOf(context, vm.host)
   const takeover = {
@@ -104,13 +102,23 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
   })
 }
 
-function takeCopy(context: Context, job: PointJob, { atMs, id, point }: Copy): void {
-  const found = lostVm(context, job, point)
-  if (!found.ok) return job.end(found)
+function takeCopy(context: Context, job: PointJob, vm: SiteVm, { atMs, id, point }: Copy): void {
   job.phase('starting')
   context.pairs.standby.takeByForce(point.vm, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
-    untilTaken(context, job, found.value, id, { point: id, time: new Date(atMs).toISOString() })
+    untilTaken(context, job, vm, id, { point: id, time: new Date(atMs).toISOString() })
+  })
+}
+
+/** Calls `take` once no other site can take the VM any more, or ends the job. */
+function withLostVm(context: Context, job: PointJob, point: Point, take: (vm: SiteVm) => void): void {
+  withCurrent(context, ['site'], () => {
+    const found = lostVm(context, job, point)
+    if (!found.ok) return job.end(found)
+    cancelForLostSource(context, found.value, (freed) => {
+      const still = freed.ok ? lostVm(context, job, point) : freed
+      return still.ok ? take(still.value) : job.end(still)
+    })
   })
 }
 

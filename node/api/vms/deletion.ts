@@ -13,6 +13,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { standbyOf } from '../../state/pairs.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
 import { strandedAt } from '../inventory/inventory.ts'
+import { cancelForLostSource } from '../moves/lost-source.ts'
 
 const POLL_MS = 100
 
@@ -30,12 +31,22 @@ function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void 
     const why = `the disks of ${name} are missing on its host, so its volumes cannot be stored`
     return call.done(failed({ code: 'USAGE', why, next: 'restore it first, or add --force to give them up' }))
   }
-  const refused = force ? undefined : whyStranded(context, vm)
+  if (force) return deleteByForce(context, vm, call)
+  const refused = whyStranded(context, vm)
   if (refused !== undefined) return call.done(failed(refused))
-  context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {
+  context.agreement.proposeSite({ kind: 'vm-delete', vm: id }, (outcome) => {
     if (!outcome.ok) return call.done(outcome)
-    if (force) return call.done(ok({ id, name, waitsFor: '' }))
     untilGone(context, vm, call)
+  })
+}
+
+function deleteByForce(context: Context, vm: SiteVm, { done }: CallOf<'vm.delete'>): void {
+  const { id, name } = vm
+  cancelForLostSource(context, vm, (freed) => {
+    if (!freed.ok) return done(freed)
+    context.agreement.proposeSite({ kind: 'vm-delete', vm: id, force: true }, (outcome) =>
+      done(outcome.ok ? ok({ id, name, waitsFor: '' }) : outcome),
+    )
   })
 }
 

@@ -114,13 +114,13 @@ export const MOVES = {
     /** The destination as the source knows it, because the log may have lost the intent. */
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
-    // Any peer may ask about a move that is over; cancelling the current one is for its source.
+    // Any peer may ask about a move that is over; cancelling the current one is for its source, or for the site of a lost source.
     by: {
       role: 'home',
       allows: (command, proposal) => {
         const move = proposal.mesh.moves[command.vm]
         return move?.m === command.m
-          ? move.source === proposal.from
+          ? move.source === proposal.from || (move.from === proposal.site && command.force !== true)
           : command.force !== true || HOME.allows(command, proposal)
       },
     },

@@ -113,12 +113,14 @@ export const MOVES = {
     force: since(FORCED_CANCELS, optional(boolean)),
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
-    // Any peer may ask about a move that is over; cancelling the current one is for its source.
+    // Any peer may ask about a move that is over; cancelling the current one is for its source. For a lost source another peer
+    // clears the mark of a move that no host of this site can take (node/api/moves/lost-source.ts).
     by: {
       role: 'host',
       allows: ({ vm, m, force }, { from, state }) => {
         const here = state.vms[vm]
-        return here === undefined || here.host === from || (here.move?.m !== m && force !== true)
+        if (here === undefined || here.host === from) return true
+        return force !== true && (here.move?.m !== m || state.hosts[here.move.host] === undefined)
       },
     },
     uncommitted: 'dropped',
