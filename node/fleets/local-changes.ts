@@ -116,6 +116,19 @@ export function merged(
   })
 }
 
+/** The spec from before an update, without the changes that the site had then and has taken back since. */
+export function withoutUndone(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
+  const old = specOf(before)
+  const present = localChanges(member, own).map(({ key }) => key)
+  const noted = (JSON.parse(member.noted) as LocalChange[]).map(({ key }) => key)
+  const undone = noted.filter((key) => !present.includes(key))
+  if (undone.length === 0) return old
+  const [values, files] = [flat(old), flat(baseOf({ has: before.had }))]
+  for (const key of undone) values.set(key, files.get(key) ?? null)
+  const { cloudInit, disks, removedDisks } = old
+  return specOf({ spec: JSON.stringify({ ...nested(values), cloudInit, disks, removedDisks }) })
+}
+
 export const isSystem = ({ systems }: Known, spec: VmSpec, slot: number): boolean =>
   systemsIn(spec, [slot]).some((each) => systems.includes(each))
 

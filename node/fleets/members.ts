@@ -25,6 +25,7 @@ import {
   merged,
   mergedDisks,
   systemsIn,
+  withoutUndone,
 } from './local-changes.ts'
 import type { Terms } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../vm/volume-disks.ts'
@@ -169,7 +170,11 @@ export function updated(
     graceMs: member.phase === 'stuck' ? FAILED_GRACE_MS : graceOf(target),
   }
   const isInDoubt = member.phase !== 'done' && member.before?.had.digest !== target.digest
-  const earlier = (isInDoubt ? member.before : undefined) ?? {
+  const wayBack = member.before && {
+    ...member.before,
+    spec: writeSpec(withoutUndone(member, own, member.before)),
+  }
+  const earlier = (isInDoubt ? wayBack : undefined) ?? {
     had: member.has,
     spec: vm.spec,
     disks: [],
@@ -198,7 +203,8 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   const { before, ...member } = placed.member
   if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
-  const [own, old, base, oldBase] = [specOf(vm), specOf(before), baseOf(member), baseOf({ has: before.had })]
+  const [own, base, oldBase] = [specOf(vm), baseOf(member), baseOf({ has: before.had })]
+  const old = withoutUndone(member, own, before)
   const replace = member.has.replace.filter(
     (slot) => isSystem(member, own, slot) && isSystem(member, old, slot),
   )
