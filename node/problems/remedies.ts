@@ -90,7 +90,7 @@ const takenPortOf = ({ why }: VmView): string | undefined =>
 /** All that `--forward` replaces. The new port differs from VM to VM, and from one attempt to the next if it is taken too. */
 function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
   const taken = takenPortOf(vm)
-  const forwards = details?.get(vm.id)?.spec.nics.find(({ kind }) => kind === 'user')?.forwards ?? []
+  const forwards = details?.get(vm.id)?.spec.nics.find((nic) => nic.forwards?.length)?.forwards ?? []
   if (!forwards.some((each) => hostPort(each) === taken)) return undefined
   const drawn = hash('sha256', `${vm.id} ${taken}`, 'buffer').readUInt32BE()
   const spare = SPARE_PORTS.first + (drawn % SPARE_PORTS.count)

@@ -134,10 +134,11 @@ export function labelsIn(
   return Object.fromEntries(labels)
 }
 
-/** Ports are forwarded by the first card of kind user, which is added where there is none. */
+/** Ports are forwarded by the first card that has any, or else by the first of kind user, which is added where there is none. */
 export function withForwards(nics: readonly Nic[], forwards: readonly string[]): Nic[] {
   if (forwards.length === 0) return [...nics]
-  const at = nics.findIndex(({ kind }) => kind === 'user')
+  const used = nics.findIndex((nic) => (nic.forwards ?? []).length > 0)
+  const at = used < 0 ? nics.findIndex(({ kind }) => kind === 'user') : used
   if (at < 0) return [...nics, { kind: 'user', forwards }]
   return nics.map((nic, index) => (index === at ? { ...nic, forwards } : nic))
 }
