@@ -53,7 +53,7 @@ export function madeMesh(nowMs: number, trouble: Trouble = {}): MadeMesh {
     const site = names[at % names.length] ?? SELF
     const vm: VmView = {
       ...vmView,
-      id: `vm-${at}`,
+      id: `aaaaaaa1-01JD000000${String(at).padStart(10, '0')}000000`,
       name: `${['till', 'stock', 'labels', 'web', 'mail', 'camera', 'vpn', 'print'][Math.floor(at / names.length) % 8]}${at >= 8 * names.length ? '-2' : ''}`,
       site,
       host: `${site}-${(at % 2) + 1}`,
