@@ -39,6 +39,7 @@ import type { SiteVm } from '../state/site.ts'
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
 type Sampled = {
+  readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly loadHistory: Pick<LoadHistory, 'disk'>
   readonly jobs: Jobs
@@ -53,12 +54,19 @@ export function ownSample(
     drivers,
     routers,
   }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
-  { bugs, loadHistory, jobs, traffic, vms }: Sampled,
+  { agreement: { site }, bugs, loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
   header: Header,
 ): Sample {
   const grants = vms.grants()
+  // A recovered log may place a VM here that this host refuses, and only this host knows why.
+  const refused = Object.values(site.generation > 0 ? site.state.vms : {})
+    .filter(
+      ({ host: placedOn, id }) =>
+        placedOn === identity.peer && vms.grantOf(id) === undefined && vms.view(id) !== undefined,
+    )
+    .map(({ epoch, id, name }) => ({ vm: id, name, epoch }))
   const measured = host.sample()
   const abilities = drivers.abilities()
   const usedBy = new Map(usage.map((each) => [each.vm, each]))
@@ -79,7 +87,7 @@ export function ownSample(
     ...(alerts !== undefined && { alerts: true }),
     vmsTotal: grants.length,
     vmsRunning: grants.filter(({ vm }) => vms.runs(vm)).length,
-    vms: grants.slice(0, SAMPLE_VMS_MAX).map(({ vm, name, epoch }) => {
+    vms: [...grants, ...refused].slice(0, SAMPLE_VMS_MAX).map(({ vm, name, epoch }) => {
       const view = vms.view(vm)
       const used = usedBy.get(vm)
       return {
@@ -179,11 +187,15 @@ const diskAlarms = (
 
 /**
  * `safeAt` changes with each replica, and a reason with each attempt: that there is one is a fact. Other sites choose their advice by the
- * reason of a lasting fault of a copy, a late replica or a failed VM, so its words are a fact too, without its figures.
+ * reason of a lasting fault of a copy, a late replica or a VM that is down, so its words are a fact too, without its figures.
  */
 function withoutMeasures(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (key !== 'safeAt' && key !== 'why') return value
-  const isLasting = this['since'] !== undefined || this['kind'] === 'late' || this['state'] === 'failed'
+  const isLasting =
+    this['since'] !== undefined ||
+    this['kind'] === 'late' ||
+    this['state'] === 'failed' ||
+    this['state'] === 'stopped'
   if (key === 'why' && isLasting && typeof value === 'string') return value.replaceAll(/\S*\d\S*/g, '')
   return value !== undefined
 }

@@ -31,7 +31,7 @@ import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
-import { isUnheard } from '../state/recovery.ts'
+import { isUnheard, silentIn } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { Images } from './images.ts'
 import type { NodeConfig } from '../config/node-config.ts'
@@ -278,6 +278,7 @@ export class Guests {
       placedHere: () => this.#placedHere(),
       position: () => ({ generation: site.generation, index: site.appliedIndex }),
       endedUnder: (vm) => this.#endedUnder(vm),
+      isRecoveryComplete: () => site.generation > 0 && silentIn(site.state).length === 0,
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
+import { DELETION_LOST } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
 import {
   hasFailed,
@@ -46,6 +47,8 @@ export const lacksHolder = ({ unprotected }: VmView): boolean =>
   /would be on|peer or site/.test(unprotected?.why ?? '')
 
 export function forStopped(vm: VmView, { vms }: Known): Remedy {
+  if (vm.why === DELETION_LOST)
+    return { next: vmCommand('delete', [vm], '--force'), does: 'delete its record again' }
   const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
   const awaited = vms.find((each) => each.site === vm.site && each.name === name)
   const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined

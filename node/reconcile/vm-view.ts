@@ -3,7 +3,7 @@ import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
-import { DISKS_LOST } from '../vm/disk-state.ts'
+import { DELETION_LOST, DISKS_LOST } from '../vm/disk-state.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
 import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } from './local-vm.ts'
@@ -67,6 +67,8 @@ function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies):
   const isPassedOn = !record.deleting && local !== undefined && hasGivenUp(local, record.epoch)
   if (isPassedOn && compareEpochs(deps.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
     return { state: 'stopped', why: 'it has left this site', epoch: undefined }
+  if (isPassedOn && deps.isRecoveryComplete?.() === true)
+    return { state: 'stopped', why: DELETION_LOST, epoch: undefined }
   const why = isPassedOn
     ? 'this host has passed it on, and the host that has it has not reported since a recovery'
     : deps.unproven('site', record.epoch)

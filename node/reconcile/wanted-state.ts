@@ -36,6 +36,8 @@ export type Dependencies = {
   position(): LogPosition
   /** The epoch under which a VM is at home in another site, or was deleted by another host. */
   endedUnder(vm: VmId): Epoch | undefined
+  /** Whether the site's log was recovered, and all hosts have presented their grants to it. */
+  isRecoveryComplete?(): boolean
   /** Why no VM may be started or stopped: the data folder is not this peer's, or was replaced and its groups are not heard yet. */
   blocked(): string | undefined
   /** Why this VM may not be started though there is a grant: the grant came with a replaced data folder. */

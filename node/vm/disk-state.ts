@@ -28,6 +28,7 @@ export const areDisksOf = (
   madeFor: string | undefined,
 ): boolean => (origin === undefined || origin.id === madeFor) && compareDisks(madeFrom, disks) !== 'stale'
 
+export const DELETION_LOST = 'no host has it: a recovery of the log has lost its deletion'
 export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
 
 /** The disks that a host has to add to those that it has. */
