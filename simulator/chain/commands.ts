@@ -294,7 +294,13 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'image rename extra spare',
     'image rm spare --yes',
   ],
-  ['vm export harbour/db exported --format raw', 'vm import exported imported', 'vm delete imported --yes'],
+  [
+    'vm create sample --image base --tpm',
+    'vm export sample exported --format raw',
+    'vm delete sample --yes',
+    'vm import exported',
+    'vm delete sample --yes',
+  ],
   ['image pull disc', 'image pin disc', 'image unpin disc'],
   ['project create lab', 'project set retail --cpus 900', 'project delete lab --yes'],
   ['network create lab --subnet 10.178.0.0/16', 'network rule default lab deny', 'network delete lab --yes'],
@@ -302,7 +308,7 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ['network publish shop sales:80 --port 9080', 'network unpublish shop 9080'],
   ['network route shop', 'network route shop --remove'],
   ['network join shop laptop --host office-1 --endpoint 192.0.2.1', 'network leave shop laptop --yes'],
-  ['site overdraw cove', 'backup verify /nas --plain', 'site protect --every 40s', 'site protect --off'],
+  ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off'],
   [`policy apply ${piped({ even: true })}`, `policy apply ${piped({ spare: true })}`, 'policy rollback'],
   [
     `apply --yes --wait ${piped({ fleet: 'kiosk', sites: [OFFICE], vm: { disks: [{ image: 'base' }] }, update: { bake: '1s' } })}`,

@@ -31,6 +31,8 @@ export const sourceOf = (image: string): string =>
   image.startsWith('app') ? `docker://registry.example/${image}:1` : `/${image}`
 /** Shops of three, two and one hosts. A larger chain repeats them. */
 const SHOPS = ['harbour', 'hill', 'cove']
+/** In one of so many seeds the smallest shop pays for its bytes. */
+const METERED_EVERY = 7
 const CHUNK_BYTES = 4_096
 
 /** A VM as the log of its site has it. `address` is `site/name`. */
@@ -69,9 +71,13 @@ export class Shops {
   #vms = new Map<string, Vm>()
 
   constructor(world: World, shops: number) {
-    const sites = [{ name: OFFICE, peers: 1 }]
+    const sites = [{ name: OFFICE, peers: 1, metered: false }]
     for (let at = 0; at < shops; at++)
-      sites.push({ name: `${SHOPS[at % 3]}${at < 3 ? '' : Math.floor(at / 3)}`, peers: 3 - (at % 3) })
+      sites.push({
+        name: `${SHOPS[at % 3]}${at < 3 ? '' : Math.floor(at / 3)}`,
+        peers: 3 - (at % 3),
+        metered: at === 2 && world.seed % METERED_EVERY === 0,
+      })
     const size = { bytes: 8 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 1 }
     const images = new Map(
       FILES.map((name, seed) => [
@@ -85,7 +91,7 @@ export class Shops {
     for (const host of this.cluster.hosts) {
       // Not every host of a site can start every VM.
       const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
-      const hardware = ['x86-64', 'arm64', 'tpm', 'secure-boot']
+      const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
       host.abilities = {
         arch: 'x86_64',
         machines: [1, 2, 3],
@@ -98,7 +104,7 @@ export class Shops {
       }
       host.failsOnBug = false
       host.devices['printer'] = 'usb:04b8:0202'
-      if (host.terms.site === 'cove') host.budget = { bytes: 2 ** 50, day: 1 }
+      if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }
     }
   }
 

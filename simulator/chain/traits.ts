@@ -47,7 +47,7 @@ const OF_ALL: readonly Trait[] = [
       otherSites: dice.chance(0.3),
     },
   }),
-  ({ dice, name }) => (name === 'web' && dice.chance(0.3) ? { dependsOn: ['db'] } : {}),
+  ({ dice, name }) => (name !== 'db' && dice.chance(0.5) ? { dependsOn: ['db'] } : {}),
   ({ dice }) => (dice.chance(0.1) ? { autostart: false } : {}),
 ]
 
@@ -68,7 +68,11 @@ const OF_MACHINES: readonly Trait[] = [
     ...dice.pick([{}, {}, { os: 'windows' }]),
     uuid: `00000000-0000-4000-8000-${1e11 + dice.below(1e11)}`,
   }),
-  ({ dice }) => ({ nics: [{ kind: 'user', model: 'e1000e', forwards: [`${8_080 + dice.below(4)}:80`] }] }),
+  ({ dice }) => ({
+    nics: [
+      { kind: 'user', model: dice.pick(['e1000e', 'virtio']), forwards: [`${8_080 + dice.below(4)}:80`] },
+    ],
+  }),
   ({ dice }) => {
     const addresses = {
       address: '192.0.2.10/24',
@@ -88,7 +92,7 @@ const OF_MACHINES: readonly Trait[] = [
     },
   }),
   // These rule out much else.
-  ({ dice }) => (dice.chance(0.1) ? { arch: 'arm64', os: 'other', secureBoot: false, watchdog: false } : {}),
+  ({ dice }) => (dice.chance(0.15) ? { arch: 'arm64', os: 'other', secureBoot: false, watchdog: false } : {}),
   ({ dice }) =>
     dice.chance(0.15)
       ? { failover: 'manual', ...dice.pick([{ policy: 'pinned' }, { devices: ['printer'] }]) }

@@ -49,7 +49,7 @@ export class Week {
 
   constructor(chain: Chain) {
     const dice = chain.shops.world.random('week')
-    const share = dice.pick([0, 0.3, 0.6])
+    const share = dice.pick([0, 0.4, 0.75])
     this.#chain = chain
     this.#dice = dice
     this.#till = drawTill(dice)
@@ -84,13 +84,16 @@ export class Week {
     const office = shops.cluster.host(`${OFFICE}-1`)
     if (dice.chance(0.15)) await this.#type(office, 'peer sleep harbour-3')
     const lines = [revision(supply, ['system-1'])]
+    if (shops.cluster.host('cove-1').terms.metered === true) lines.push('site overdraw cove')
     if (dice.chance(0.8)) lines.push(`site witness hill ${OFFICE}-1`)
-    for (const site of shops.sites)
-      for (const name of NAMES)
+    // One name after the other, because a VM may depend on `db`.
+    for (const name of NAMES) {
+      for (const site of shops.sites)
         if (dice.chance(name === 'db' && site !== OFFICE ? 0.9 : 0.15))
           lines.push(creation(supply, site, name))
-    await Promise.all(lines.map((line) => this.#type(office, line)))
-    await terminals.sleep(12_000)
+      await Promise.all(lines.splice(0).map((line) => this.#type(office, line)))
+    }
+    await terminals.sleep(10_000)
     for (const site of ['harbour', 'hill'])
       if (dice.chance(0.6))
         await this.#type(office, `vm protect ${site}/${FLEET} --rpo 0 --failover automatic --detach`)
@@ -120,6 +123,13 @@ export class Week {
           typed.push(this.#typeOne(rows, vm))
         }
         await Promise.all(typed)
+        // No replica or copy knows yet what the command has changed.
+        if (dice.chance(0.02))
+          this.#strikeLater(
+            dice.below(3_000),
+            vm.host,
+            dice.pick(['power-cut', 'power-cut', 'blackout', 'death']),
+          )
         await terminals.sleep(dice.pick([0, 300, 2_000, 6_000]))
         if (shops.away.has(vm.host)) left -= 5
       }
@@ -161,7 +171,7 @@ export class Week {
   async #strike(): Promise<void> {
     const dice = this.#dice
     const { shops, terminals } = this.#chain
-    const gapMs = (3 * dice.pick([15_000, 30_000, 50_000])) / (shops.sites.length - 1)
+    const gapMs = (3 * dice.pick([20_000, 40_000, 80_000])) / (shops.sites.length - 1)
     if (shops.world.seed % FIRES_EVERY === 0)
       this.#strikeLater(dice.below(40_000), shops.cluster.host('cove-1'), 'death')
     const faults = Object.entries(FAULTS).map(([name, { weight }]) => [weight, name] as const)

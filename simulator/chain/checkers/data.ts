@@ -4,6 +4,7 @@
  * only to an earlier state of the same disk.
  */
 import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
+import { packState } from '../../../node/vm/firmware-state.ts'
 import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import type { SimHost } from '../../host.ts'
@@ -15,6 +16,9 @@ import { isDrill } from './changes.ts'
 const CHUNK = 3
 /** Between two writes of a guest. It also writes as soon as it runs. */
 const WRITE_MS = 3_000
+
+/** So that moves, points and exports have one to carry. */
+const TPM_STATE = packState({ uefi: Buffer.alloc(0), tpm: Buffer.from('keys') }) as Buffer
 
 export type Stamp = {
   readonly number: number
@@ -72,6 +76,8 @@ export class Data {
       this.#epochs.set(guest.vm, guest.epoch)
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
+      const { variables } = guest.host.disks.shelf
+      if (guest.spec.tpm === true && !variables.has(guest.vm)) variables.set(guest.vm, TPM_STATE)
       for (const disk of slotted(guest.spec))
         if (disk.media !== 'cdrom' && !(isContainer(guest.spec) && disk.slot === IMAGE_SLOT))
           this.#use(guest, disk)
