@@ -28,7 +28,7 @@ import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/fe
 import { recordOf } from '../../protocols/vm-record.ts'
 import type { HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
-import { peersOfSite } from '../state/mesh.ts'
+import { isRemoved, peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../drivers/guest-transfer.ts'
@@ -143,6 +143,10 @@ export class Outbound {
   }
 
   tick(): void {
+    // Otherwise the VM stays busy for as long as a move waits for its link.
+    if (isRemoved(this.#deps.agreement.mesh.state, this.#to.host))
+      this.feed({ kind: 'cancel', why: 'its destination was removed from the mesh' })
+
     this.feed({ kind: 'tick' })
     if (this.ended) this.job.tick()
   }
