@@ -2,7 +2,7 @@
  * What a command line says that it does, as the manual has it. The checkers go by this table and never by the product's code. A command
  * without a row may change nothing of any VM.
  */
-import { FLEET, type Vm } from './shops.ts'
+import type { Vm } from './shops.ts'
 
 /** The arguments after the command's name, and the value of a flag: empty for a switch. */
 export type Args = { readonly rest: readonly string[]; readonly flag: (name: string) => string | undefined }
@@ -47,7 +47,7 @@ const atSite =
 const tillsAt =
   (site: string | undefined) =>
   (vm: Vm): boolean =>
-    vm.record.name === FLEET && atSite(site)(vm)
+    vm.isOfFleet && atSite(site)(vm)
 const restore = (about: string[], { flag }: Args): Meaning =>
   flag('as') === undefined ? { about, touches: HARDWARE, goesBack: true } : { about }
 const rollout = (): Meaning => ({ about: tillsAt(undefined), touches: /^(disks|cloudInit)/, isLasting: true })

@@ -1,5 +1,6 @@
 /** The hosts of a chain, and what an observer sees of them who may look everywhere: guests, disks and the logs of the sites. */
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
+import { fleetOfVm } from '../../node/state/site-fleets.ts'
 import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
 import type { VmSpec } from '../../node/vm/spec.ts'
 import { specOf } from '../../node/vm/stored-spec.ts'
@@ -43,6 +44,8 @@ export type Vm = {
   readonly host: SimHost
   readonly spec: VmSpec
   readonly record: SiteVm
+  /** A fleet updates it, whatever it has been renamed to. */
+  readonly isOfFleet: boolean
 }
 
 /** `life` differs after each boot and each move. */
@@ -178,6 +181,7 @@ export class Shops {
           site,
           host,
           spec: specOf(record),
+          isOfFleet: fleetOfVm(state, record.id) !== undefined,
           record: { ...record },
         }
       })

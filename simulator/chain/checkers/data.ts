@@ -17,8 +17,8 @@ const CHUNK = 3
 /** Between two writes of a guest. It also writes as soon as it runs. */
 const WRITE_MS = 3_000
 
-/** So that moves, points and exports have one to carry. */
-const TPM_STATE = packState({ uefi: Buffer.alloc(0), tpm: Buffer.from('keys') }) as Buffer
+/** So that moves, points and exports have one to carry. An import checks the length after the header. */
+const TPM_STATE = packState({ uefi: Buffer.alloc(0), tpm: Buffer.from('header\0\0\0\x0ekeys') }) as Buffer
 
 export type Stamp = {
   readonly number: number
@@ -49,6 +49,8 @@ export class Data {
   readonly #flag: Flag
   readonly #stamps: Stamp[] = []
   readonly #disks = new Set<Disk>()
+  /** VMs that a fleet has had. One that leaves it may take an update along. */
+  readonly #tills = new Set<string>()
   readonly #epochs = new Map<string, Epoch>()
   readonly #writtenMs = new WeakMap<object, number>()
 
@@ -65,6 +67,7 @@ export class Data {
   look(): void {
     const { nowMs } = this.#shops.world
     const vms = this.#shops.vms()
+    for (const { id, isOfFleet } of vms.values()) if (isOfFleet) this.#tills.add(id)
     for (const disk of this.#disks) {
       const holder = vms.get(disk.vm)
       if (holder?.spec.disks.some(({ volume }) => volume === disk.volume) === true) disk.site = holder.site
@@ -106,7 +109,7 @@ export class Data {
     )
   }
 
-  #use(guest: Guest, { image = '', readOnly, slot, volume }: SlottedDisk): void {
+  #use(guest: Guest, { readOnly, slot, volume }: SlottedDisk): void {
     const { host, spec, vm } = guest
     const content = host.hypervisor.read(vm, slot, CHUNK)
     const found =
@@ -114,7 +117,7 @@ export class Data {
     const here = { vm, name: spec.name, slot, host, site: host.terms.site, seenMs: this.#shops.world.nowMs }
     const known = this.#diskOf(guest, slot, volume, found)
     // The updates of a fleet replace its system.
-    const isSystem = /^(system|broken)/.test(image) || (spec.name.startsWith('till') && slot === 1)
+    const isSystem = slot === 1 && this.#tills.has(vm)
     const fault = isSystem ? undefined : this.#faultOf(guest, { slot, volume }, known, found)
     if (fault !== undefined)
       this.#flag(
@@ -145,9 +148,12 @@ export class Data {
     const near = all.filter((disk) => disk.site === host.terms.site || disk.vm === vm)
     const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
     // A volume may come back under another name, when its own is taken. Its data is then accounted for.
-    if (known === undefined && found !== undefined && follows(found, found.disk.last))
-      found.disk.seenMs = this.#shops.world.nowMs
-    return known
+    if (known !== undefined || found === undefined) return known
+    if (follows(found, found.disk.last)) found.disk.seenMs = this.#shops.world.nowMs
+    // The recovery of a site takes it along as its replica has it.
+    if (found.disk.vm === vm && found.disk.site !== host.terms.site && this.#mayGoBack(vm, found.disk.seenMs))
+      this.#disks.delete(found.disk)
+    return undefined
   }
 
   #faultOf(
