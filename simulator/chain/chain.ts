@@ -166,7 +166,7 @@ export class Chain {
     )
   }
 
-  /** What only a host that dies has had is nobody's fault. */
+  /** Tells the checkers to expect no data that only this host had. */
   #writeOff(host: SimHost): void {
     const { shops } = this
     shops.dead.add(host)

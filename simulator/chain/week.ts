@@ -1,6 +1,6 @@
 /**
  * Draws the week of a seed. Several operators work at the same time. Each keeps to one VM for a run of commands, and the faults go for the
- * hosts of those VMs, because the faults of the product lie where several things happen to one VM.
+ * hosts of those VMs, because bugs lie where several things happen to one VM.
  */
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
@@ -32,7 +32,7 @@ const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
 /** Rows may have nothing to be typed about. */
 const DRAWS_MAX = 20
 const TURNS = 4
-/** In one of so many seeds the smallest shop burns down, which chance seldom brings about. */
+/** In one of so many seeds the only host of the smallest shop dies, which chance seldom brings about. */
 const FIRES_EVERY = 10
 
 export class Week {
