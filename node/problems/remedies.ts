@@ -48,7 +48,10 @@ export const lacksHolder = ({ unprotected }: VmView): boolean =>
 
 export function forStopped(vm: VmView, { vms }: Known): Remedy {
   if (vm.why === DELETION_LOST)
-    return { next: vmCommand('delete', [vm], '--force'), does: 'delete its record again' }
+    return {
+      next: vmCommand('delete', [vm], '--force'),
+      does: 'delete its record again, unless godwit vm list shows that another site has it',
+    }
   const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
   const awaited = vms.find((each) => each.site === vm.site && each.name === name)
   const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined

@@ -106,7 +106,7 @@ export function cleanUpDrill(context: Context, job: PointJob, done: Done<unknown
   const endMs = clock.nowMs() + CLEAN_UP.forMs
   const attempt = (): void =>
     deleteDrillVms(context, job.id, (deleted) => {
-      if (deleted.ok || clock.nowMs() >= endMs) return done(deleted)
+      if (deleted.ok || job.isCancelled() || clock.nowMs() >= endMs) return done(deleted)
       job.phase('cleaning up')
       clock.after(CLEAN_UP.everyMs, attempt)
     })
