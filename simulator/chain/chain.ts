@@ -75,7 +75,7 @@ export class Chain {
     const { exchanges, ...ran } = await this.terminals.type(at, line.words, line.stdin)
     world.record(`exit ${ran.code} of ${order.text}${ran.code === 0 ? '' : `: ${lastWords(ran)}`}`)
     this.#look()
-    this.orders.end(order, ran.code)
+    this.orders.end(order, ran.code, exchanges)
     this.coverage.typed(exchanges, ran.code)
     if (ran.err.includes('a bug in godwit'))
       this.flag('bug', at.terms.name, `${order.text}: ${lastWords(ran)}`)

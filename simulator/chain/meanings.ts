@@ -20,7 +20,7 @@ export type Meaning = {
   readonly goesBack?: boolean
   /** It gives up the guests that they have, which may run on beside new ones. */
   readonly forces?: boolean
-  /** What it may destroy: `disk 2`, `volume data`, `snapshot s1`, `history`, `replicas`, `backups`. */
+  /** What it may destroy: `disk 2`, `volume data`, `snapshot s1`, `history`, `backups`. */
   readonly destroys?: RegExp
 }
 
@@ -125,7 +125,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     destroys: new RegExp(`^snapshot ${args.rest[1]}$`),
   }),
   'vm restore': (args) => restore(first(args), args),
-  'vm replica delete': (args) => ({ about: first(args), destroys: /^replicas/ }),
+  'vm replica delete': (args) => ({ about: first(args) }),
   'vm backup': ({ flag, rest }) => {
     const every = flag('off') ?? flag('every')
     // A VM that had the rule of its site gets a copy of it.

@@ -1,5 +1,7 @@
 /** The commands that were typed, which VMs each has named, and how it has ended. The checkers ask here what was allowed. */
+import { isMethod, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { SimHost } from '../host.ts'
+import type { Exchange } from '../terminals.ts'
 import { meaningOf } from './meanings.ts'
 import { type Line, printLine } from './script.ts'
 import type { Shops, Vm } from './shops.ts'
@@ -20,6 +22,16 @@ export type Flag = (rule: string, subject: string, what: string) => void
 
 /** Exit statuses that say that nothing was done: invalid, denied, not found. */
 const REFUSALS = new Set([2, 3, 8])
+
+/** Failures that say the same. Their exit status is also that of a change whose end is unknown. */
+const REFUSING_CODES =
+  /^(HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
+
+function mayHaveChanged({ method, outcome, params }: Exchange): boolean {
+  if (!isMethod(method) || !OPERATIONS[method].changes || method === 'backup.open') return false
+  if ((params as { dryRun?: boolean }).dryRun === true) return false
+  return outcome.ok || !REFUSING_CODES.test(outcome.failure.code)
+}
 
 export class Orders {
   readonly all: Order[] = []
@@ -47,9 +59,10 @@ export class Orders {
     return order
   }
 
-  end(order: Order, code: number): void {
+  end(order: Order, code: number, exchanges: readonly Exchange[]): void {
     order.endedMs = this.#shops.world.nowMs
     if (code === 0) order.end = 'done'
+    else if (!exchanges.some(mayHaveChanged)) order.end = 'refused'
     else order.end = REFUSALS.has(code) && order.vms.size <= 1 ? 'refused' : 'unknown'
   }
 

@@ -51,7 +51,7 @@ export class Data {
   readonly #disks = new Set<Disk>()
   /** VMs that a fleet has had. One that leaves it may take an update along. */
   readonly #tills = new Set<string>()
-  readonly #epochs = new Map<string, Epoch>()
+  readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -73,10 +73,11 @@ export class Data {
       if (holder?.spec.disks.some(({ volume }) => volume === disk.volume) === true) disk.site = holder.site
     }
     for (const guest of this.#shops.guests()) {
+      const epochs = this.#epochs.get(guest.vm) ?? []
+      const order = compareEpochs(guest.epoch, epochs.at(-1)?.epoch ?? [0, 0, 0, 0])
       // What a guest writes after an operator has forced a newer one is promised to nobody.
-      if (compareEpochs(guest.epoch, this.#epochs.get(guest.vm) ?? guest.epoch) < 0 || isDrill(guest.spec))
-        continue
-      this.#epochs.set(guest.vm, guest.epoch)
+      if (order < 0 || isDrill(guest.spec)) continue
+      if (order > 0) this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, sinceMs: nowMs }])
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
       const { variables } = guest.host.disks.shelf
@@ -182,7 +183,8 @@ export class Data {
       .about(vm)
       .some(({ command, forces }) => forces === true && command === 'vm start')
     // The guest that a restore replaces may run on for a while, and one that was given up until its host is back.
-    const lastMs = ({ forces }: { forces?: boolean }): number => (forces === true ? 0 : sinceMs - WRITE_MS)
+    const lastMs = ({ forces }: { forces?: boolean }): number =>
+      forces === true ? this.#epochSinceMs(vm, sinceMs) : sinceMs - WRITE_MS
     return (
       isForced ||
       this.#orders
@@ -191,6 +193,11 @@ export class Data {
           (order) => order.goesBack === true && (order.end === 'unknown' || order.endedMs >= lastMs(order)),
         )
     )
+  }
+
+  /** When the epoch began that the VM had at that time. */
+  #epochSinceMs(vm: string, atMs: number): number {
+    return this.#epochs.get(vm)?.findLast(({ sinceMs }) => sinceMs <= atMs)?.sinceMs ?? 0
   }
 
   #mayBeGone(disk: Disk): boolean {

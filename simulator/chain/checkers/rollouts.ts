@@ -16,7 +16,9 @@ export class Rollouts {
 
   look(): void {
     for (const { host, spec, vm } of this.#shops.guests()) {
-      if (spec.name !== FLEET || this.#broken.has(vm) || !host.disks.isBroken(vm)) continue
+      const isBroken = host.disks.isBroken(vm)
+      if (!isBroken) this.#broken.delete(vm)
+      if (spec.name !== FLEET || this.#broken.has(vm) || !isBroken) continue
       this.#broken.add(vm)
       // A VM that comes back from a point may bring a broken system along.
       if (host.disks.renewalOf(vm) === undefined) continue
