@@ -8,11 +8,11 @@ import { COMMANDS } from '../../node/cli/commands.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
 import { volumeIn } from '../../node/state/volumes.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
+import { isSameMachine } from '../../node/vm/twins.ts'
 import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
-import { machineOf } from './checkers/twins.ts'
 import { recoverLog } from './faults.ts'
 import { type Line, piped } from './script.ts'
 import { OFFICE, type Vm } from './shops.ts'
@@ -180,10 +180,7 @@ async function readEverything(chain: Chain): Promise<void> {
       // Of a VM and its fork only one runs at a time.
       const twin = shops
         .guests()
-        .find(
-          (guest) =>
-            holder && guest.vm !== holder.id && machineOf(guest) === machineOf({ ...holder, vm: holder.id }),
-        )
+        .find((guest) => holder && guest.vm !== holder.id && isSameMachine(guest.vm, holder.id))
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]

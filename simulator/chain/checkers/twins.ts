@@ -18,7 +18,7 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
     }
 }
 
-export const machineOf = ({ spec: { nics }, vm }: Pick<Guest, 'spec' | 'vm'>): string =>
+const machineOf = ({ spec: { nics }, vm }: Guest): string =>
   nics.length === 0 ? vm : (nics[0]?.mac ?? macOf(vm, 0))
 
 /** Whether an operator has given up the VM at this site, or has moved it here after that. */
