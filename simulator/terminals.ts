@@ -17,6 +17,7 @@ import type { Failure } from '../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../protocols/outcome.ts'
 import { spelled } from '../protocols/phrases.ts'
 import type { SimHost } from './host.ts'
+import type { Random } from './random.ts'
 import type { World } from './world.ts'
 
 export type Ran = { readonly code: number; readonly out: string; readonly err: string }
@@ -31,18 +32,22 @@ type Running = { waits: number; readonly exchanges: Exchange[] }
 
 /** The end of a wait is noticed within this many virtual ms. */
 const STEP_MS = 2
+/** The folder of the commands as peers see it. The real one has another name in each run. */
+const FOLDER = '/nonexistent/operator'
 
 export class Terminals {
   readonly #shell: Pick<Io, 'cwd' | 'env'>
   readonly #world: World
+  readonly #dice: Random
   readonly #running = new Set<Running>()
   readonly #ended: (() => void)[] = []
   /** Requests without an answer, each with what tells it that its peer has ended. */
   readonly #open = new Set<{ host: SimHost; node: Node; lose(): void }>()
 
-  constructor(world: World, shell: Pick<Io, 'cwd' | 'env'> = { cwd: '/', env: {} }) {
+  constructor(world: World, shell: Pick<Io, 'cwd' | 'env'> = { cwd: FOLDER, env: {} }) {
     this.#shell = shell
     this.#world = world
+    this.#dice = world.random('terminals')
   }
 
   /** Runs the world, and `check` after each event, until `play` has ended. It may await only the methods of this class. */
@@ -79,6 +84,7 @@ export class Terminals {
       cwd: this.#shell.cwd,
       nowMs: () => this.#world.clock().wallMs(),
       sleep: (ms) => this.#wait(command, (done) => void this.#world.after(ms, done)),
+      newKey: () => Buffer.from(Array.from({ length: 32 }, () => this.#dice.below(256))),
       onInterrupt: () => () => {},
       stopped: () => new Promise(() => {}),
       connect: () => this.connect(host, command),
@@ -118,12 +124,14 @@ export class Terminals {
             if (!this.#open.delete(request)) return
             timer.cancel()
             command.exchanges.push({ method, params, outcome })
-            done(overSocket(outcome))
+            done(overSocket(outcome, FOLDER, this.#shell.cwd))
           }
           this.#open.add(request)
           // A peer that is stalled or slow reads its socket late.
           const life = host.node === node ? host.peer?.life : undefined
-          life?.clock.after(0, () => this.#answer(node, method, overSocket(params), end))
+          life?.clock.after(0, () =>
+            this.#answer(node, method, overSocket(params, this.#shell.cwd, FOLDER), end),
+          )
         }),
     })
   }
@@ -153,4 +161,5 @@ export class Terminals {
   }
 }
 
-const overSocket = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T
+const overSocket = <T>(value: T, folder: string, as: string): T =>
+  JSON.parse(JSON.stringify(value).replaceAll(`"${folder}/`, `"${as}/`)) as T

@@ -29,6 +29,8 @@ export type Io = {
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
   /** For a simulated peer, in place of its control socket. */
   readonly connect?: () => Outcome<ControlClient>
+  /** For a simulation that has to repeat exactly, in place of 32 random bytes. */
+  readonly newKey?: () => Buffer
   /** Resolves with the name of the signal that stops this process. */
   stopped(): Promise<string>
 }

@@ -119,6 +119,7 @@ export async function enqueueCreation(
       await session.get('peer.list', { fresh: false }),
       { site: waiting.site, project },
       new Map([['user-data', cloudInit.userData]]),
+      session.io.newKey,
     ))
   return enqueue(session, waiting, 'vm.create', params, { images, project, sealed })
 }

@@ -51,7 +51,7 @@ export function secretSealer(
       )
     }
     peers ??= session.get('peer.list', { fresh: false })
-    const sealed = await sealFor(await peers, { site, project }, values)
+    const sealed = await sealFor(await peers, { site, project }, values, session.io.newKey)
     if (userData === undefined) return sealed
     const filled = fillSecrets(userData, values)
     const why = 'why' in filled ? filled.why : whyTooLong(withSealed(userData, sealed))
@@ -64,6 +64,7 @@ export async function sealFor(
   peers: Answer<'peer.list'>,
   { project = DEFAULT_PROJECT, site }: Recipient,
   values: SecretValues,
+  newKey = (): Buffer => randomBytes(32),
 ): Promise<string> {
   const hosts = peers
     .filter((peer) => peer.site === site && !peer.unaccepted)
@@ -74,7 +75,7 @@ export async function sealFor(
     values,
     { site, project },
     hosts.map(({ id }) => sealingKeyOf(id)),
-    () => randomBytes(32),
+    newKey,
   )
 }
 

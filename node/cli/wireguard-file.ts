@@ -1,6 +1,7 @@
 /** `network join`. The private key is made here, and goes nowhere but to the standard output. */
-import { generateKeyPairSync } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { isIPv6 } from 'node:net'
+import { publicKeyOf } from '../vm/envelope.ts'
 import { usage } from './failures.ts'
 import { portOf, reportChange } from './network-changes.ts'
 import type { Session } from './session.ts'
@@ -12,8 +13,8 @@ export async function joinLaptop(session: Session): Promise<number> {
   if (['csv', 'name'].includes(session.output.format))
     usage(`-o ${session.output.format} would lose the file: use json or yaml`)
   const given = typed === undefined ? undefined : parseEndpoint(typed)
-  const { d, x } = generateKeyPairSync('x25519').privateKey.export({ format: 'jwk' })
-  const [privateKey, key] = [d, x].map((each = '') => Buffer.from(each, 'base64url').toString('base64'))
+  const own = session.io.newKey?.() ?? randomBytes(32)
+  const [privateKey, key] = [own, publicKeyOf(own)].map((each) => each.toString('base64'))
   const joined = await session.get('network.join', {
     name: session.word('network'),
     laptop: session.words['laptop'],
