@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { TunnelView } from '../../node/rpc/operations/tunnels.ts'
-import type { StatusView } from '../../node/rpc/views.ts'
+import type { GroupView, StatusView } from '../../node/rpc/views.ts'
 import { IDLE_MS } from '../../node/tunnels/path-rules.ts'
 import { itemOf, must, until } from '../e2e/support.ts'
 import { openSites, type SitesOptions } from '../lab/sites.ts'
@@ -128,6 +128,11 @@ drill(
       (await inside(host, 'wg show all peers')).includes(key)
     t.true(await hasKey('quay'))
     await lab.sites.mesh.kill(lab.sites.peer('mast'))
+    // It may have led the mesh, and a command does not wait for an election.
+    await until('another peer to lead the mesh', async () => {
+      const groups = await lab.sites.mesh.ask<GroupView[]>(lab.sites.peer('tower'), 'raft.list')
+      return groups.some(({ group, leader }) => group === 'mesh' && /quay|tower/.test(leader))
+    })
     await lab.sites.godwit('tower', 'peer remove mast --force --yes')
     await until('the key to end', async () => !(await hasKey('quay')))
     t.false(await lab.answers())
