@@ -18,7 +18,7 @@ type Release = (failure: Failure) => void
 type Scope = { readonly what: string; readonly releases: Set<Release> }
 type Ports = { readonly clock: Clock; readonly events: Events }
 
-/** An operator who looks once a day sees each. */
+/** `status` shows a bug for this long, so that an operator who checks once a day does not miss it. */
 const SHOWN_MS = 24 * 3_600_000
 const WHY_LENGTH_MAX = 200
 /** The first few frames of a stack name the place. */

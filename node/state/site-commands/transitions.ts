@@ -118,7 +118,7 @@ function settleTrial(
   const member = fleet?.members.find((each) => each.vm === vm.id)
   if (fleet === undefined || member === undefined) return
   fleet.version++
-  // The new host repeats a renewal that the old one may have carried out. A snapshot of renewed disks is no way back.
+  // The new host repeats a renewal that the old one may have carried out. A rollback must not use its snapshot of updated disks.
   const isUnrenewed = revision !== undefined && revision.number !== member.has.revision
   if (member.before !== undefined && !isUnrenewed) member.before.renewal = ''
   if (kind === 'vm-take' || vm.renewal !== undefined) return

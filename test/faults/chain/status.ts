@@ -9,7 +9,7 @@ const LOOK_MS = 5_000
 const IDLE_MS = 5_000
 /** For so long `status` may miss a harm: a guest boots, a peer is declared lost after 30 s, and the news has to travel. */
 const SILENCE_MS_MAX = 90_000
-/** An operator gives a problem so long to pass by itself, and advice so long to work. */
+/** How long the week waits before it types the advice for a problem, and then for that advice to take effect. */
 const PATIENCE_MS = 15_000
 /** The same for advice with a condition, such as to do without a copy if no host can hold one. */
 const LAST_RESORT_MS = 120_000
