@@ -338,8 +338,10 @@ class GroupSelection {
         ? { reachable: true, forMs: nowMs - this.#startedMs }
         : this.#knowledge.reachability(peer)
       const isReachable = seen.reachable || recentActive
+      // Heartbeats bring no level from a learner whose round trip is longer than the election timeout, and the timing adapts only to voters.
+      const isFarLearner = level === 0 && recentActive && !isVoter(configuration, member)
       // A member that cannot apply the group's entries must neither vote nor lead.
-      const canApply = level >= this.group.level
+      const canApply = (isFarLearner ? (answer?.level ?? 0) : level) >= this.group.level
       const site = known?.site ?? ''
       found.push({
         member,
