@@ -23,6 +23,7 @@ import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
 import type { World } from './world.ts'
 import { addedDisks } from '../node/vm/disk-state.ts'
 import type { DiskChange } from '../node/vm/disk-slots.ts'
+import { unknownFolderFailure } from '../node/vm/disks-folder.ts'
 
 /** To make an overlay or rename a folder. */
 const CHANGE_MS = 8
@@ -50,7 +51,8 @@ export type LateWrites = {
   readonly variables: Uint8Array | undefined
 }
 
-type Shelf = {
+/** What one file system has. */
+type Folder = {
   readonly vms: Map<VmId, Disk[]>
   readonly kept: Map<
     string,
@@ -59,6 +61,20 @@ type Shelf = {
   readonly origins: Map<VmId, string | undefined>
   /** UEFI variables, compressed. */
   readonly variables: Map<VmId, Uint8Array>
+}
+
+const FOLDER = 'disks'
+const emptyFolder = (): Folder => ({
+  vms: new Map(),
+  kept: new Map(),
+  origins: new Map(),
+  variables: new Map(),
+})
+
+/** It shows the mounted folder only if that is the one which the host has accepted. */
+type Shelf = Folder & {
+  mounted: Folder
+  accepted: Folder
   /** VMs whose guest has opened the disks, each with what writes the guest's count to them. */
   readonly open: Map<VmId, () => void>
   /** Where containers count. */
@@ -82,11 +98,11 @@ export class SimDisks implements Disks {
   constructor(world: World, stores: Stores, found?: SimDisks) {
     this.#world = world
     this.#stores = stores
+    const folder = emptyFolder()
     this.#shelf = found?.shelf ?? {
-      vms: new Map(),
-      kept: new Map(),
-      origins: new Map(),
-      variables: new Map(),
+      ...folder,
+      mounted: folder,
+      accepted: folder,
       open: new Map(),
       slots: new Map(),
       prepareMs: 0,
@@ -97,6 +113,10 @@ export class SimDisks implements Disks {
   /** The state that outlives the peer. */
   get shelf(): Shelf {
     return this.#shelf
+  }
+
+  unknownFolder(): string | undefined {
+    return this.#shelf.mounted === this.#shelf.accepted ? undefined : FOLDER
   }
 
   has(vm: VmId): boolean {
@@ -212,9 +232,10 @@ export class SimDisks implements Disks {
     ready: Disk[],
     then: (error: GodwitError | undefined, disks: Disk[]) => void,
   ): void {
+    if (this.unknownFolder() !== undefined) return then(new GodwitError(unknownFolderFailure(FOLDER)), [])
     const source = sources[ready.length]
     if (source === undefined) return then(undefined, ready)
-    if (this.#shelf.isFull) return then(new GodwitError({ code: 'DISK_FULL', path: 'disks' }), [])
+    if (this.#shelf.isFull) return then(new GodwitError({ code: 'DISK_FULL', path: FOLDER }), [])
     const { chunks, manifests } = this.#stores
     manifests.get(source.image, (found) => {
       if (!found.ok) return then(new GodwitError(found.failure), [])
@@ -430,9 +451,18 @@ export class SimDisks implements Disks {
 
   /** Hides all disks and kept copies. @returns What brings them back, and hides those that were made meanwhile. */
   unmount(): () => void {
-    const { kept, origins, variables, vms } = this.#shelf
-    Object.assign(this.#shelf, { kept: new Map(), origins: new Map(), variables: new Map(), vms: new Map() })
-    return () => void Object.assign(this.#shelf, { kept, origins, variables, vms })
+    const { mounted } = this.#shelf
+    this.#mount(emptyFolder())
+    return () => this.#mount(mounted)
+  }
+
+  acceptFolder(): void {
+    this.#shelf.accepted = this.#shelf.mounted
+    this.#mount(this.#shelf.mounted)
+  }
+
+  #mount(mounted: Folder): void {
+    Object.assign(this.#shelf, { mounted }, mounted === this.#shelf.accepted ? mounted : emptyFolder())
   }
 
   /** The peer's process ends now, and its calls get no answer. */

@@ -396,6 +396,11 @@ export class SimHost {
     return () => this.#reboot('with', () => mounts.forEach((mount) => mount()))
   }
 
+  /** An operator deletes `disks.id`, and reboots. */
+  acceptDisks(): void {
+    this.#reboot('with', () => this.disks.acceptFolder())
+  }
+
   #reboot<T>(how: 'with' | 'without', meanwhile: () => T): T {
     const { running } = this
     this.cutPower()

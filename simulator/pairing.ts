@@ -56,7 +56,7 @@ export class SimPairing {
   readonly #world: World
   readonly #host: Host
   readonly #lan: Lan
-  #copies = new Map<VmId, Held>()
+  #mounted = new Map<VmId, Held>()
   readonly #ties = new Map<VmId, Tie>()
   /** Valid while the VM has these disks. */
   readonly #tracks = new Map<VmId, { readonly copy: string; readonly disks: readonly Disk[] }>()
@@ -94,9 +94,13 @@ export class SimPairing {
 
   /** As `SimDisks.unmount`. */
   unmount(): () => void {
-    const copies = this.#copies
-    this.#copies = new Map()
-    return () => void (this.#copies = copies)
+    const copies = this.#mounted
+    this.#mounted = new Map()
+    return () => void (this.#mounted = copies)
+  }
+
+  get #copies(): Map<VmId, Held> {
+    return this.#host.disks.unknownFolder() === undefined ? this.#mounted : new Map<VmId, Held>()
   }
 
   #links(life: Life, later: Later): Links {

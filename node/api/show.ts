@@ -1,5 +1,5 @@
 /** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
-import { withBug, withFault } from '../observation/own-reports.ts'
+import { withBug, withFault, withUnknownFolder } from '../observation/own-reports.ts'
 import { isUnaccepted } from './signers/signers.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -100,6 +100,9 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
       ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
       ...withFault(self ? ports.routers.faults()[0] : (sample ?? told)?.routerFault),
+      ...withUnknownFolder(
+        self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
+      ),
       ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,

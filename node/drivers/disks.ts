@@ -41,6 +41,8 @@ export type Disks<Handle = unknown> = {
   stage(vm: VmId, disks: DiskState, done: Done<void>, bytesMax?: number): void
   /** Deletes what `stage` has made, and ends a call in progress. */
   unstage(vm: VmId, done: Done<void>): void
+  /** The path of its folder, if that is not the one that this host had. No disks are then made there, and none that it has are used. */
+  readonly unknownFolder?: () => string | undefined
   /** Whether the VM has disks on this host; kept copies do not count. */
   has(vm: VmId): boolean
   /** The images that the VM's disks were created from, in order; undefined when it has no disks here. */

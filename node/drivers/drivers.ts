@@ -171,6 +171,7 @@ function routedDisks(drivers: Drivers): Disks {
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
     change: (vm, ...rest) => of(vm).change(vm, ...rest),
     stateOf: (vm) => of(vm).stateOf(vm),
+    unknownFolder: () => drivers.main.disks.unknownFolder?.(),
     has: (vm) => of(vm).has(vm),
     madeFrom: (vm) => of(vm).madeFrom(vm),
     neededImages: (vm) => of(vm).neededImages(vm),

@@ -199,6 +199,7 @@ export class Retention {
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
     const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
     if (open !== undefined) return `a ${describeOwner(open)} may need it`
+    if (this.#ports.disks.unknownFolder?.() !== undefined) return 'a disk that is not mounted may need it'
     const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }

@@ -79,6 +79,7 @@ export function ownSample(
     ...(drivers.guests.lacksKvm === true && { lacksKvm: true }),
     ...withFault(routers.faults()[0]),
     ...withBug(bugs.mark()),
+    ...withUnknownFolder(drivers.disks.unknownFolder?.()),
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
@@ -115,6 +116,9 @@ export const withFault = (routerFault: RouterFault | undefined): { routerFault?:
   routerFault === undefined ? {} : { routerFault }
 
 export const withBug = (bug: BugMark | undefined): { bug?: BugMark } => (bug === undefined ? {} : { bug })
+
+export const withUnknownFolder = (folder: string | undefined): { unknownDisksFolder?: string } =>
+  folder === undefined ? {} : { unknownDisksFolder: folder }
 
 function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
   if (disk === undefined) return {}
@@ -166,6 +170,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.lacksKvm,
     it.bug?.kind,
     it.routerFault?.network,
+    it.unknownDisksFolder,
     diskAlarms(it, site.wallMs ?? 0),
   ])
   return JSON.stringify(
@@ -202,12 +207,21 @@ function withoutMeasures(this: Record<string, unknown>, key: string, value: unkn
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
-  const factsOf = ({ abilities, alerts, bug, version, vms, vmsRunning }: Sample): string =>
+  const factsOf = ({
+    abilities,
+    alerts,
+    bug,
+    unknownDisksFolder,
+    version,
+    vms,
+    vmsRunning,
+  }: Sample): string =>
     JSON.stringify(
       [
         abilities?.deviceFaults,
         alerts,
         bug?.kind,
+        unknownDisksFolder,
         version,
         vmsRunning,
         vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)]),
@@ -309,6 +323,7 @@ export function ownDigest(
           ...(sample.lacksKvm === true && { lacksKvm: true }),
           ...withFault(sample.routerFault),
           ...withBug(sample.bug),
+          ...withUnknownFolder(sample.unknownDisksFolder),
         }),
       }
     }),

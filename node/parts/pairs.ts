@@ -42,6 +42,7 @@ import { heldBy } from '../state/inventory.ts'
 import { volumeIn } from '../state/volumes.ts'
 import { cannotStart } from '../vm/copy-advice.ts'
 import type { Copy } from '../drivers/pairing.ts'
+import { LACKS_FOLDER } from '../vm/disks-folder.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -144,8 +145,9 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     const state = peer === self ? 'alive' : deps.observation().liveness.stateOf(peer)
     return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
   }
-  const whyFull = (host: PeerId): string | undefined => {
+  const whyNoDisk = (host: PeerId): string | undefined => {
     const sample = host === self ? undefined : deps.observation().sample(host)?.sample
+    if (sample?.unknownDisksFolder !== undefined) return LACKS_FOLDER
     // A host that cannot measure its disk reports a size of 0.
     const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
     return diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN ? 'has a full disk' : undefined
@@ -153,7 +155,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   const whyAway = (host: PeerId): string | undefined =>
     refusesVms(agreement.mesh.state, host) ||
     whyResting(agreement.site.state, host) ||
-    (whySilent(host) ?? whyFull(host))
+    (whySilent(host) ?? whyNoDisk(host))
   return {
     rpc,
     whyAway,
@@ -200,7 +202,9 @@ function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): st
   const { mesh, site } = deps.agreement
   const voters = votersOf(site.status().configuration).map(peerOf)
   const { hosts, witness } = site.state
-  const all = new Set([...voters, ...peersOfSite(mesh.state, deps.site), ...(witness ? [witness] : [])])
+  // The site's log goes on naming a witness that was removed from the mesh.
+  const remote = witness === undefined || isRemoved(mesh.state, witness) ? [] : [witness]
+  const all = new Set([...voters, ...peersOfSite(mesh.state, deps.site), ...remote])
   const { lacks, silent } = majorityOf(
     [...all].map((peer) => {
       const kind = peer === witness ? 'remote-witness' : isWitness(hosts[peer]) ? 'witness' : 'host'

@@ -14,6 +14,7 @@ import { whyNotEmulated } from './architectures.ts'
 import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
+import { LACKS_FOLDER } from '../vm/disks-folder.ts'
 
 type Filter = {
   readonly name: string
@@ -49,6 +50,13 @@ export const FILTERS: readonly Filter[] = [
     refuse: ({ id, logs, published }, request) =>
       published?.isDiskFull === true && logs?.site.vms[request.id ?? '']?.host !== id
         ? 'its disk is full'
+        : undefined,
+  },
+  {
+    name: 'folder of disks',
+    refuse: ({ id, logs, published }, request) =>
+      published?.lacksFolder === true && logs?.site.vms[request.id ?? '']?.host !== id
+        ? LACKS_FOLDER
         : undefined,
   },
   { name: 'labels', refuse: CAPACITY.labels },

@@ -36,6 +36,7 @@ export type Host = HostLoad & {
   readonly published?: {
     readonly abilities: Abilities | undefined
     readonly isDiskFull?: boolean
+    readonly lacksFolder?: boolean
     /** Of all hosts of its site, as `uname -m` prints them. */
     readonly siteArchs?: ReadonlySet<string>
     /** To a site, by its name. */

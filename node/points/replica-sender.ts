@@ -320,6 +320,7 @@ const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
   TIMEOUT: (holder) => `${holder} does not answer`,
   NO_SOURCE: (holder) => `the data do not reach ${holder}`,
   UNSUPPORTED: (holder) => `${holder} runs a godwit that holds no replicas`,
+  DISK_FULL: (holder) => `${holder} has no room: its disk is full`,
   QUOTA: (holder) => `${holder} has no room; see godwit image prune --dry-run there`,
 }
 

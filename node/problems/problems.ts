@@ -44,7 +44,9 @@ import {
 } from './row.ts'
 import { ABSENCES, hasLostGroup, isUndecided } from './absences.ts'
 import { forBackup, forFailed, forMissingDisks, forNoPoints, forSlow, forTaken, remedy } from './remedies.ts'
+import { forUnknownFolder } from './host-remedies.ts'
 import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
+import { idRecordOf } from '../vm/disks-folder.ts'
 
 export type { Known }
 
@@ -83,7 +85,7 @@ const isNeeded = ({ vms }: Known, { id }: PeerView): boolean =>
 const unprotected =
   (kind: 'late' | 'paused') =>
   ({ vms }: Known): VmView[] =>
-    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm) && !isFenced(vm))
+    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm) && !isFenced(vm) && !vm.lacksDisks)
 
 const copyFault =
   (state: CopyMark['state']) =>
@@ -94,7 +96,7 @@ const showCopies = (vms: Cases<VmView>): string[] => vmCommand('show', vms)
 
 const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
   level: 'act',
-  of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm)),
+  of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm) && !vm.lacksDisks),
   title,
   text: ([vm], known) => sentence(vm.backupFault?.why ?? '', known),
   ...remedy(forBackup),
@@ -407,6 +409,14 @@ const rows = {
     on: hostOf,
     next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
     does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at || 'its standby'} is off`,
+  }),
+  'unknown-disks-folder': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => peer.unknownDisksFolder !== undefined && !isOut(peer)),
+    title: (peers) => `The folder of disks is missing on ${placesOf(peers)}`,
+    text: ([{ name, unknownDisksFolder: folder = '' }]) =>
+      `${folder} is not the folder that ${name} had, so it makes and uses no disks there. Mount the right disk. If that is lost, delete ${idRecordOf(folder)} to accept the folder as it is.`,
+    ...remedy(forUnknownFolder),
   }),
   'missing-disks': row<VmView>({
     level: 'act',

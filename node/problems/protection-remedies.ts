@@ -4,15 +4,18 @@
  * Invariant: less protection is advised only where no host can give more, and never for a cause that passes.
  */
 import type { PeerView, VmView } from '../rpc/views.ts'
-import { isUsable, lacksHolder, otherHosts, type Remedy, sealAgain } from './remedies.ts'
-import { isOut, type Known, placeOf, vmCommand } from './row.ts'
+import { forHosts, makeRoom } from './host-remedies.ts'
+import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
+import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
+import { LACKS_FOLDER } from '../vm/disks-folder.ts'
 
 /** Parts of the reasons of node/pairing/ that end by themselves, or with the state of a host. */
 const PASSING = [
   /is (armed after|stopping|being moved|fetching)/,
   /is (unreachable|lost|unknown|asleep|going to sleep|drain|no peer)/,
   /does not (answer|renew)|cannot start it yet|has a full disk/,
-  /cannot vote now|voters that it needs/,
+  /cannot vote now/,
+  new RegExp(LACKS_FOLDER),
 ]
 const passes = (why: string): boolean => PASSING.some((pattern) => pattern.test(why))
 
@@ -22,14 +25,14 @@ export function forUnsynced(vm: VmView, known: Known): Remedy {
   if (why.includes('restart or move it'))
     return { next: vmCommand('restart', [vm]), does: 'give it a guest that can have a copy' }
   const isLasting = /^no host can hold|has no other host/.test(why) && !passes(why)
-  return forHosts(vm, known) ?? (isLasting ? withoutCopy(vm, known) : watch(vm))
+  return forHosts(vm, known) ?? forFullStandby(vm, known) ?? (isLasting ? withoutCopy(vm, known) : watch(vm))
 }
 
 export function forUnarmed(vm: VmView, known: Known): Remedy {
   const { at = '', why = '' } = vm.copy ?? {}
   if (why.includes('are sealed for')) return sealAgain(vm)
   if (why.includes('no witness')) return addWitness(vm, known)
-  const ofHosts = forHosts(vm, known)
+  const ofHosts = forHosts(vm, known) ?? forFullStandby(vm, known) ?? forVoters(vm, known)
   if (ofHosts !== undefined || passes(why)) return ofHosts ?? watch(vm)
   if (neighbours(vm, known).length < 2) return withoutFailover(vm)
   // Its host looks for a better standby by itself, but only among those that the rule names.
@@ -44,6 +47,9 @@ export function forUnarmed(vm: VmView, known: Known): Remedy {
 }
 
 export function forLateReplica(vm: VmView, known: Known): Remedy {
+  const [, name = ''] = /^(\S+) has no room/.exec(vm.unprotected?.why ?? '') ?? []
+  const full = peerNamed(known.peers, name, vm.site)
+  if (full !== undefined) return makeRoom(full)
   const targets = targetsOf(vm, known)
   if (targets === undefined || !lacksHolder(vm))
     return { next: vmCommand('points', [vm]), does: 'see which peer has which point' }
@@ -54,27 +60,30 @@ export function forLateReplica(vm: VmView, known: Known): Remedy {
   }
 }
 
-/** Undefined while all hosts of the VM's site are in service. */
-function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
-  const why = vm.copy?.why ?? ''
-  const near = peers.filter(({ site }) => site === vm.site)
-  const full = near.find(({ name }) => ` ${why}`.includes(` ${name} has a full disk`))
-  if (full !== undefined)
-    return { on: full, next: ['godwit', 'image', 'prune'], does: 'delete images that nothing needs' }
-  // A witness in another site can be drained too.
-  const drained = [...near, ...peers.filter(({ name }) => why.startsWith(`${name} is drained`))].find(
-    ({ draining }) => draining,
+/** A standby whose quota or disk is too small for what it has to fetch reports that as the failure of its download. */
+function forFullStandby({ copy, site }: VmView, { peers }: Known): Remedy | undefined {
+  const standby = peerNamed(peers, copy?.at ?? '', site)
+  const isFull = /are free for images|its disk may be full|cannot start it yet: .* is full/.test(
+    copy?.why ?? '',
   )
-  if (drained !== undefined)
-    return {
-      next: ['godwit', 'peer', 'drain', placeOf(drained), '--undo'],
-      does: `use ${drained.name} again, once its maintenance is over`,
-    }
-  const asleep = near.find(({ state }) => state === 'asleep')
-  if (asleep !== undefined)
-    return { next: ['godwit', 'peer', 'wake', placeOf(asleep)], does: `use ${asleep.name} again` }
-  const silent = near.find(isOut)
-  return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
+  return standby !== undefined && isFull ? makeRoom(standby) : undefined
+}
+
+/** For a site that lacks a vote although its own hosts are in service. */
+function forVoters(vm: VmView, known: Known): Remedy | undefined {
+  const why = vm.copy?.why ?? ''
+  const far = known.peers.filter(({ site }) => site !== vm.site)
+  if (far.some((peer) => isOut(peer) && isNamed(peer, why.replace(' cannot vote now', ''))))
+    return addWitness(vm, known)
+  if (!why.includes('voters that it needs')) return undefined
+  // One of three peers may be configured not to vote. A site of two has a witness already.
+  const near = known.peers.filter(({ site }) => site === vm.site)
+  if (near.length >= 3 && far.some(isUsable)) return addWitness(vm, known)
+  return {
+    on: hostOf([vm]),
+    next: ['godwit', 'raft', 'health', '--group', `site/${vm.site}`],
+    does: 'see which peer has no vote',
+  }
 }
 
 function addWitness(vm: VmView, { peers }: Known): Remedy {

@@ -4,20 +4,21 @@ import type { PeerView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
 import { DELETION_LOST } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
+import type { VmSpec } from '../vm/spec.ts'
+import { forHosts, forUnknownFolder, makeRoom } from './host-remedies.ts'
 import {
   hasFailed,
+  hostOf,
   isLost,
   isOut,
   type Known,
-  type Place,
   placeOf,
+  type Remedy,
   type Row,
   runningTwinOf,
   vmCommand,
 } from './row.ts'
 import { isOldHostBack, type TakenVm } from './takeovers.ts'
-
-export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 
 /** The part of a row that says what to type, for the first of its cases. */
 export const remedy = <C>(
@@ -32,12 +33,15 @@ export const remedy = <C>(
 /** Above the ports of common services, and below those that Linux gives to outgoing connections. */
 const SPARE_PORTS = { first: 20_000, count: 10_000 }
 
+/** Causes of a failed start that another host may not have. */
+const OF_HOST = /port .* in use|bridge|(host|,) has no |cannot (have device|use runtime)/
+
 /** Whether its remedy builds on its spec or its rule. */
 export function needsDetail(vm: VmView): boolean {
   if (isLost(vm)) return vm.hostState === 'removed'
   return (
     vm.lacksDisks !== undefined ||
-    (hasFailed(vm) && takenPortOf(vm) !== undefined) ||
+    hasFailed(vm) ||
     lacksHolder(vm) ||
     ['in-sync', 'out-of-sync'].includes(copyFaultOf(vm) ?? '')
   )
@@ -69,7 +73,12 @@ export function forStopped(vm: VmView, { vms }: Known): Remedy {
 
 export function forFailed(vm: VmView, known: Known): Remedy {
   if (vm.why.includes('are sealed for')) return sealAgain(vm)
-  const canMove = otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
+  const host = known.peers.find(({ id }) => id === vm.hostId)
+  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  const verdicts = known.details?.get(vm.id)?.verdicts
+  const canMove =
+    verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
+    otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
   // This comes before a move, because the port may be taken on the other hosts too.
   const forwards = withSparePort(vm, known)
   if (forwards !== undefined)
@@ -77,12 +86,51 @@ export function forFailed(vm: VmView, known: Known): Remedy {
       next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
       does: `give it another port, unless you stop what has that one${canMove ? ' or move the VM' : ''}`,
     }
-  if (canMove && /port .* in use|bridge/.test(vm.why))
+  // QEMU does not always say what its host lacks, and placement does.
+  const why = `${vm.why}, ${verdicts?.find(({ isPresent }) => isPresent)?.refusal ?? ''}`
+  if (canMove && OF_HOST.test(why))
     return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
+  const [, bridge] = /has no bridge ([^\s,]+)/.exec(why) ?? []
+  const ofBridge = bridge && (forHosts(vm, known) ?? withoutBridge(vm, bridge, known))
+  if (ofBridge) return ofBridge
   return {
     next: vmCommand('start', [vm]),
     does: `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`,
   }
+}
+
+/** `--nic` replaces all cards, so the command repeats those that stay. */
+function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy | undefined {
+  const nics = details?.get(vm.id)?.spec.nics ?? []
+  if (!nics.some((nic) => nic.bridge === bridge)) return undefined
+  const flags = nics.flatMap((nic) => [
+    '--nic',
+    nicFlag(nic.bridge === bridge ? { kind: 'user', mac: nic.mac, model: nic.model } : nic),
+    ...(nic.forwards ?? []).flatMap((each) => ['--forward', each]),
+  ])
+  return {
+    next: vmCommand('set', [vm], ...flags),
+    does: `run it behind NAT, without its address on that LAN, unless you create ${bridge} on ${vm.host}`,
+  }
+}
+
+/** The reverse of node/cli/commands/nic-flag.ts. */
+function nicFlag(nic: Partial<VmSpec['nics'][number]>): string {
+  const values = {
+    bridge: [nic.bridge],
+    network: [nic.network],
+    mac: [nic.mac],
+    model: [nic.model],
+    vlan: [nic.vlan],
+    address: [nic.address, nic.address6],
+    gateway: [nic.gateway, nic.gateway6],
+    dns: nic.nameServers ?? [],
+    rate: [nic.rateMbit && `${nic.rateMbit}Mbit`],
+  }
+  const pairs = Object.entries(values).flatMap(([key, all]) =>
+    all.flatMap((value) => (value === undefined ? [] : `${key}=${value}`)),
+  )
+  return (nic.kind === 'user' ? ['user', ...pairs] : pairs).join(',')
 }
 
 export const sealAgain = (vm: VmView): Remedy => ({
@@ -154,14 +202,16 @@ function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
 }
 
 function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
-  const rules = details?.get(vm.id)?.protect?.backups ?? []
-  const rule = rules.find(({ via }) => peerNamed(peers, via, vm.site)) ?? rules[0]
+  const { hasBackups = [], protect } = details?.get(vm.id) ?? {}
+  const rules = protect?.backups?.filter((_, at) => hasBackups[at] !== false) ?? []
+  const proven = protect?.backups?.find((_, at) => hasBackups[at] === true)
+  const rule = proven ?? rules.find(({ via }) => peerNamed(peers, via, vm.site)) ?? rules[0]
   if (rule === undefined) return undefined
   const on = peerNamed(peers, rule.via, vm.site)
   return {
     ...(on && { on }),
     next: ['godwit', 'backup', 'restore', rule.to, placeOf(vm)],
-    does: 'go back to its newest backup, if the disks are lost',
+    does: `go back to its newest backup, if the disks are lost${proven ? '' : `; if it has none, godwit vm delete ${placeOf(vm)} --force gives it up`}`,
   }
 }
 
@@ -189,11 +239,7 @@ export function forBackup(vm: VmView, { peers }: Known): Remedy {
 
 export function forNoPoints(vm: VmView): Remedy {
   return /full|quota|room|space|free/.test(vm.unprotected?.why ?? '')
-    ? {
-        on: { site: vm.site, name: vm.host },
-        next: ['godwit', 'image', 'prune'],
-        does: 'delete images that nothing needs',
-      }
+    ? makeRoom(hostOf([vm]))
     : { next: vmCommand('show', [vm]), does: 'see what holds it up' }
 }
 
@@ -223,7 +269,7 @@ export const otherHosts = ({ hostId }: VmView, { peers }: Known): PeerView[] =>
   peers.filter(({ id, witness }) => id !== hostId && !witness)
 
 /** A name without a site means the peer of `site`, or the only one of that name. */
-function peerNamed(peers: readonly PeerView[], name: string, site: string): PeerView | undefined {
+export function peerNamed(peers: readonly PeerView[], name: string, site: string): PeerView | undefined {
   const named = peers.filter((peer) => [peer.id, peer.name, placeOf(peer)].includes(name))
   return named.length === 1 ? named[0] : named.find((peer) => peer.site === site)
 }

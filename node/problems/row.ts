@@ -1,5 +1,6 @@
 /** What a row of the table of problems gets and gives, and the words that rows share. */
 import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import type { HostVerdict } from '../rpc/operations/placement.ts'
 import type { SignerView } from '../rpc/operations/signers.ts'
 import { type RecoveredVm } from './recovered-sites.ts'
 import type { Recommendation } from '../placement/policy/advice.ts'
@@ -44,7 +45,15 @@ export type Known = {
   readonly isEndpointOpen: boolean
 }
 
-export type Detail = { readonly spec: Pick<VmSpec, 'nics'>; readonly protect?: Protection | undefined }
+export type Detail = {
+  readonly spec: Pick<VmSpec, 'nics'>
+  readonly protect?: Protection | undefined
+  /** Whether the place of each rule in `protect.backups` has a backup of the VM; undefined where that is unknown. */
+  readonly hasBackups?: readonly (boolean | undefined)[]
+  /** What excludes each host of its site, for a VM that has failed. */
+  readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
+}
+export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 export type Recommended = Recommendation & { readonly name: string }
 export type Place = { readonly site: string; readonly name: string }
 export type Lost = Place & { readonly why: string }

@@ -68,6 +68,10 @@ export const peerView = z.object({
     .object({ kind: z.enum(['crash', 'repeated']), why: z.string(), atMs: z.number() })
     .optional()
     .describe('a crash of its peer, or a bug that has repeated, within the last day'),
+  unknownDisksFolder: z
+    .string()
+    .optional()
+    .describe('the path of its folder of disks, while that is not the one that it had'),
   routerFault: z
     .object({ network: z.string(), why: z.string() })
     .optional()

@@ -86,6 +86,9 @@ const abilities = record({
 /** The first of a host's routers that fails. */
 const routerFault = record({ network: text(64), why: text(400) })
 
+/** The path of a host's folder of disks, while that is not the one that it had. */
+const unknownDisksFolder = clipped(400)
+
 /** A recent crash of a peer, or a bug that has repeated. */
 const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: counter })
 
@@ -231,6 +234,7 @@ export const sample = codec(
     /** Its guests are emulated, or cannot run, although no operator has configured that. */
     lacksKvm: optional(boolean),
     routerFault: optional(routerFault),
+    unknownDisksFolder: optional(unknownDisksFolder),
     bug: optional(bug),
     ...measured,
     links: optional(links),
@@ -287,6 +291,7 @@ const digestedHost = record({
   diskTrend: optional(diskTrend),
   lacksKvm: optional(boolean),
   routerFault: optional(routerFault),
+  unknownDisksFolder: optional(unknownDisksFolder),
   bug: optional(bug),
 })
 

@@ -71,6 +71,14 @@ export const BACKUP_SCHEDULE = {
       }),
     )
   },
+
+  'backup.exists'(context, { done, params: { name: vm, rule } }) {
+    backupsOf(context).list(
+      rule.to,
+      vm,
+      next(done, ({ backups, unreadable }) => done(ok({ exists: backups.length + unreadable.length > 0 }))),
+    )
+  },
 } satisfies Handlers
 
 type Subject = { readonly vm: VmId; readonly rule: BackupRule; readonly turn: Turn }

@@ -22,6 +22,7 @@ import { forwardsOf, takes } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
+import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 
 /** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
 const ANSWER_MS = 1_000
@@ -63,6 +64,7 @@ export function whyNoStartHere(
   const abilities = ports.drivers.abilities()
   const [missing] = ports.drivers.missingFor(vm)
   if (missing !== undefined) return { say: 'no-key', key: missing }
+  if (ports.drivers.disks.unknownFolder?.() !== undefined) return LACKS_FOLDER
   return (
     whyUnableHere(vm.spec, abilities, agreement.mesh.state) ??
     whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch)) ??

@@ -31,6 +31,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { retryOutdated } from '../../state/basis.ts'
 import { transition } from '../../state/site-commands/transitions.ts'
 import { withCurrent } from '../raft-handlers.ts'
+import { unknownFolderFailure } from '../../vm/disks-folder.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000
@@ -72,6 +73,8 @@ type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
 export function proposePoint(context: Context, point: Point, step: PointStep, done: Done<unknown>): void {
   const { agreement } = context
   const { disks, name, revision } = point
+  const folder = context.ports.drivers.disks.unknownFolder?.()
+  if (folder !== undefined) return done(failed(unknownFolderFailure(folder)))
   retryOutdated(done, (ended) => {
     const read = agreement.site.state.vms[step.vm]
     if (read === undefined) return ended(failed({ code: 'NOT_FOUND', what: 'vm', name }))

@@ -53,6 +53,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
     'recovery.remains',
   ],
   'it tells whether something could be done': [
+    'backup.exists',
     'move.check',
     'move.check-host',
     'move.cost',

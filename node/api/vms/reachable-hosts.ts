@@ -44,10 +44,11 @@ const asSeen = (
       const sample = context.observation.sample(host.id)?.sample
       const isDiskFull =
         sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
+      const lacksFolder = sample?.unknownDisksFolder !== undefined
       const abilities =
         sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
       const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
-      return { ...host, published: { abilities, isDiskFull, rttMs }, available: why === '', why }
+      return { ...host, published: { abilities, isDiskFull, lacksFolder, rttMs }, available: why === '', why }
     }),
   )
 

@@ -2,6 +2,7 @@
  * QEMU's disks (node/drivers/disks.ts): each disk is a qcow2 overlay on a raw base file, which is written once for
  * each image (base-files.ts). Disks of VMs that are moving here are made by staged-disks.ts.
  *
+ *   id                         tells this folder from another one at its path (folder-id.ts)
  *   bases/<image>.raw          deleted with the last overlay that is based on it
  *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, its UEFI variables and its TPM (firmware-files.ts)
  *   kept/<vm>.<label>/         a kept copy, with the same files
@@ -32,6 +33,7 @@ import { CaptureTurns, type Turn } from './capture-turns.ts'
 import { captureDisks } from './disk-captures.ts'
 import { wrongState } from '../common/failures.ts'
 import { checkTpm, putVariables, variablesIn } from './firmware-files.ts'
+import { FolderId } from './folder-id.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { allocatedBytes, manifestOf, readJson } from '../common/host-files.ts'
 import type { DiskFile } from './machine.ts'
@@ -152,11 +154,12 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
       const prepare = (): void => change(done, () => files.prepare(vm, state, { variables, origin }))
       if (origin === undefined || files.vms.has(vm)) return prepare()
       // After a failure `prepare` makes them, or names the cause.
-      void files.staged.stage(vm, state, NEAR_BYTES_MAX).then(prepare, prepare)
+      void files.stage(vm, state, NEAR_BYTES_MAX).then(prepare, prepare)
     },
     originOf: (vm) => (files.vms.has(vm) ? files.origins.get(vm) : undefined),
+    unknownFolder: () => (files.id.isUnknown ? options.folder : undefined),
     has: (vm) => files.vms.has(vm),
-    stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
+    stage: (vm, disks, done, bytesMax) => answer(files.stage(vm, disks, bytesMax), done),
     unstage: (vm, done) => answer(files.staged.drop(vm), done),
     madeFrom: (vm) =>
       files.vms
@@ -207,6 +210,7 @@ class DiskFiles {
   readonly origins = new Map<VmId, string | undefined>()
   readonly copies = new Map<string, DiskList>()
   readonly staged: StagedDisks
+  readonly id: FolderId
   readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
   readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept' | 'copies', string>>
   readonly #stores: Stores
@@ -222,6 +226,7 @@ class DiskFiles {
   constructor({ folder, runningGuest, ...stores }: DisksOptions) {
     const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
     this.#folders = { ...folders, copies: join(folder, 'copies') }
+    this.id = new FolderId(folder)
     this.#stores = stores
     this.#runningGuest = runningGuest
     this.#bases = new BaseFiles(folders.bases, stores, (image) => this.#isUsed(image))
@@ -237,8 +242,10 @@ class DiskFiles {
 
   /** Reads what is on disk, and deletes files that a crash left incomplete. */
   async load(): Promise<void> {
+    for (const folder of Object.values(this.#folders)) await mkdir(folder, { recursive: true, mode: 0o700 })
+    await this.id.load()
+    if (this.id.isUnknown) return
     for (const folder of Object.values(this.#folders)) {
-      await mkdir(folder, { recursive: true, mode: 0o700 })
       for (const name of await readdir(folder))
         if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
     }
@@ -264,7 +271,14 @@ class DiskFiles {
     }
   }
 
+  /** Begins at once, so that a later `unstage` ends it. The id is read again before staged disks are used. */
+  async stage(name: string, state: DiskState, bytesMax: number | undefined): Promise<void> {
+    this.id.refuseUnknown()
+    await this.staged.stage(name, state, bytesMax)
+  }
+
   async prepare(vm: VmId, sources: DiskState, extras: Extras): Promise<DiskFile[]> {
+    await this.id.check()
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
     await checkHeaders(folder, existing ?? [])
@@ -366,6 +380,7 @@ class DiskFiles {
   async change(vm: VmId, changes: readonly DiskChange[], open?: OpenDisks, renewal?: string): Promise<void> {
     const [folder, old] = [join(this.#folders.vms, vm), this.vms.get(vm)]
     if (old === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+    await this.id.check()
     if (open === undefined) await refuseInUse(vm, folder, old, 'changed')
     const [disks, swap] = [[...old], randomUUID()]
     for (const { bytes: wanted, image, slot } of changes) {
@@ -421,6 +436,7 @@ class DiskFiles {
     guest?: RunningGuest,
     turn?: Turn,
   ): Promise<CapturedDisk[]> {
+    await this.id.check()
     await checkHeaders(folder, disks)
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
     const all = disks.map((disk, at) => ({
@@ -444,6 +460,7 @@ class DiskFiles {
     const disks = this.vms.get(vm)
     if (disks === undefined) return
     await refuseInUse(vm, join(this.#folders.vms, vm), disks)
+    await this.id.check()
     const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
     let name = plain
     for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
@@ -497,12 +514,13 @@ class DiskFiles {
 
   async makeCopy(...[name, state, origin, fill]: Parameters<CopyDisks['make']>): Promise<void> {
     try {
-      await this.staged.stage(name, state, NEAR_BYTES_MAX)
+      await this.stage(name, state, NEAR_BYTES_MAX)
       const [folder, disks] = [this.staged.folder(name), this.staged.find(name, state) ?? []]
       await this.#completeBases(disks)
       for (const index of disks.keys()) await syncFolder(diskPath(folder, index))
       await writeRecord(folder, { version: 1, disks, origin })
       await fill(folder)
+      await this.id.check()
       await rename(folder, this.copyFolder(name))
       this.copies.set(name, disks)
       this.staged.release(name)
@@ -527,6 +545,7 @@ class DiskFiles {
   }
 
   async checkCopy(name: string): Promise<void> {
+    await this.id.check()
     await checkHeaders(this.copyFolder(name), this.#copyNamed(name))
     await this.#completeBases(this.#copyNamed(name))
   }
@@ -539,6 +558,7 @@ class DiskFiles {
   async promoteCopy(name: string, vm: VmId, { origin, variables }: Extras): Promise<void> {
     const disks = this.#copyNamed(name)
     if (this.vms.has(vm)) throw wrongState(vm, 'on this host with disks of its own', 'taken over')
+    await this.id.check()
     await putVariables(this.copyFolder(name), variables)
     await rename(this.copyFolder(name), join(this.#folders.vms, vm))
     this.origins.set(vm, origin)
@@ -561,6 +581,7 @@ class DiskFiles {
     disks: DiskList,
     list: Map<string, unknown>,
   ): Promise<void> {
+    await this.id.check()
     const renamed = join(parent, `${name}${PARTIAL}`)
     await rename(join(parent, name), renamed)
     list.delete(name)
@@ -575,7 +596,7 @@ class DiskFiles {
 
   /** Whether an overlay may be based on the image. @param exceptKept Name of a kept copy that does not count. */
   #isUsed(image: ImageId, exceptKept?: string): boolean {
-    return this.#hasUnreadable || this.#usedBases(exceptKept).includes(image)
+    return this.#hasUnreadable || this.id.isUnknown || this.#usedBases(exceptKept).includes(image)
   }
 
   #usedBases(exceptKept?: string): ImageId[] {

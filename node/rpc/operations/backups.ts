@@ -114,6 +114,12 @@ export const BACKUP_QUESTIONS = {
     askers: 'mesh',
     changes: true,
   },
+  /** At the peer of a rule: whether its place has a backup of the VM. A peer reads only places that an operator has opened on it. */
+  'backup.exists': {
+    params: z.strictObject({ name: vm, rule: backupRule.strip() }),
+    answer: z.object({ exists: z.boolean() }),
+    askers: 'mesh',
+  },
   /** From the VM's host to the peer of a rule: starts what is due. Answers why the last backup and the last drill have failed, if so. */
   'backup.tend': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),

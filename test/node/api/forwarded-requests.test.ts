@@ -69,6 +69,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.create': { spec: SPEC },
   'spec.explain': { spec: SPEC },
   'vm.import': { spec: SPEC },
+  'backup.exists': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
   'backup.tend': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
   'vm.move': { window: { from: 60, until: 120 } },
   'vm.move-batch': { window: { from: 60, until: 120 } },

@@ -77,6 +77,31 @@ test('a peer of another site becomes a witness, and stops being one', (t) => {
   t.notRegex(voters(mesh, 'aa-2'), /bb/)
 })
 
+test('a witness gets its vote although its round trip is longer than the election timeout', (t) => {
+  const mesh = twoSites()
+  // A site that had three voters keeps the timing of its LAN.
+  groupAt(mesh, 'aa-1').submit(
+    { kind: 'timing', timing: { heartbeatTicks: 4, electionTicks: 15, staggerTicks: 1 } },
+    () => {},
+  )
+  mesh.run(1_000)
+  t.is(groupAt(mesh, 'aa-1').timing?.electionTicks, 15)
+  mesh.value('bb-2', 'site.witness', { name: 'aa', peer: 'bb-1' })
+  t.is(voters(mesh), WITH_REMOTE)
+})
+
+long('a site whose witness was removed from the mesh is advised to take another', (t) => {
+  const mesh = twoSites()
+  mesh.value('bb-1', 'site.witness', { name: 'aa', peer: 'bb-2' })
+  const id = mesh.paired('web', 'aa-1', 'aa-2')
+  mesh.value('aa-1', 'peer.remove', { name: 'bb-2', force: true })
+  mesh.run(60_000)
+  const problems = mesh.value<Answer<'problems'>>('aa-1', 'problems', {})
+  t.is(problems.find(({ kind }) => kind === 'unarmed-vm')?.next.join(' '), 'godwit site witness aa bb/bb-1')
+  mesh.value('aa-1', 'site.witness', { name: 'aa', peer: 'bb-1' })
+  mesh.untilCopy('aa-1', id, 'armed')
+})
+
 for (const [kind, form, witness, three] of [
   ['on the LAN', onLan, 'aa-3', ALL],
   ['in another site', remote, 'bb-1', WITH_REMOTE],

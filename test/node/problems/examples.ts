@@ -81,6 +81,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
   'silent-host': silentPeer(),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
+  'unknown-disks-folder': peer({ unknownDisksFolder: '/var/lib/godwit/disks' }),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(

@@ -2,7 +2,9 @@
 import test from 'ava'
 import { type Known, problemsOf } from '../../../node/problems/problems.ts'
 import { type Detail, placeOf } from '../../../node/problems/row.ts'
-import type { VmView } from '../../../node/rpc/views.ts'
+import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
+import { ABILITIES, simulated } from '../../pairs/simulated.ts'
+import { long } from '../../tier.ts'
 import { known } from './examples.ts'
 
 const well = known()
@@ -55,6 +57,9 @@ test('nothing is given up that may still come back', (t) => {
   const lost = { state: 'failed', lacksDisks: { hasPoint: false } } as const
   const backups = [{ to: '/mnt/usb', via: till.host, every: '1d' }]
   t.is(advised(lost, { protect: { backups } }), 'backup restore /mnt/usb VM')
+  t.is(advised(lost, { protect: { backups }, hasBackups: [false] }), 'vm delete VM --force')
+  const two = [...backups, { to: '/nas', via: till.host, every: '1d' }]
+  t.is(advised(lost, { protect: { backups: two }, hasBackups: [undefined, true] }), 'backup restore /nas VM')
   t.is(advised(lost), 'vm show VM -o yaml')
   t.is(advised({ hostState: 'removed' }), 'vm failover VM --force')
   const abandonedSites = ['ghent']
@@ -64,3 +69,36 @@ test('nothing is given up that may still come back', (t) => {
     'site remove ghent --force',
   )
 })
+
+test('a holder without room is told to make some', (t) => {
+  const why = `${till.host} has no room: its disk is full`
+  t.is(advised({ unprotected: { kind: 'late', why } }, {}), 'image prune')
+  const full = `${till.host} cannot start it yet: the disk of chunks is full`
+  t.is(advised({ copy: { ...copy, at: till.host, state: 'in-sync', why: full } }, {}), 'image prune')
+})
+
+for (const [lacking, verb] of [
+  [['harbour-2'], 'move'],
+  [['harbour-1', 'harbour-2', 'harbour-3'], 'set'],
+] as const)
+  long(`vm ${verb} leads out when a bridge is gone from ${lacking.join(', ')}`, (t) =>
+    simulated(async (stage) => {
+      const type = (words: readonly string[]) => stage.type({ peer: 'harbour-1' }, words)
+      const cards = `--nic bridge=${ABILITIES.bridges[0]} --nic shop,rate=10Mbit --nic user --forward 8022:22`
+      t.like(await type(`vm create till --image guest --host harbour-2 ${cards}`.split(' ')), { code: 0 })
+      for (const name of lacking) stage.cluster.host(name).abilities = { ...ABILITIES, bridges: [] }
+      await type(['vm', 'restart', 'till', '--kill'])
+      await stage.linger()
+      const { item } = JSON.parse((await type(['status', '--json'])).out) as {
+        item: { problems: ProblemView[] }
+      }
+      const words = item.problems.find(({ kind }) => kind === 'failed-vm')?.next.slice(1) ?? []
+      t.is(words[1], verb)
+      const { code, err } = await type(words)
+      t.is(code, 0, err)
+      await stage.until('its guest', () =>
+        stage.cluster.hosts.some(({ hypervisor }) => hypervisor.runningGuests().length > 0),
+      )
+      t.regex((await type(['vm', 'show', 'till', '-o', 'yaml'])).out, /(?=.*rateMbit: 10)(?=.*8022:22)/s)
+    }),
+  )

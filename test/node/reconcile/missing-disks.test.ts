@@ -47,11 +47,60 @@ test('disks are not made again by a start or a snapshot, and a mount or a restor
     t.false(host.disks.has(vm))
     mount()
     await isBack()
-    host.unmountDisks()
+    const mountOld = host.unmountDisks()
+    await advised('delete disks.id')
+    await stage.linger()
+    t.regex((await type('vm restore till --at 1s --yes')).err, /delete disks.id/)
+    host.acceptDisks()
     await stage.linger()
     await run('vm restore harbour/till --at 1s --yes')
     await isBack()
+    mountOld()
+    await advised('delete disks.id')
+    t.false(host.hypervisor.host.guests.has(vm))
   }))
+
+long('a host without its folder of disks gets no VM and no copy, and other sites know why', (t) =>
+  simulated(async (stage) => {
+    const { advised, run, type, vm } = await till(t, stage, '--disk 1MiB')
+    const { cluster } = stage
+    const mount = cluster.host('harbour-3').unmountDisks()
+    await advised('delete disks.id')
+    await stage.linger()
+    t.regex((await stage.type({ peer: 'hill-1' }, ['status'])).out, /missing on harbour\/harbour-3/)
+    for (const line of ['vm create new --image guest --host harbour-3', 'vm move till --to harbour-3'])
+      t.regex((await type(line)).err, /lacks its folder of disks/)
+    await run('vm protect till --rpo 0')
+    await stage.until(
+      'a copy elsewhere',
+      () => cluster.host('harbour-1').node?.context.pairs.copies.of(vm) !== undefined,
+    )
+    mount()
+    await stage.linger()
+    await run('vm create new --image guest --host harbour-3')
+  }),
+)
+
+long('a restore is advised only while the place of the rule has a backup', (t) =>
+  simulated(async (stage) => {
+    const { advised, host, run, vm } = await till(t, stage, '--disk 1MiB')
+    await run('vm create other --image guest --host harbour-1')
+    await run('vm backup other --to /nas --plain --every 1d')
+    host.unmountDisks()
+    await stage.linger()
+    const protect = { backups: [{ to: '/nas', via: 'harbour-1', every: '1d' }] }
+    t.like(await stage.ask('harbour-1', 'vm.set', { name: vm, changes: { protect } }), { ok: true })
+    await advised('it has no backup')
+    const { rpc } = host.node?.context ?? t.fail()
+    const writer = stage.cluster.host('harbour-1')
+    const [name = ''] = writer.hypervisor.host.guests.keys()
+    let answer: unknown
+    for (const rule of protect.backups)
+      rpc.call(writer.terms.id, 'backup.exists', { name, rule }, (told) => (answer = told))
+    await stage.linger()
+    t.like(answer, { value: { exists: true } })
+  }),
+)
 
 long('a VM without its disks does not move, and leaves no empty volume', (t) =>
   simulated(async (stage) => {

@@ -1,6 +1,6 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
-import { mkdir, readdir, stat } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { zstdCompressSync } from 'node:zlib'
@@ -97,6 +97,42 @@ test('two VMs share a base, which is deleted with the last of them', async (t) =
   t.deepEqual(await bases(), [`${image}.raw`])
   await toPromise<void>((done) => disks.remove(vmNumber(2), done))
   t.deepEqual(await bases(), [])
+})
+
+test('another folder at the path of the disks is used only once it is accepted', async (t) => {
+  const data = await folderOf(t)
+  const stores = await storesIn(t, data)
+  const { image } = await imagesIn(data, stores)
+  const [folder, vm] = [join(data, 'disks'), vmNumber(1)]
+  const open = (): Promise<QemuDisks> => openDisks({ folder, ...stores })
+  const refusal = { message: /delete .*disks\.id/ }
+  await prepareOn(await open(), vm, image)
+  for (const file of ['disks.id', 'disks/id']) await rm(join(data, file))
+  t.true((await open()).has(vm), 'a folder of an earlier version has no id')
+
+  await rename(folder, join(data, 'old'))
+  const unmounted = await open()
+  t.is(unmounted.unknownFolder?.(), folder)
+  const state = [{ image, bytes: 0 }]
+  await t.throwsAsync(prepareOn(unmounted, vm, image), refusal)
+  await t.throwsAsync(
+    toPromise<void>((done) => unmounted.stage(vm, state, done)),
+    refusal,
+  )
+  await t.throwsAsync(
+    unmounted.copies.make(`${vm}.1`, state, 'copy', async () => {}),
+    refusal,
+  )
+  t.deepEqual(await readdir(join(folder, 'vms')), [])
+
+  await rm(join(data, 'disks.id'))
+  const accepted = await open()
+  await prepareOn(accepted, vm, image)
+  await rename(folder, join(data, 'new'))
+  await rename(join(data, 'old'), folder)
+  await t.throwsAsync(prepareOn(accepted, vm, image), refusal, 'the old disk returns while the peer runs')
+  t.false((await open()).has(vm))
+  t.deepEqual(await readdir(join(folder, 'bases')), [`${image}.raw`])
 })
 
 test('a base on which a crash has left no disk is deleted at the next start', async (t) => {

@@ -1,0 +1,13 @@
+/** What operators are told of a host whose folder of disks is not the one that it had (node/drivers/qemu/folder-id.ts). */
+import type { Failure } from '../../protocols/errors.ts'
+
+/** Follows the name of the host. */
+export const LACKS_FOLDER = 'lacks its folder of disks'
+
+export const idRecordOf = (folder: string): string => `${folder}.id`
+
+export const unknownFolderFailure = (folder: string): Failure => ({
+  code: 'IO',
+  path: folder,
+  why: `is not the folder that its host had. Mount its disk, or delete ${idRecordOf(folder)} if that is lost; then restart the peer`,
+})
