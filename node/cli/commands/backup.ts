@@ -1,5 +1,6 @@
 /** `vm backup`, and the commands on the backups in a folder or a bucket. */
 import { resolve } from 'node:path'
+import { siteIdOfVm } from '../../../protocols/ids.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
@@ -17,6 +18,8 @@ import { checkKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 
+/** VMs that one refusal names. */
+const CHOICES_MAX = 8
 const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
 const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
 const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name, site/name or id that the VM had' }
@@ -218,6 +221,7 @@ async function runJob(
 ): Promise<number> {
   const path = placeOf(session, session.word('place'))
   await open(session, path, false)
+  if (method === 'backup.prune') await checkSiteIsHeeded(session, path)
   const started = await session.get(method, { path, name: session.words['vm'], ...params })
   return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
 }
@@ -304,9 +308,28 @@ async function restoreBackup(session: Session): Promise<number> {
     usage('--as makes its copy at this site, and takes no --to')
   await open(session, path, false)
   if (isAll) return restoreAll(session, path, terms)
+  await checkSiteIsHeeded(session, path)
   const { job } = await session.get('backup.restore', { path, name: session.word('vm'), ...terms })
   const end = await follow(session, job, { needsCommand: false })
   if ('exit' in end) return end.exit
   const { of: vm, point } = end.job.result
   return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
+}
+
+/** An older peer ignores the site in `site/name`, and would restore or prune a namesake of another site. */
+async function checkSiteIsHeeded(session: Session, path: string): Promise<void> {
+  if (session.words['vm']?.includes('/') !== true) return
+  const name = session.word('vm')
+  const { backups } = await session.get('backup.list', { path })
+  if (backups.some(({ site }) => site !== undefined)) return
+  const named = backups.filter((each) => name.endsWith(`/${each.name}`))
+  const ids = [...new Set(named.map(({ vm }) => vm))]
+  const sites = new Map((await session.get('vm.list')).map(({ id, site }) => [id, site]))
+  const isElsewhere = (id: string): boolean => sites.has(id) && !name.startsWith(`${sites.get(id)}/`)
+  if (!ids.some(isElsewhere) && new Set(ids.map(siteIdOfVm)).size <= 1) return
+  const choices = ids.slice(0, CHOICES_MAX).map((id) => `${id} (${sites.get(id) ?? 'site unknown'})`)
+  usage(
+    `this peer runs an older godwit, which ignores the site in ${name}; name the VM by its id: ${choices.join(', ')}`,
+    `godwit backup list ${path} ${name} -o wide`,
+  )
 }
