@@ -10,6 +10,7 @@ import { join } from 'node:path'
 /** The commits that count as releases. */
 export const FIRST = 'f0b43af'
 export const SECOND = '04a358a3'
+export const THIRD = '044629c0'
 
 const ROOT = join(import.meta.dirname, '../..')
 /** Hundreds of packages over a slow line. */
