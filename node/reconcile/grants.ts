@@ -122,7 +122,7 @@ export class Grants {
     // The way back does not wait for the pause after a start that failed.
     if (grant.renewal && grant.renewal.id !== local.grant?.renewal?.id) Object.assign(local, NO_FAILURES)
     // The change may mend what its starts have failed for, such as a port that is taken.
-    if (grant.spec !== local.grant?.spec) local.retryAtMs = 0
+    if (grant.spec !== local.grant?.spec) Object.assign(local, { failures: 0, retryAtMs: 0 })
     if (!hasImages(grant.disks, imagesOf(local.grant?.disks ?? []))) local.hasImages = false
     if (local.arrival !== undefined)
       this.#ports.events.record('vm-arrived', { vm: grant.vm, name: grant.name, job: local.arrival.m })

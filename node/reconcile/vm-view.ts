@@ -52,8 +52,8 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
       lacksDisks: { hasPoint: deps.hasPoint(vm) },
     }
   return {
-    // Reports are sampled, and may meet every attempt of a start that keeps failing.
-    state: state === 'starting' && local.failure !== undefined ? 'failed' : state,
+    // Reports are sampled, and may meet every attempt of a start that keeps failing. One failure, such as a crash, is not that.
+    state: state === 'starting' && local.failures > 1 ? 'failed' : state,
     why: local.failure === undefined ? why : reasonOf(local.failure),
     epoch,
     ...marks,
