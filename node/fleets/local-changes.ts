@@ -116,16 +116,22 @@ export function merged(
   })
 }
 
-/** The spec from before an update, without the changes that the site had then and has taken back since. */
-export function withoutUndone(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
-  const old = specOf(before)
+/**
+ * The spec from before an update, for the way back. A key that the site has since set to the revision's value no longer differs from the
+ * base, but it keeps that value like any other change.
+ */
+export function specBefore(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
   const present = localChanges(member, own).map(({ key }) => key)
-  const noted = (JSON.parse(member.noted) as LocalChange[]).map(({ key }) => key)
-  const undone = noted.filter((key) => !present.includes(key))
-  if (undone.length === 0) return old
-  const [values, files] = [flat(old), flat(baseOf({ has: before.had }))]
-  for (const key of undone) values.set(key, files.get(key) ?? null)
-  const { cloudInit, disks, removedDisks } = old
+  const matched = (JSON.parse(member.noted) as LocalChange[]).filter(({ key }) => !present.includes(key))
+  return withValuesOf(own, matched, specOf(before))
+}
+
+/** `spec` with the values that `source` has for the keys of these changes. */
+export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], spec: VmSpec): VmSpec {
+  if (changes.length === 0) return spec
+  const [values, given] = [flat(spec), flat(source)]
+  for (const { key } of changes) values.set(key, given.get(key) ?? null)
+  const { cloudInit, disks, removedDisks } = spec
   return specOf({ spec: JSON.stringify({ ...nested(values), cloudInit, disks, removedDisks }) })
 }
 

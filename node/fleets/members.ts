@@ -24,8 +24,9 @@ import {
   localChanges,
   merged,
   mergedDisks,
+  specBefore,
   systemsIn,
-  withoutUndone,
+  withValuesOf,
 } from './local-changes.ts'
 import type { Terms } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../vm/volume-disks.ts'
@@ -172,7 +173,7 @@ export function updated(
   const isInDoubt = member.phase !== 'done' && member.before?.had.digest !== target.digest
   const wayBack = member.before && {
     ...member.before,
-    spec: writeSpec(withoutUndone(member, own, member.before)),
+    spec: writeSpec(specBefore(member, own, member.before)),
   }
   const earlier = (isInDoubt ? wayBack : undefined) ?? {
     had: member.has,
@@ -204,7 +205,7 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
   const [own, base, oldBase] = [specOf(vm), baseOf(member), baseOf({ has: before.had })]
-  const old = withoutUndone(member, own, before)
+  const old = specBefore(member, own, before)
   const replace = member.has.replace.filter(
     (slot) => isSystem(member, own, slot) && isSystem(member, old, slot),
   )
@@ -287,8 +288,13 @@ export function reset(placed: Placed): Outcome<Entry> {
   if (!outcome.ok) return outcome
   const { dropped, noted, spec } = outcome.value
   const has = { ...member.has, ...(isRestored(placed) && { digest: '' }) }
+  // Otherwise the way back from an update in progress would bring the changes back.
+  const before = member.before && {
+    ...member.before,
+    spec: writeSpec(withValuesOf(baseOf({ has: member.before.had }), dropped, specOf(member.before))),
+  }
   return ok({
-    member: { ...member, noted, has },
+    member: { ...member, noted, has, ...(before && { before }) },
     change: { ...unchanged(vm), spec: writeSpec(spec) },
     dropped,
   })

@@ -155,6 +155,24 @@ test('a good, a broken and a good revision keep the data disk and what the staff
   t.like(shop.set({ cpus: 3 }), { failure: { why: 'fleet till locks cpus of till' } })
 })
 
+for (const [what, memoryMiB, change] of [
+  ["a change to the revision's value", 512, (shop: Shop) => shop.set({ memoryMiB: 512 })],
+  ['a reset', 256, (shop: Shop) => shop.order('reset')],
+] as const)
+  long(`${what} during an update outlasts the way back`, (t) => {
+    const shop = new Shop()
+    shop.rollOut('base')
+    t.true(shop.set({ memoryMiB: 1024 }).ok)
+    shop.offer('broken', { vm: { cpus: 2, memory: '512MiB' } })
+    shop.until('the update', () => specOf(shop.named()).cpus === 2)
+    shop.run(3_000)
+    change(shop)
+    t.like(specOf(shop.named()), { cpus: 2, memoryMiB: 512 })
+    shop.ends('withdrawn')
+    shop.reports('current', 1)
+    t.like(specOf(shop.named()), { cpus: 1, memoryMiB })
+  })
+
 test('a VM that is held, stopped, deleted, released or pruned', (t) => {
   const shop = new Shop()
   shop.rollOut('base')
