@@ -4,8 +4,11 @@
  * their home again.
  */
 import type { Failure } from '../../protocols/errors.ts'
+import { TRANSITIONS } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { homeOf, type MeshState } from './mesh.ts'
+import { isUnheard } from './recovery.ts'
+import { reasonAt } from './refusals.ts'
 
 /** Names in a refusal, which the group keeps. */
 const NAMED_MAX = 32
@@ -26,6 +29,15 @@ export function refusesSiteRemoval(state: MeshState, id: string, force = false):
   )
   const isEmpty = members.length === 0 && (force || (holders.length === 0 && vms.length === 0))
   return isEmpty ? undefined : { code: 'SITE_IN_USE', site: site.name, members, holders, vms }
+}
+
+/** No peer of a removed site is left to cancel its moves, and their destinations would keep the names and the room reserved. */
+export function cancelMovesFrom(state: MeshState, site: string): void {
+  for (const move of Object.values(state.moves)) {
+    // After a recovery the destination may yet prove that it has taken the VM.
+    if (move.from !== site || move.state !== 'intended' || isUnheard(state, move.host)) continue
+    Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'by-force' }, TRANSITIONS), spec: '' })
+  }
 }
 
 const namesOf = (all: readonly { readonly name: string }[]): string[] =>

@@ -6,7 +6,7 @@
  */
 import { TRANSITIONS } from '../../../protocols/features.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { onlyIn } from '../../state/recovery.ts'
+import { isUnheard, onlyIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../context.ts'
 import { isHostLost } from '../vms/list.ts'
@@ -26,10 +26,10 @@ export function cancelForLostSource(context: Context, vm: SiteVm, done: Done<unk
   if (lacking !== undefined) return done(failed(lacking))
   // Only the source knows in which generation it has offered the VM, so the cancels name none.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
-  const unmark = (): void =>
-    agreement.proposeSite({ kind: 'vm-move-cancel', ...terms, ...onlyIn(site, 0) }, done)
-  // The destination was a host of this site, and has been removed.
-  if (move.to === config.identity.site) return unmark()
+  const unmark = (force = false): void =>
+    agreement.proposeSite({ kind: 'vm-move-cancel', ...terms, force, ...onlyIn(site, 0) }, done)
+  // The destination was a host of this site, and has been removed. After a recovery it can never report whether it took the VM.
+  if (move.to === config.identity.site) return unmark(isUnheard(site.state, move.host))
   agreement.proposeMesh({ kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) }, (cancelled) =>
     cancelled.ok ? unmark() : done(cancelled),
   )

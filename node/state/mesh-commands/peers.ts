@@ -7,6 +7,7 @@ import {
   SITE_REMOVALS,
   PLACEMENT,
   FLEETS,
+  TRANSITIONS,
 } from '../../../protocols/features.ts'
 import { givenUpFields, signers } from '../signers.ts'
 import { peerId, siteId } from '../../../protocols/ids.ts'
@@ -18,7 +19,7 @@ import { addresses, budget, including, metered, wallMs, without, sleep } from '.
 import { itself, OPERATOR } from '../proposers.ts'
 import { networksOf } from '../networks.ts'
 import { closeEntry } from './network-access.ts'
-import { refusesSiteRemoval } from '../site-removal.ts'
+import { cancelMovesFrom, refusesSiteRemoval } from '../site-removal.ts'
 
 /** VMs that a refused removal names; the group keeps the answer. */
 const COMING_NAMED = 32
@@ -156,10 +157,11 @@ export const PEERS = {
     level: SITE_REMOVALS,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, command) {
+    apply(state, command, { level }) {
       const failure = refusesSiteRemoval(state, command.site, command.force)
       if (failure !== undefined) return failed(failure)
       state.sites = without(state.sites, command.site)
+      if (level >= TRANSITIONS) cancelMovesFrom(state, command.site)
       // A host that brings the site back registers its generation again.
       if (state.generations !== undefined) delete state.generations[command.site]
       return ok(undefined)

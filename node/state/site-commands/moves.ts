@@ -26,6 +26,7 @@ import { missingDependency } from '../dependencies.ts'
 import { noteDeparture } from '../drained.ts'
 import { named, offered, staleOffer } from '../move-offers.ts'
 import { HOST, itself } from '../proposers.ts'
+import { isRemoved } from '../mesh.ts'
 import { begun, generationOf, isUncertain, isUnheard } from '../recovery.ts'
 import { reasonAt } from '../refusals.ts'
 import type { SiteVm } from '../site.ts'
@@ -114,13 +115,17 @@ export const MOVES = {
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
     // Any peer may ask about a move that is over; cancelling the current one is for its source. For a lost source another peer
-    // clears the mark of a move that no host of this site can take (node/api/moves/lost-source.ts).
+    // clears the mark of a move that no host of this site can take (node/api/moves/lost-source.ts), by force only if its
+    // destination was removed.
     by: {
       role: 'host',
-      allows: ({ vm, m, force }, { from, state }) => {
+      allows: ({ vm, m, force }, { from, mesh, state }) => {
         const here = state.vms[vm]
         if (here === undefined || here.host === from) return true
-        return force !== true && (here.move?.m !== m || state.hosts[here.move.host] === undefined)
+        if (here.move?.m !== m) return force !== true
+        return (
+          state.hosts[here.move.host] === undefined && (force !== true || isRemoved(mesh, here.move.host))
+        )
       },
     },
     uncommitted: 'dropped',

@@ -1,4 +1,4 @@
-/** The source of a move to another site is lost in the middle of it. */
+/** The source of a move is lost in the middle of it. */
 import { must } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { long } from '../../tier.ts'
@@ -57,4 +57,38 @@ long('a VM that the destination has taken stays there', (t) => {
   const { id, mesh } = interrupted(0, (each, vm) => each.handOver('aa-1', vm)?.state === 'taken')
   t.false(mesh.typed('aa-1', 'vm.failover', FORCED).ok)
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
+})
+
+/** Both hosts lose their power during the move, and are removed. The sites `cc` and `dd` keep the mesh's majority. */
+function withoutEnds(from: string, to: string) {
+  const mesh = new PointMesh(['aa', 'bb', 'cc', 'dd'].map((name) => ({ name, peers: name === 'aa' ? 3 : 1 })))
+  const id = mesh.running('db', from)
+  must(mesh.typed(from, 'vm.set', { name: 'db', changes: { protect: { replicas: ['aa-1'], rpo: '15s' } } }))
+  mesh.run(60_000)
+  mesh.slowDisks(to, 5_000)
+  mesh.phaseIs(from, mesh.move(from, 'db', to), 'preparing')
+  for (const name of [from, to]) mesh.host(name).cutPower()
+  mesh.run(30_000)
+  for (const name of [from, to]) must(mesh.typed('aa-1', 'peer.remove', { name, force: true }))
+  return { id, mesh }
+}
+
+for (const to of ['aa-2', 'bb-1'])
+  long(`a forced failover cancels a move to ${to} whose two ends were removed`, (t) => {
+    const { id, mesh } = withoutEnds('aa-3', to)
+    const last = mesh.host('aa-1')
+    last.kill()
+    last.recover('site/aa', () => last.start())
+    mesh.run(60_000)
+    t.true(isMarked(mesh, id))
+    mesh.done('aa-1', 'vm.failover', { ...FORCED, to: 'aa-1' })
+    t.deepEqual(mesh.whereRuns(id), ['aa-1'])
+  })
+
+long('the removal of a site cancels its moves, and frees what they have reserved', (t) => {
+  const { id, mesh } = withoutEnds('bb-1', 'aa-3')
+  must(mesh.typed('aa-1', 'site.remove', { name: 'bb', force: true }))
+  mesh.run(10_000)
+  t.is(mesh.handOver('aa-1', id)?.state, 'cancelled')
+  t.true(mesh.create('db').ok)
 })
