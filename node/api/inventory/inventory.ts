@@ -5,17 +5,18 @@
  */
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
 import { orAfter, until } from '../../base/tasks.ts'
-import type { Answer, Asked, Params } from '../../rpc/operations.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { derived } from '../../state/mesh-index.ts'
 import { isWitness, type SiteVm } from '../../state/site.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, type FoundPeer } from '../lookup.ts'
+import type { FoundPeer } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
+import { askSite } from '../sites/ask-site.ts'
 import { withAllVms } from '../vms/all-vms.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
@@ -34,7 +35,7 @@ export type Listed = {
 
 /** Names in one answer. */
 export const NAMED_MAX = 256
-const ASK_MS = 2_000
+export const ASK_MS = 2_000
 /** Leaves time for the answer to arrive within ASK_MS. */
 const ANSWER_MS = 1_000
 /** The peer asks its neighbours for their images first. */
@@ -74,7 +75,12 @@ export function findListed(context: Context, peer: FoundPeer, done: (listed: Lis
       site: isCurrent ? 'confirmed' : otherwise,
     })
   }
-  if (peer.siteId !== config.identity.site) return askSiteOf(context, peer, 'peer.lives', end)
+  const site = { id: peer.siteId, name: peer.site }
+  if (site.id !== config.identity.site)
+    return askSite(context, site, ['peer.lives', { name: peer.id }], end, {
+      about: peer.id,
+      timeoutMs: ASK_MS,
+    })
   caughtUp(context, 'site', (read) => end(ok({ ...byLog(context, peer.id), isCurrent: read.ok })))
 }
 
@@ -96,25 +102,6 @@ export const strandedAt = (context: Context, standby: PeerId): SiteVm[] =>
   heldBy(context.agreement.site.state, standby).copies.filter(
     ({ host, pair }) => pair?.copy !== undefined && isHostLost(context, host),
   )
-
-/** Asks the peers of a peer's site one after another, and the peer itself last, because it may be dead. */
-export function askSiteOf<M extends 'peer.votes' | 'peer.lives'>(
-  context: Context,
-  peer: FoundPeer,
-  method: M,
-  done: Done<Answer<M>>,
-): void {
-  const peers = connectedOf(context, peer.siteId).toSorted(
-    (a, b) => Number(a === peer.id) - Number(b === peer.id),
-  )
-  const ask = (index: number): void => {
-    const to = peers[index]
-    if (to === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: peer.site, afterMs: 0 }))
-    const next: Done<Answer<M>> = (outcome) => (outcome.ok ? done(outcome) : ask(index + 1))
-    context.rpc.call(to, method, { name: peer.id } as Asked<M>, next, { timeoutMs: ASK_MS })
-  }
-  ask(0)
-}
 
 function byLog(context: Context, host: PeerId): Answer<'peer.lives'> {
   const { arriving, lostVolumes, vms, volumes } = heldBy(context.agreement.site.state, host)

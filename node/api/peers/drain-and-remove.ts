@@ -18,18 +18,12 @@ import type { Context, Handlers } from '../context.ts'
 import { votesOf, withCurrent } from '../raft-handlers.ts'
 import { connectedOf, findPeer, findTarget, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { showPeer } from '../show.ts'
+import { askSite } from '../sites/ask-site.ts'
 import { startMoves } from '../jobs/plans.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 import { refusal } from '../../state/volumes.ts'
-import {
-  askSiteOf,
-  findListed,
-  findStored,
-  INVENTORY,
-  type Listed,
-  NAMED_MAX,
-} from '../inventory/inventory.ts'
+import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } from '../inventory/inventory.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000
@@ -144,7 +138,13 @@ function findGroups(
   const answer = (there: readonly string[] = []): void =>
     done([...new Set([...here, ...there])].filter((group) => group === 'mesh' || isShared))
   if (peer.siteId === context.config.identity.site || (which === 'sole' && !isShared)) return answer()
-  askSiteOf(context, peer, 'peer.votes', (outcome) => answer(outcome.ok ? outcome.value[which] : []))
+  askSite(
+    context,
+    { id: peer.siteId, name: peer.site },
+    ['peer.votes', { name: peer.id }],
+    (outcome) => answer(outcome.ok ? outcome.value[which] : []),
+    { about: peer.id, timeoutMs: ASK_MS },
+  )
 }
 
 /** NOT_FOUND if the peer was removed while others took over its votes. */

@@ -17,6 +17,8 @@ type Terms = {
   readonly timeoutMs?: number
   /** Of a change: the command that shows whether it was made. No second peer is asked after a silent one, which may have made it. */
   readonly check?: string
+  /** Of a question about a peer of the site: all its peers are asked until one answers, and that one last, because it may be dead. */
+  readonly about?: PeerId
 }
 type SiteCall = Call<{ readonly site?: string | undefined }>
 
@@ -90,8 +92,10 @@ export function atNamedLeader(context: Context, call: SiteCall, terms: Terms, he
 
 export function passToSite(context: Context, site: Site, call: Call, terms: Terms): void {
   const leader = context.observation.digest(site.id)?.digest.author
-  const peers = connectedOf(context, site.id).toSorted((a, b) => Number(b === leader) - Number(a === leader))
-  askInTurn(context, peers.slice(0, PEERS_ASKED), `site ${site.name}`, call, terms)
+  const rank = (peer: PeerId): number => (peer === terms.about ? -1 : Number(peer === leader))
+  const peers = connectedOf(context, site.id).toSorted((a, b) => rank(b) - rank(a))
+  const asked = terms.about === undefined ? peers.slice(0, PEERS_ASKED) : peers
+  askInTurn(context, asked, `site ${site.name}`, call, terms)
 }
 
 /** `who`: what a failure calls the peers. */
@@ -113,7 +117,7 @@ function askInTurn(
     const { failure } = outcome
     const isOlder = failure.code === 'UNSUPPORTED' && failure.what.startsWith(method)
     const isSilent = failure.code === 'TIMEOUT' || failure.code === 'PEER_UNREACHABLE'
-    if (others.length > 0 && (isOlder || (isSilent && check === undefined)))
+    if (others.length > 0 && (terms.about !== undefined || isOlder || (isSilent && check === undefined)))
       askInTurn(context, others, who, call, terms)
     else if (isOlder)
       done(failed({ code: 'UNSUPPORTED', what: `this command at ${who}, which runs an older godwit,` }))

@@ -11,7 +11,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { all, Tasks } from '../../base/tasks.ts'
+import { all, orAfter } from '../../base/tasks.ts'
 import { answering, type FoundVm } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
@@ -183,7 +183,8 @@ function askSites(
   done: (replies: Reply[]) => void,
 ): void {
   const ask = (site: Site, replied: (reply: Reply) => void): void => {
-    const tell = within<Reply['answer']>(context, waitMs, undefined, (answer) => replied({ site, answer }))
+    const reply = (answer?: Reply['answer']): void => replied({ site, answer })
+    const tell = orAfter(context.ports.clock, waitMs, reply, reply)
     const answered: Done<Answer<'vm.find'>> = (outcome) => {
       if (outcome.ok) return tell(outcome.value)
       if (outcome.failure.code !== 'UNSUPPORTED') return tell(undefined)
@@ -230,19 +231,8 @@ const locatedAt = <T>(site: Site, vm: T) => ({ ...vm, site: site.name, siteId: s
 const namesOf = (sites: readonly Site[]): string[] => sites.slice(0, SILENT_MAX).map(({ name }) => name)
 
 function readLog(context: Context, group: 'mesh' | 'site', done: (isCurrent: boolean) => void): void {
-  const finish = within<boolean>(context, READ_MS, false, done)
+  const finish = orAfter(context.ports.clock, READ_MS, () => done(false), done)
   caughtUp(context, group, (read) => finish(read.ok))
-}
-
-/** Returns `done` for one call, and makes that call itself with `late` after `ms`. */
-function within<T>({ ports }: Context, ms: number, late: T, done: (value: T) => void): (value: T) => void {
-  const tasks = new Tasks(ports.clock)
-  const finish = tasks.guard((value: T) => {
-    tasks.stop()
-    done(value)
-  })
-  tasks.after(ms, () => finish(late))
-  return finish
 }
 
 export const VM_SEARCH = {
