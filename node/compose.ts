@@ -150,6 +150,7 @@ export class Node {
     const shared = { agreement, budgets, counts, jobs, rpc: network.rpc }
     const images: Images = new Images(config, ports, {
       ...shared,
+      bugs,
       traffic,
       guests: () => guests,
       reached: () => observation.liveness.reached(),

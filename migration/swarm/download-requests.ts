@@ -47,6 +47,7 @@ export class DownloadRequests {
   #exclusiveSources: Set<PeerId> | undefined
   #reportedMs = 0
   #reported = ''
+  #isReporting = false
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -54,6 +55,11 @@ export class DownloadRequests {
 
   get isEmpty(): boolean {
     return this.#requests.size === 0
+  }
+
+  /** Whether a callback of a request is running, or has thrown. */
+  get isReporting(): boolean {
+    return this.#isReporting
   }
 
   /** The only peers that may be asked; undefined: any peer. */
@@ -118,11 +124,17 @@ export class DownloadRequests {
     const text = JSON.stringify(current)
     if (text === this.#reported) return
     this.#reported = text
-    for (const { onProgress } of this.#requests) onProgress(current)
+    this.#report(({ onProgress }) => onProgress(current))
   }
 
   reportWait(site: string): void {
-    for (const { onWait } of this.#requests) onWait?.(site)
+    this.#report(({ onWait }) => onWait?.(site))
+  }
+
+  #report(tell: (request: DownloadRequest) => void): void {
+    this.#isReporting = true
+    for (const request of this.#requests) tell(request)
+    this.#isReporting = false
   }
 
   /** Ends all requests with one outcome. */

@@ -12,6 +12,7 @@
  * Long: the phases share what is known of the download.
  */
 import { giveBack } from '../../protocols/buffers.ts'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import { INDEXES_MAX, PICK_MS, SOURCES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -99,8 +100,8 @@ export class Download {
     this.#hold = ports.chunks.hold()
     const isBarred = (peer: PeerId): boolean => callbacks.isBanned(peer) || this.#spentOn(peer) !== undefined
     this.#channels = new SourceChannels(ports, isBarred, {
-      opened: (channel) => this.#greet(channel),
-      received: (channel, event) => this.#receive(channel, event),
+      opened: this.#guard((channel) => this.#greet(channel)),
+      received: this.#guard((channel, event) => this.#receive(channel, event)),
     })
     this.#reports = new DownloadReports(ports.clock, this.#channels)
     this.#manifestSearch = new ManifestSearch(image, this.#channels, ports.manifests, {
@@ -181,7 +182,7 @@ export class Download {
   #scheduleTick(): void {
     this.#ports.clock.after(PICK_MS, () => {
       if (this.#phase === 'ended') return
-      this.#tick(this.#ports.clock.nowMs())
+      this.#guard(() => this.#tick(this.#ports.clock.nowMs()))()
       this.#scheduleTick()
     })
   }
@@ -275,10 +276,10 @@ export class Download {
       { manifest, complete: this.#completeLike(manifest) },
       this.#ports,
       { isStopped, reserved },
-      (outcome) => {
+      this.#guard((outcome) => {
         if (outcome.ok) this.#fetch(manifest, outcome.value)
         else this.#finish(outcome)
-      },
+      }),
     )
   }
 
@@ -508,8 +509,8 @@ export class Download {
     }
     const chunkBytes = chunkLength(manifest, index)
     // An assembled chunk was hashed and packed by this process, so the store need not verify it again.
-    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes }], written)
-    else this.#ports.chunks.write(id, frame, chunkBytes, written)
+    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes }], this.#guard(written))
+    else this.#ports.chunks.write(id, frame, chunkBytes, this.#guard(written))
   }
 
   // The end --------------------------------------------------------------------------------------------------------
@@ -542,6 +543,22 @@ export class Download {
   #report(manifest: Manifest, fetched: typeof NOTHING_FETCHED): Report {
     const wireBytes = this.#channels.wireBytes()
     return { logicalBytes: manifest.bytes, ...fetched, wireBytes, links: this.#channels.byPeer() }
+  }
+
+  /** A bug in the callback fails this download. That is safe, because its state is dropped, and only verified chunks are stored. */
+  #guard<A extends unknown[]>(callback: (...args: A) => void): (...args: A) => void {
+    return (...args) => {
+      try {
+        callback(...args)
+      } catch (error) {
+        const { reportBug } = this.#ports
+        // A GodwitError blames the sender of a frame. Half a step of the cleanup, or of a move that waits, cannot be dropped here.
+        const passes = error instanceof GodwitError || this.#phase === 'ended' || this.#requests.isReporting
+        if (passes || reportBug === undefined) throw error
+        reportBug(error)
+        this.#finish(failed(failureOf(error)))
+      }
+    }
   }
 
   #finish(outcome: Outcome<{ manifest: Manifest; report: Report }>): void {

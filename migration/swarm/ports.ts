@@ -21,6 +21,8 @@ export type SwarmPorts = {
   readonly reserveRoom?: (image: ImageId, contentBytes: number, done: Done<{ release(): void }>) => void
   /** Bases of this host's disks: their chunks are served, and not fetched. */
   readonly bases?: Bases
+  /** Gets a bug that has ended one download. Without it the exception passes. */
+  readonly reportBug?: (error: unknown) => void
   /** Called when an image is complete. */
   readonly imageStored?: (image: ImageId) => void
   /** A super-seeding source shows each chunk to one peer of a site, and those exchange it. */

@@ -17,6 +17,7 @@ import type { Moves } from '../moving/moves.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Counters } from '../observation/counters.ts'
+import type { Bugs } from '../events/bugs.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById } from '../state/mesh-index.ts'
@@ -26,6 +27,7 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly jobs: Jobs
+  readonly bugs: Pick<Bugs, 'report'>
   readonly counts: Counters
   readonly budgets: Budgets
   readonly traffic: Pick<SiteTraffic, 'addOutside'>
@@ -96,6 +98,7 @@ export class Images {
         ...(this.blocks && { blocks: this.blocks }),
         imageStored: (image) => listing?.imageStored(image),
         reserveRoom: (image, contentBytes, done) => this.retention.reserveFor(image, contentBytes, done),
+        reportBug: (error) => deps.bugs.report('a download', error),
         siteOf,
         isMetered,
         spentOn: budgets.spentOn,

@@ -112,6 +112,19 @@ test('a bug at either end of a move that has not touched its guest ends only the
   }
 })
 
+test('a bug in a download fails its job, and the next download succeeds', (t) => {
+  const { ask, cluster, pass } = formed()
+  const kiosk = cluster.host('kiosk-1')
+  const { jobs, ports } = (kiosk.node as Node).context
+  kiosk.failsOnBug = false
+  plant(ports.chunks, 'write')
+  for (const end of [{ state: 'failed', code: 'INTERNAL' }, { state: 'done' }]) {
+    const { job } = must(ask('image.pull', { name: 'base' }, 'kiosk-1')) as { job: string }
+    pass(10_000)
+    t.like(jobs.get(job), end)
+  }
+})
+
 test('a bug in serving a channel closes it', (t) => {
   const world = new World(1)
   const [near, far] = localChannels('peer', world.clock(0))
