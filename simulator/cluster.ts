@@ -58,7 +58,7 @@ const AGAIN_MS = 500
 export class Cluster {
   readonly world: World
   readonly network: SimNetwork
-  readonly hosts: readonly SimHost[]
+  hosts: readonly SimHost[] = []
   /** Voters of the mesh's group and of the first site's. */
   readonly founders: readonly SimHost[]
   /** Files that every host has, by path. */
@@ -77,11 +77,10 @@ export class Cluster {
     this.images = new Map(images)
     this.network = new SimNetwork(world, network)
     this.#random = world.random('cluster')
-    const hosts: SimHost[] = []
     for (const site of sites) {
       for (let n = 1; n <= site.peers; n++) {
         const terms = {
-          id: peerIdOf(hosts.length),
+          id: peerIdOf(this.hosts.length),
           name: `${site.name}-${n}`,
           site: site.name,
           cpus: site.cpus ?? cpus,
@@ -92,11 +91,16 @@ export class Cluster {
           ...(site.metered === true && { metered: true }),
           ...keysOf?.(`${site.name}-${n}`),
         }
-        hosts.push(new SimHost(world, this.network, terms, this.images, this.places))
+        this.add(terms)
       }
     }
-    this.hosts = hosts
-    this.founders = hosts.slice(0, Math.min(founders, sites[0]?.peers ?? 0))
+    this.founders = this.hosts.slice(0, Math.min(founders, sites[0]?.peers ?? 0))
+  }
+
+  add(terms: HostTerms): SimHost {
+    const host = new SimHost(this.world, this.network, terms, this.images, this.places)
+    this.hosts = [...this.hosts, host]
+    return host
   }
 
   host(name: string): SimHost {

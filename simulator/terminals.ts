@@ -12,7 +12,7 @@ import type { Node } from '../node/compose.ts'
 import { checkParams } from '../node/control/answer.ts'
 import type { Answered, ControlClient } from '../node/control/client.ts'
 import { CONTROL_MAJOR } from '../node/control/protocol.ts'
-import { isMethod } from '../node/rpc/operations.ts'
+import { isMethod, OPERATIONS } from '../node/rpc/operations.ts'
 import type { Failure } from '../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../protocols/outcome.ts'
 import { spelled } from '../protocols/phrases.ts'
@@ -41,6 +41,7 @@ export class Terminals {
   readonly #dice: Random
   readonly #running = new Set<Running>()
   readonly #ended: (() => void)[] = []
+  readonly #awaitingChange = new Set<() => void>()
   /** Requests without an answer, each with what tells it that its peer has ended. */
   readonly #open = new Set<{ host: SimHost; node: Node; lose(): void }>()
 
@@ -101,6 +102,17 @@ export class Terminals {
     return this.wait((done) => void this.#world.after(ms, done))
   }
 
+  /** Waits until some command asks a peer for a change, and at most that long. */
+  nextChange(withinMs: number): Promise<void> {
+    return this.wait((done) => {
+      const end = (): void => {
+        if (this.#awaitingChange.delete(end)) done()
+      }
+      this.#awaitingChange.add(end)
+      this.#world.after(withinMs, end)
+    })
+  }
+
   /** Waits for a callback of the world. */
   wait<T = void>(begin: (done: (value: T) => void) => void): Promise<T> {
     return this.#wait({ waits: 0 }, begin)
@@ -140,6 +152,7 @@ export class Terminals {
     if (!isMethod(method)) return done(failed({ code: 'UNSUPPORTED', what: method }))
     const checked = checkParams(method, params)
     if (!checked.ok) return done(checked)
+    if (OPERATIONS[method].changes) for (const end of this.#awaitingChange) end()
     const asOf = new Date(this.#world.clock().wallMs()).toISOString()
     node.ask(method, checked.value, (outcome) =>
       done(

@@ -129,6 +129,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'simulator/chain/chain.ts': 'awaits real command lines',
   'simulator/chain/ending.ts': 'awaits real command lines',
   'simulator/chain/kind.ts': 'awaits real command lines',
+  'simulator/chain/plots.ts': 'awaits real command lines',
   'simulator/chain/run.ts': 'awaits real command lines',
   'simulator/chain/shrink.ts': 'awaits real command lines',
   'simulator/chain/week.ts': 'awaits real command lines',

@@ -90,22 +90,24 @@ export class Chain {
     return ran
   }
 
-  /** Does nothing to a host that is off, or has a fault already. */
-  strike(host: SimHost, name: string, forMs: number): void {
+  /** Does nothing to a host that is off, or has a fault already. @returns What ends the fault early. */
+  strike(host: SimHost, name: string, forMs: number): () => void {
     const { shops } = this
     const fault = FAULTS[name]
     if (fault === undefined)
       throw new Error(`there is no fault ${name}: use ${Object.keys(FAULTS).join(', ')}`)
     const struck = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
     if (!shops.up().includes(host) || [...this.#faults.values()].flat().some((each) => struck.includes(each)))
-      return
+      return () => {}
     this.#look()
-    this.#note({ atMs: Math.round(shops.world.nowMs), host: host.terms.name, fault: name, forMs })
+    const step = { atMs: Math.round(shops.world.nowMs), host: host.terms.name, fault: name, forMs }
+    this.#note(step)
     if (name === 'death') this.#writeOff(host)
     const undo = fault.strike(host, shops)
     if (fault.silences !== undefined) for (const each of struck) shops.away.set(each, shops.world.nowMs)
     const end = (): void => {
       if (!this.#faults.delete(end)) return
+      step.forMs = Math.round(shops.world.nowMs) - step.atMs
       this.#healedMs.set(host.terms.site, shops.world.nowMs)
       undo?.()
       for (const each of struck) {
@@ -115,6 +117,7 @@ export class Chain {
     }
     this.#faults.set(end, struck)
     shops.world.after(forMs, end)
+    return end
   }
 
   endFaults(): void {

@@ -9,7 +9,7 @@ import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
 import { piped } from './script.ts'
 import { FLEET, OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
-import { drawSpec, fleetFile } from './traits.ts'
+import { drawSpec, fleetFile, type Till } from './traits.ts'
 
 export type Desk = {
   readonly shops: Shops
@@ -19,7 +19,7 @@ export type Desk = {
   /** The VM that the operator is busy with, and how the command names it. It may have been deleted. */
   readonly vm: Vm
   readonly name: string
-  readonly till: Record<string, unknown>
+  readonly till: Till
   /** A name that was never used. */
   readonly fresh: (prefix: string) => string
 }

@@ -36,7 +36,7 @@ export async function ending(chain: Chain): Promise<void> {
   await checkNamed(chain)
   for (const host of shops.dead) await bury(chain, host)
   if (await followAdvice(chain)) await pullPlug(chain)
-  if (chain.findings.length === 0) await readEverything(chain)
+  await readEverything(chain)
   chain.end()
 }
 
@@ -45,11 +45,11 @@ const officeOf = ({ shops }: Chain): SimHost => shops.cluster.host(`${OFFICE}-1`
 /** Each ailment passes, or `status` names it at the office and at its own site. */
 async function checkNamed(chain: Chain): Promise<void> {
   const { shops } = chain
-  let unnamed = ailmentsOf(shops).flatMap((ailment) =>
+  let unnamed = ailmentsOf(chain).flatMap((ailment) =>
     [officeOf(chain), ...shops.up(ailment.vm.site).slice(-1)].map((at) => ({ ...ailment, at })),
   )
   await until(chain, UNNAMED_MS, async () => {
-    const lasting = new Set(ailmentsOf(shops).map(({ vm, what }) => vm.id + what))
+    const lasting = new Set(ailmentsOf(chain).map(({ vm, what }) => vm.id + what))
     unnamed = unnamed.filter(({ vm, what }) => lasting.has(vm.id + what))
     for (const host of new Set(unnamed.map(({ at }) => at))) {
       const problems = await problemsAt(chain, host)
@@ -80,6 +80,7 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
     recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
   await terminals.sleep(CALM_MS)
   await endDrains(chain)
+  if (shops.world.random('spare').chance(survivor === undefined ? 0.5 : 0.3)) return replace(chain, host)
   if (survivor === undefined) await type(chain, office, `site recover ${site} --to ${OFFICE} --force --yes`)
   else {
     for (const { address } of stranded()) await type(chain, survivor, `vm failover ${address} --force --yes`)
@@ -92,20 +93,34 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   shops.close(site)
 }
 
+/** A new box joins and the dead one is removed. What becomes of its VMs is left to the advice of `status`. */
+async function replace(chain: Chain, dead: SimHost): Promise<void> {
+  const { shops, terminals } = chain
+  const office = officeOf(chain)
+  const box = shops.unbox(dead)
+  shops.world.record(`${box.terms.name} joins`)
+  await terminals.wait((done) => shops.cluster.join(box, office, done))
+  await terminals.sleep(POLL_MS)
+  await type(chain, office, `peer label ${box.terms.name} floor=shop`)
+  await type(chain, office, `peer remove ${dead.terms.name} --force --yes`)
+  await terminals.sleep(CALM_MS)
+  await checkNamed(chain)
+}
+
 /** @returns Whether all VMs are well. */
 async function followAdvice(chain: Chain): Promise<boolean> {
   const { shops } = chain
   const office = officeOf(chain)
   const endMs = shops.world.nowMs + ADVICE_MS.all
-  while (ailmentsOf(shops).length > 0 && shops.world.nowMs < endMs) {
-    const ailing = ailmentsOf(shops)
+  while (ailmentsOf(chain).length > 0 && shops.world.nowMs < endMs) {
+    const ailing = ailmentsOf(chain)
     const problems = (await problemsAt(chain, office)).filter((problem) =>
       ailing.some(({ vm }) => names(problem, vm)),
     )
     await Promise.all(problems.map((problem) => takeAdvice(chain, problem)))
-    await until(chain, ADVICE_MS.each, () => ailmentsOf(shops).length < ailing.length)
+    await until(chain, ADVICE_MS.each, () => ailmentsOf(chain).length < ailing.length)
   }
-  const [left, problems] = [ailmentsOf(shops), await problemsAt(chain, office)]
+  const [left, problems] = [ailmentsOf(chain), await problemsAt(chain, office)]
   for (const ailment of left) {
     const said = problems
       .filter((problem) => names(problem, ailment.vm))
@@ -165,10 +180,15 @@ async function pullPlug(chain: Chain): Promise<void> {
 async function readEverything(chain: Chain): Promise<void> {
   const { data, shops } = chain
   const sinceMs = shops.world.nowMs
+  // A VM that is reported already may not start at all.
+  const unseen = () =>
+    data
+      .unseenSince(sinceMs)
+      .filter(({ vm }) => chain.findings.every(({ subject }) => subject !== shops.vms().get(vm)?.address))
   await endDrains(chain)
   await chain.terminals.sleep(POLL_MS)
   await until(chain, READ_MS, async () => {
-    const lines = data.unseenSince(sinceMs).flatMap(({ site, vm, volume }) => {
+    const lines = unseen().flatMap(({ site, vm, volume }) => {
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
       const holder =
         volume === undefined
@@ -189,10 +209,10 @@ async function readEverything(chain: Chain): Promise<void> {
         : `vm create --site ${site} ${piped({ name: `read-${volume}`, disks, project: free.project || undefined })}`
     })
     await Promise.all([...new Set(lines)].map((line) => type(chain, officeOf(chain), line)))
-    if (data.unseenSince(sinceMs).length > 0) await followAdvice(chain)
-    return data.unseenSince(sinceMs).length === 0
+    if (unseen().length > 0 && chain.findings.length === 0) await followAdvice(chain)
+    return unseen().length === 0
   })
-  for (const disk of data.unseenSince(sinceMs))
+  for (const disk of unseen())
     chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
 }
 

@@ -53,8 +53,7 @@ const restore = (about: string[], { flag }: Args): Meaning =>
 const rollout = (): Meaning => ({ about: tillsAt(undefined), touches: /^(disks|cloudInit)/, isLasting: true })
 const takenByFleet = ({ flag }: Args): Meaning => ({
   about: tillsAt(flag('site')),
-  touches: ALL,
-  isLasting: true,
+  touches: /^(?!exists|name|host)/,
   destroys: /^disk [2-9]/,
 })
 const balanced = ({ flag }: Args): Meaning => ({

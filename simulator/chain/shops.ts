@@ -20,6 +20,7 @@ const FILES = [
   'base',
   'disc',
   'extra',
+  'rare',
   'system-1',
   'system-2',
   'system-3',
@@ -91,24 +92,34 @@ export class Shops {
     this.world = world
     this.sites = sites.map(({ name }) => name)
     this.cluster = new Cluster(world, { sites, cpus: 64, memoryMiB: 65_536, images, keysOf: realKeys })
-    for (const host of this.cluster.hosts) {
-      // Not every host of a site can start every VM.
-      const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
-      const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
-      host.abilities = {
-        arch: 'x86_64',
-        machines: [1, 2, 3],
-        uefi: true,
-        v2: true,
-        cpuLevels: [...CPU_LEVELS.keys()],
-        hardware,
-        bridges,
-        vlans: bridges,
-      }
-      host.failsOnBug = false
-      host.devices['printer'] = 'usb:04b8:0202'
-      if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }
+    for (const host of this.cluster.hosts) this.#equip(host)
+  }
+
+  /** A new box for the site of that host. It has yet to join. */
+  unbox({ terms }: SimHost): SimHost {
+    const name = `${terms.site}-${this.cluster.hostsOf(terms.site).length + 1}`
+    const host = this.cluster.add({ ...terms, name, ...realKeys(name) })
+    this.#equip(host)
+    return host
+  }
+
+  #equip(host: SimHost): void {
+    // Not every host of a site can start every VM.
+    const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
+    const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
+    host.abilities = {
+      arch: 'x86_64',
+      machines: [1, 2, 3],
+      uefi: true,
+      v2: true,
+      cpuLevels: [...CPU_LEVELS.keys()],
+      hardware,
+      bridges,
+      vlans: bridges,
     }
+    host.failsOnBug = false
+    host.devices['printer'] = 'usb:04b8:0202'
+    if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }
   }
 
   /** Hosts at which an operator can type. */

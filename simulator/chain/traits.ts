@@ -130,8 +130,10 @@ export function drawSpec(terms: Terms): Keys {
     .reduce(joined, least)
 }
 
-/** What every revision of the fleet has. */
-export function drawTill(dice: Random): Keys {
+/** What every revision of the fleet has: keys of its VM, and the site of its first wave. */
+export type Till = { readonly keys: Keys; readonly pilot: string }
+
+export function drawTill(dice: Random): Till {
   const traits: Keys[] = [
     { nics: [{ kind: 'network', network: 'shop' }] },
     { disks: [{ volume: 'sales', image: 'base', sizeMiB: 1 }] },
@@ -141,16 +143,19 @@ export function drawTill(dice: Random): Keys {
     { cloudInit: { userData: '#cloud-config\npassword: ${secret.pay}\n' } },
   ]
   const share = dice.pick([0.5, 1])
-  return traits.filter(() => dice.chance(share)).reduce(joined, {})
+  return {
+    keys: traits.filter(() => dice.chance(share)).reduce(joined, {}),
+    pilot: dice.pick(['harbour', 'hill', 'cove']),
+  }
 }
 
 /** A simulated guest counts on its first disk, so that has the data, and the second has the system. */
-export const fleetFile = (till: Keys, image: string, sites: readonly string[]): Keys => ({
+export const fleetFile = ({ keys, pilot }: Till, image: string, sites: readonly string[]): Keys => ({
   fleet: FLEET,
   sites,
-  ...('cloudInit' in till && { secrets: { pay: { env: 'PAY' } } }),
-  vm: joined({ disks: [{ image: 'base' }, { image, replace: true }], nics: [{ kind: 'user' }] }, till),
-  update: { waves: [1, '100%'], checks: ['selftest'], deadline: '40s', bake: '3s' },
+  ...('cloudInit' in keys && { secrets: { pay: { env: 'PAY' } } }),
+  vm: joined({ disks: [{ image: 'base' }, { image, replace: true }], nics: [{ kind: 'user' }] }, keys),
+  update: { waves: [`name = ${pilot}`, '100%'], checks: ['selftest'], deadline: '40s', bake: '3s' },
 })
 
 function joined(one: Keys, other: Keys): Keys {

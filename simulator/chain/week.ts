@@ -19,8 +19,9 @@ import {
 } from './commands.ts'
 import { FAULTS } from './faults.ts'
 import { isDrill } from './checkers/changes.ts'
+import { playPlot, type Stage } from './plots.ts'
 import { FLEET, OFFICE, type Vm } from './shops.ts'
-import { drawTill } from './traits.ts'
+import { drawTill, type Till } from './traits.ts'
 
 /** A week lasts this many virtual ms, and until this many commands are typed. */
 const LEAST = { ms: 80_000, commands: 110 }
@@ -38,11 +39,13 @@ const FIRES_EVERY = 10
 export class Week {
   readonly #chain: Chain
   readonly #dice: Random
-  readonly #till: Record<string, unknown>
+  readonly #till: Till
   /** Each seed leaves some rows out, so that the others meet more often. */
   readonly #omitted: ReadonlySet<Row>
   /** The VM of each operator. */
   readonly #busyWith: Vm[] = []
+  /** The VMs of plots that other operators leave alone, so that what a plot has done lasts until the ending. */
+  readonly #reserved = new Set<string>()
   #names = 0
   #typed = 0
   #endMs = Infinity
@@ -61,7 +64,15 @@ export class Week {
     await this.#openShops()
     this.#endMs = shops.world.nowMs + LEAST.ms
     const operators = shops.sites.slice(1).map((_, number) => this.#operate(number))
-    await Promise.all([...operators, this.#administer(), this.#runErrands(), this.#rescue(), this.#strike()])
+    const plots = ['harbour', 'hill'].map((site) => this.#plot(site))
+    await Promise.all([
+      ...plots,
+      ...operators,
+      this.#administer(),
+      this.#runErrands(),
+      this.#rescue(),
+      this.#strike(),
+    ])
   }
 
   get #supply(): Pick<Desk, 'dice' | 'fresh' | 'shops' | 'till'> {
@@ -99,6 +110,49 @@ export class Week {
         await this.#type(office, `vm protect ${site}/${FLEET} --rpo 0 --failover automatic --detach`)
   }
 
+  async #plot(site: string): Promise<void> {
+    const dice = this.#dice
+    const { shops } = this.#chain
+    const isOnTill = site === this.#till.pilot && dice.chance(0.5)
+    const name = isOnTill ? FLEET : 'books'
+    if (dice.chance(0.8)) this.#reserved.add(`${site}/${name}`)
+    if (!isOnTill)
+      await this.#type(
+        this.#someTerminal(undefined),
+        `vm create ${name} --site ${site} --image base --volume ${this.#supply.fresh('v')} ${dice.pick(['', '--tpm'])}`,
+      )
+    const vm = shops.vmAt(`${site}/${name}`)
+    if (vm !== undefined) await playPlot(this.#stageOf(vm))
+  }
+
+  #stageOf(first: Vm): Stage {
+    const { shops, terminals } = this.#chain
+    const vm = (): Vm => shops.vms().get(first.id) ?? first
+    const near = (): SimHost =>
+      shops.up(first.site).find((host) => !shops.away.has(host)) ?? shops.cluster.host(`${OFFICE}-1`)
+    return {
+      ...this.#supply,
+      vm,
+      name: first.address,
+      revision: (image) => revision(this.#supply, [image]),
+      type: (line, at = near()) => this.#type(at, line),
+      race: async (one, other) => {
+        await Promise.all([this.#type(near(), one), this.#midway(20).then(() => this.#type(near(), other))])
+      },
+      strike: (host, fault, forMs) =>
+        this.#chain.strike(host, this.#isSpared(host, fault) ? 'power-cut' : fault, forMs),
+      async wait(ms, isOver = () => false) {
+        for (let leftMs = ms; leftMs > 0 && !isOver(); leftMs -= 200) await terminals.sleep(200)
+      },
+    }
+  }
+
+  /** Waits until a command has asked for its change, and then up to that long. */
+  async #midway(ms: number): Promise<void> {
+    await this.#chain.terminals.nextChange(1_000)
+    await this.#chain.terminals.sleep(this.#dice.below(ms))
+  }
+
   async #operate(number: number): Promise<void> {
     const dice = this.#dice
     const { shops, terminals } = this.#chain
@@ -119,7 +173,7 @@ export class Week {
           ]
         const typed = [this.#typeOne(rows, vm)]
         if (isTwice) {
-          await terminals.sleep(dice.below(dice.pick([10, 100, 1_000])))
+          if (dice.chance(0.6)) await this.#midway(dice.pick([10, 100, 1_000]))
           typed.push(this.#typeOne(rows, vm))
         }
         await Promise.all(typed)
@@ -162,7 +216,8 @@ export class Week {
     while (!this.#isOver) {
       await terminals.sleep(1_000 + this.#dice.below(6_000))
       const lost = [...shops.vms().values()].filter(
-        ({ host }) => shops.world.nowMs - (shops.away.get(host) ?? Infinity) > LOST_MS,
+        ({ address, host }) =>
+          !this.#reserved.has(address) && shops.world.nowMs - (shops.away.get(host) ?? Infinity) > LOST_MS,
       )
       if (lost.length > 0) await this.#typeOne(ON_A_LOST_VM, this.#dice.pick(lost))
     }
@@ -191,14 +246,17 @@ export class Week {
 
   /** @returns How long the fault lasts. */
   #strikeLater(afterMs: number, host: SimHost, fault: string): number {
-    const { dead, world } = this.#chain.shops
+    const { world } = this.#chain.shops
     const forMs = this.#dice.pick(FAULTS_LAST_MS)
     world.after(afterMs, () => {
-      // The chain keeps its office, and loses one host at most.
-      const isSpared = fault === 'death' && (host.terms.site === OFFICE || dead.size > 0)
-      if (!isSpared && !this.#isOver) this.#chain.strike(host, fault, forMs)
+      if (!this.#isSpared(host, fault) && !this.#isOver) this.#chain.strike(host, fault, forMs)
     })
     return forMs
+  }
+
+  /** The chain keeps its office, and loses one host at most. */
+  #isSpared({ terms }: SimHost, fault: string): boolean {
+    return fault === 'death' && (terms.site === OFFICE || this.#chain.shops.dead.size > 0)
   }
 
   async #typeOne(rows: readonly Row[], vm: Vm): Promise<void> {
@@ -209,7 +267,9 @@ export class Week {
     const kept = rows.filter((row) => !this.#omitted.has(row))
     for (let draws = 0; draws < DRAWS_MAX && kept.length > 0; draws++) {
       const line = weighted(dice, kept)(desk)
-      if (typeof line === 'string') return this.#type(at, line)
+      if (typeof line !== 'string') continue
+      const isReserved = line.includes('fleet') && this.#reserved.has(`${this.#till.pilot}/${FLEET}`)
+      if (!isReserved) return this.#type(at, line)
     }
   }
 
@@ -223,7 +283,9 @@ export class Week {
     const { shops } = this.#chain
     const isExposed = ({ host, id, record }: Vm): boolean =>
       host.disks.isBroken(id) || record.pair?.state === 'behind'
-    const vms = [...shops.vms().values()].filter(({ spec }) => !isDrill(spec))
+    const vms = [...shops.vms().values()].filter(
+      ({ address, spec }) => !isDrill(spec) && !this.#reserved.has(address),
+    )
     return vms.length === 0
       ? undefined
       : weighted(

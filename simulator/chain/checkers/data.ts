@@ -53,6 +53,10 @@ export class Data {
   readonly #tills = new Set<string>()
   readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
+  /** By VM, the time of the oldest recovery point that it has ever had. */
+  readonly #firstSavedMs = new Map<string, number>()
+  /** By VM, when its TPM got its keys. */
+  readonly #keyedMs = new Map<string, number>()
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
     this.#shops = shops
@@ -80,12 +84,19 @@ export class Data {
       if (order > 0) this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, sinceMs: nowMs }])
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
-      const { variables } = guest.host.disks.shelf
-      if (guest.spec.tpm === true && !variables.has(guest.vm)) variables.set(guest.vm, TPM_STATE)
+      if (guest.spec.tpm === true) this.#useTpm(guest)
       for (const disk of slotted(guest.spec))
         if (disk.media !== 'cdrom' && !(isContainer(guest.spec) && disk.slot === IMAGE_SLOT))
           this.#use(guest, disk)
     }
+  }
+
+  saved({ atMs, vm }: { readonly atMs: number; readonly vm: string }): void {
+    const { world } = this.#shops
+    const ageMs = world.clock().wallMs() - atMs
+    // After a jump of its host's clock the point may be of any time.
+    const madeMs = ageMs < -WRITE_MS ? 0 : world.nowMs - ageMs
+    this.#firstSavedMs.set(vm, Math.min(madeMs, this.#firstSavedMs.get(vm) ?? Infinity))
   }
 
   /** The last acknowledged stamp on the VM's first disk. */
@@ -108,6 +119,21 @@ export class Data {
     return [...this.#disks].filter(
       (disk) => disk.seenMs < sinceMs && disk.last !== undefined && !this.#mayBeGone(disk),
     )
+  }
+
+  #useTpm({ host, spec, vm }: Guest): void {
+    const { variables } = host.disks.shelf
+    if (variables.has(vm)) return
+    const keyedMs = this.#keyedMs.get(vm)
+    if (keyedMs !== undefined && !(this.#mayGoBack(vm, keyedMs) && this.#wasSavedBefore(vm, keyedMs)))
+      this.#flag('blank disk', `${host.terms.site}/${spec.name}`, `its TPM has no keys on ${host.terms.name}`)
+    variables.set(vm, TPM_STATE)
+    this.#keyedMs.set(vm, this.#shops.world.nowMs)
+  }
+
+  /** Whether the VM may have a recovery point that lacks a write of that time. */
+  #wasSavedBefore(vm: string, atMs: number): boolean {
+    return (this.#firstSavedMs.get(vm) ?? 0) < atMs + WRITE_MS
   }
 
   #use(guest: Guest, { readOnly, slot, volume }: SlottedDisk): void {
@@ -167,15 +193,14 @@ export class Data {
     if (volume !== undefined && found !== undefined && volume.split('-')[0] !== other?.split('-')[0])
       return 'data of another'
     if (known === undefined || follows(found, known.last)) return undefined
-    if (known.isLost || this.#orders.mayDestroy(known.vm, nameOf(known))) return undefined
-    if (!this.#mayGoBack(vm, known.seenMs) && !this.#mayGoBack(known.vm, known.seenMs))
+    if (this.#orders.mayDestroy(known.vm, nameOf(known))) return undefined
+    if (!known.isLost && !this.#mayGoBack(vm, known.seenMs) && !this.#mayGoBack(known.vm, known.seenMs))
       return found === undefined ? 'blank disk' : 'lost write'
+    if (found !== undefined) return slot === 0 && !isRelated(found, known) ? 'data of another' : undefined
     // A point may be older than the first write. But a volume that the point lacks must not be made anew.
-    if (found === undefined)
-      return volume !== undefined && host.disks.shelf.vms.get(vm)?.[slot]?.standsFor !== undefined
-        ? 'blank disk'
-        : undefined
-    return slot === 0 && !isRelated(found, known) ? 'data of another' : undefined
+    const isMadeAnew = volume !== undefined && host.disks.shelf.vms.get(vm)?.[slot]?.standsFor !== undefined
+    const firstMs = this.#stamps.find(({ disk }) => disk === known)?.atMs ?? 0
+    return isMadeAnew || !this.#wasSavedBefore(vm, firstMs) ? 'blank disk' : undefined
   }
 
   #mayGoBack(vm: string, sinceMs: number): boolean {

@@ -1,13 +1,14 @@
 /** What is wrong with each VM in truth: it does not run as wanted, or is not protected as asked. */
 import { parseSpan } from '../../../node/vm/protection.ts'
+import type { Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
 import { isDrill } from './changes.ts'
 
 export type Ailment = { readonly vm: Vm; readonly what: string }
 
-export function ailmentsOf(shops: Shops): Ailment[] {
+export function ailmentsOf({ orders, shops }: { readonly orders: Orders; readonly shops: Shops }): Ailment[] {
   return [...shops.vms().values()].flatMap((vm) => {
-    const what = whyNotAsWanted(shops, vm) ?? whyUnprotected(shops, vm)
+    const what = whyNotAsWanted(shops, vm) ?? whyBroken(orders, vm) ?? whyUnprotected(shops, vm)
     return what === undefined ? [] : { vm, what }
   })
 }
@@ -35,6 +36,14 @@ function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   if (guest === undefined) return 'does not run'
   if (guest.isPaused) return 'is paused'
   return undefined
+}
+
+/** A fleet takes its VM back from a broken revision, unless an operator has restored that. */
+function whyBroken(orders: Orders, { host, id, isOfFleet, record }: Vm): string | undefined {
+  if (!isOfFleet || record.wanted === 'stopped' || !host.disks.isBroken(id)) return undefined
+  return orders.about(id).some(({ command }) => command.endsWith('restore'))
+    ? undefined
+    : 'runs a broken system'
 }
 
 function whyUnprotected(shops: Shops, vm: Vm): string | undefined {

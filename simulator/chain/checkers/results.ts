@@ -46,6 +46,7 @@ export class Results {
     for (const vm of this.#shops.vms().values())
       for (const { keepMs = Infinity, point, role } of vm.host.node?.context.points.holdings.of(vm.id) ??
         []) {
+        this.#data.saved(point)
         const isNamed = /^s\d+$/.test(point.snapshot ?? '')
         if (role === 'own' && (isNamed || (point.cause === 'schedule' && keepMs > HOUR_MS)))
           this.#points.set(point.id, {
@@ -54,11 +55,12 @@ export class Results {
             holders: [vm.host],
           })
       }
-    const present = new Map(
-      PLACES.flatMap((path) =>
-        this.#shops.cluster.places.backupsIn(path).map(({ point }) => [`${path} ${point.id}`, point.vm]),
-      ),
-    )
+    const present = new Map<string, string>()
+    for (const path of PLACES)
+      for (const { point } of this.#shops.cluster.places.backupsIn(path)) {
+        present.set(`${path} ${point.id}`, point.vm)
+        this.#data.saved(point)
+      }
     for (const [key, vm] of this.#backups)
       if (!present.has(key) && !this.#orders.mayDestroy(vm.id, 'backups'))
         this.#flag('last copy', vm.address, `its backup ${key} is gone`)

@@ -1,0 +1,158 @@
+/**
+ * Long sequences on one VM that single draws seldom bring about: it is protected, changed, and then gets other disks or another host.
+ * Every change meets every upset, before or after it has reached the guest, and whether or not the standby has learnt of it.
+ */
+import type { SimHost } from '../host.ts'
+import type { Random } from '../random.ts'
+import { OFFICE, type Shops, type Vm } from './shops.ts'
+
+/** What the week lends to a plot. */
+export type Stage = {
+  readonly shops: Shops
+  readonly dice: Random
+  /** As the log has it now. */
+  readonly vm: () => Vm
+  /** The VM's address when the plot began. */
+  readonly name: string
+  readonly fresh: (prefix: string) => string
+  readonly revision: (image: string) => string
+  readonly type: (line: string, at?: SimHost) => Promise<void>
+  /** Types the second line while a peer works on the first. */
+  readonly race: (first: string, second: string) => Promise<void>
+  /** @returns What ends the fault early. */
+  readonly strike: (host: SimHost, fault: string, forMs: number) => () => void
+  /** Waits that long, or until the condition holds. */
+  readonly wait: (ms: number, isOver?: () => boolean) => Promise<void>
+}
+
+type Act = (stage: Stage) => Promise<void>
+type Protection = 'none' | 'snapshot' | 'replica' | 'far-replica' | 'copy' | 'armed'
+type Upset = { readonly after: readonly Protection[]; readonly act: Act; readonly mayBeStale?: true }
+
+/** By then the product takes a silent host for lost. */
+const LOST_MS = 28_000
+const OUTAGE_MS = 45_000
+/** For a copy to get in sync, or a revision to arrive. */
+const SETTLING_MS = 20_000
+const SNAPSHOT = 's0'
+
+export async function playPlot(stage: Stage): Promise<void> {
+  const { dice, name, shops, strike, type, vm, wait } = stage
+  const { isOfFleet } = vm()
+  const [changeName, change] = dice.pick(Object.entries(isOfFleet ? UPDATES : CHANGES))
+  const [upsetName, upset] = dice.pick(Object.entries(isOfFleet ? IN_THE_SITE : UPSETS))
+  const protection = dice.pick(upset.after)
+  shops.world.record(`plot on ${name}: ${protection}, ${changeName}, ${upsetName}`)
+
+  const isInSync = (): boolean => {
+    const state = vm().record.pair?.state
+    if (protection === 'armed') return state === 'armed'
+    return protection !== 'copy' || (state !== undefined && state !== 'behind')
+  }
+  if (protection !== 'none') await type(PROTECTIONS[protection](stage))
+  await wait(4_000)
+  await wait(SETTLING_MS, isInSync)
+
+  const standby = upset.mayBeStale && dice.chance(0.7) ? shops.hostOf(vm().record.pair?.standby) : undefined
+  const bringBack = standby && strike(standby, 'power-cut', OUTAGE_MS)
+  if (standby !== undefined) await wait(SETTLING_MS, () => !isInSync())
+  await change(stage)
+  if (!isOfFleet && dice.chance(0.6)) await type(`vm restart ${name}`)
+  await wait(1_000)
+  if (standby === undefined && dice.chance(0.8)) await wait(SETTLING_MS, isInSync)
+  bringBack?.()
+  await upset.act(stage)
+}
+
+const PROTECTIONS: Readonly<Record<Exclude<Protection, 'none'>, (stage: Stage) => string>> = {
+  snapshot: ({ name }) => `vm snapshot create ${name} ${SNAPSHOT}`,
+  replica: ({ name, vm }) => `vm protect ${name} --replica ${vm().site} --rpo 2m --failover manual`,
+  'far-replica': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual`,
+  copy: ({ name }) => `vm protect ${name} --rpo 0 --failover manual --detach`,
+  armed: ({ name }) => `vm protect ${name} --rpo 0 --failover automatic --detach`,
+}
+
+const attach: Act = ({ fresh, name, type }) => type(`vm set ${name} --volume ${fresh('v')}`)
+const detach: Act = ({ name, type, vm }) =>
+  type(`vm set ${name} --remove-volume ${vm().spec.disks.find(({ volume }) => volume)?.volume}`)
+
+/** Of a VM that has a volume. */
+const CHANGES: Readonly<Record<string, Act>> = {
+  attach,
+  detach,
+  async swap(stage) {
+    await detach(stage)
+    await stage.type(`vm restart ${stage.name}`)
+    await attach(stage)
+  },
+  async 'image of its host alone'({ dice, fresh, name, type, vm }) {
+    const image = fresh('i')
+    await type(`image import ${image} /rare`, vm().host)
+    await type(`vm set ${name} ${dice.pick(['--cdrom', '--add-disk'])} ${image}`)
+  },
+  async 'port that the other hosts use'({ fresh, name, shops, type, vm }) {
+    for (const host of shops.up(vm().site))
+      if (host !== vm().host)
+        await type(`vm create ${fresh('web')} --host ${host.terms.name} --image base --forward 8443:443`)
+    await type(`vm set ${name} --forward 8443:443`)
+  },
+}
+
+/** Of the fleet's VM at the pilot. */
+const UPDATES: Readonly<Record<string, Act>> = {
+  async 'broken revision'({ revision, shops, type, vm, wait }) {
+    await type(revision('broken'))
+    await wait(SETTLING_MS, () => vm().host.disks.isBroken(vm().id) && shops.guestOf(vm()) !== undefined)
+  },
+  async 'update that has just begun'({ dice, revision, type, vm, wait }) {
+    await type(revision(dice.pick(['system-2', 'broken'])))
+    await wait(SETTLING_MS, () => vm().record.renewal !== undefined)
+  },
+}
+
+/** Strikes the VM's host, and types the line once the host counts as lost. */
+const lose =
+  (faults: readonly string[], line?: (stage: Stage) => string): Act =>
+  async (stage) => {
+    stage.strike(stage.vm().host, stage.dice.pick(faults), OUTAGE_MS)
+    await stage.wait(LOST_MS)
+    if (line !== undefined) await stage.type(line(stage))
+  }
+
+const IN_THE_SITE: Readonly<Record<string, Upset>> = {
+  restore: {
+    after: ['snapshot'],
+    act: ({ fresh, name, race }) =>
+      race(`vm snapshot restore ${name} ${SNAPSHOT} --yes`, `vm set ${name} --tag ${fresh('t')}`),
+  },
+  takeover: { after: ['armed'], act: lose(['power-cut', 'cable', 'death', 'death']) },
+  'forced failover': {
+    after: ['copy', 'copy', 'replica'],
+    mayBeStale: true,
+    act: lose(['power-cut'], ({ name }) => `vm failover ${name} --force --yes`),
+  },
+}
+
+const UPSETS: Readonly<Record<string, Upset>> = {
+  ...IN_THE_SITE,
+  // The ending cuts the power of a host of armed VMs.
+  nothing: { after: ['armed'], act: ({ wait }) => wait(0) },
+  'move to another site': {
+    after: ['none', 'snapshot', 'copy'],
+    act: ({ dice, name, type }) =>
+      type(`vm move ${name} --to ${OFFICE} --mode ${dice.pick(['cold', 'cold', 'auto'])} --yes`),
+  },
+  'deletion without its host': {
+    after: ['copy'],
+    act: lose(['death', 'death', 'power-cut'], ({ name }) => `vm delete ${name} --force --yes`),
+  },
+  'recovery of its site': {
+    after: ['far-replica'],
+    async act({ dice, strike, type, vm, wait }) {
+      const { host, site } = vm()
+      strike(host, dice.pick(['blackout', 'line-down']), OUTAGE_MS + 5_000)
+      await wait(OUTAGE_MS)
+      await type(`site recover ${site} --to ${OFFICE} --force --yes`)
+    },
+  },
+}
