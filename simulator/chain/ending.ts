@@ -38,6 +38,15 @@ export async function ending(chain: Chain): Promise<void> {
   if (await followAdvice(chain)) await pullPlug(chain)
   await readEverything(chain)
   chain.end()
+  if (chain.findings.length > 0) await recordLists(chain)
+}
+
+/** For the trace of a seed that has failed. */
+async function recordLists(chain: Chain): Promise<void> {
+  for (const line of ['status', 'vm list -o wide', 'volume list', 'fleet status till']) {
+    const { out } = await chain.terminals.type(officeOf(chain), line.split(' '))
+    chain.shops.world.record(`${line} shows:\n${out}`)
+  }
 }
 
 const officeOf = ({ shops }: Chain): SimHost => shops.cluster.host(`${OFFICE}-1`)
@@ -190,13 +199,12 @@ async function readEverything(chain: Chain): Promise<void> {
   await until(chain, READ_MS, async () => {
     const lines = unseen().flatMap(({ site, vm, volume }) => {
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
-      const holder =
-        volume === undefined
-          ? shops.vms().get(vm)
-          : shops
-              .vms()
-              .values()
-              .find((each) => each.site === site && volumeIn(each.record, volume))
+      const named = shops
+        .vms()
+        .values()
+        .find((each) => each.site === site && volume !== undefined && volumeIn(each.record, volume))
+      // A volume that its site no longer knows has left with its VM, perhaps under another name.
+      const holder = named ?? (free === undefined ? shops.vms().get(vm) : undefined)
       // Of a VM and its fork only one runs at a time.
       const twin = shops
         .guests()
@@ -236,7 +244,7 @@ function names(
   if (kind === 'taken-over' || kind === 'recovered-site') return false
   const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
-  const isOfPlace = level === 'act' && /host|site|disk|line/.test(kind)
+  const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
   return (
     isOfPlace && [site, host.terms.name, `${site}/${host.terms.name}`].some((name) => words.includes(name))
   )

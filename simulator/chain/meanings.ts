@@ -116,6 +116,8 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     touches: ALL,
     destroys: /^(disk|snapshot|history)/,
     forces: flag('force') !== undefined,
+    // Its volumes go on from the standby's copy.
+    goesBack: flag('force') !== undefined,
   }),
   'vm snapshot create': ({ rest }) => ({ about: rest[0]?.split(',') ?? [] }),
   'vm snapshot restore': (args) => restore(first(args), args),

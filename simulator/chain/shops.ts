@@ -178,6 +178,8 @@ export class Shops {
       const { site } = terms
       const { appliedIndex: index, generation, role, state } = node.context.agreement.site
       const known = this.#logs.get(site)
+      // A forced failover recovers the log too, if the site has no majority.
+      if (known !== undefined && generation > known.generation) this.recovered.add(site)
       // Of two rival generations the higher one does not always win.
       const isNewer =
         known?.generation === generation

@@ -50,9 +50,10 @@ export class Changes {
   succeeded(order: Order): void {
     // A host starts and stops its VMs without a majority, and the log learns of that later.
     if (order.sets?.['wanted'] !== undefined) return
-    for (const id of order.vms.keys()) {
+    for (const [id, { site }] of order.vms) {
       const vm = this.#shops.vms().get(id)
-      if (vm !== undefined && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
+      // A site that is cut off may still have the record of a VM that was recovered elsewhere, and deleted there.
+      if (vm?.site === site && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
     }
   }
 
@@ -72,6 +73,8 @@ export class Changes {
       this.#takenOver.add(vm.id)
       if (BY_TAKEOVER.test(key)) return true
     }
+    // A VM that has stayed off after a reboot, for lack of `autostart`, arrives from a move as stopped.
+    if (key === 'wanted' && value === 'stopped' && before.host !== vm.host && !vm.spec.autostart) return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
     const isLate = key === 'wanted' || before.site !== vm.site
     return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))

@@ -36,6 +36,8 @@ type Disk = {
   /** The site that has it, which a move of a stopped holder changes too. */
   site: string
   seenMs: number
+  /** When a guest has last found its data in a volume of another name. */
+  renamedMs?: number
   readonly volume: string | undefined
   /** The stamp that the next guest has to find. */
   last: Stamp | undefined
@@ -117,7 +119,10 @@ export class Data {
   /** The disks that no guest has had since that time, although no command has destroyed them. */
   unseenSince(sinceMs: number): Disk[] {
     return [...this.#disks].filter(
-      (disk) => disk.seenMs < sinceMs && disk.last !== undefined && !this.#mayBeGone(disk),
+      (disk) =>
+        Math.max(disk.seenMs, disk.renamedMs ?? 0) < sinceMs &&
+        disk.last !== undefined &&
+        !this.#mayBeGone(disk),
     )
   }
 
@@ -176,7 +181,7 @@ export class Data {
     const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
     // A volume may come back under another name, when its own is taken. Its data is then accounted for.
     if (known !== undefined || found === undefined) return known
-    if (follows(found, found.disk.last)) found.disk.seenMs = this.#shops.world.nowMs
+    if (follows(found, found.disk.last)) found.disk.renamedMs = this.#shops.world.nowMs
     // The recovery of a site takes it along as its replica has it.
     if (found.disk.vm === vm && found.disk.site !== host.terms.site && this.#mayGoBack(vm, found.disk.seenMs))
       this.#disks.delete(found.disk)
