@@ -181,6 +181,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       return `${f.peer} ${silent}${f.effect === 'none' ? '; nothing was changed or recorded' : ''}`
     },
     next: (f) => {
+      if (f.next !== undefined) return f.next
       if (Array.isArray(f.tried))
         return 'on that peer: godwit doctor; it must run, and its firewall must let this host connect to that port'
       if (f.effect === 'unknown') return `${f.check ?? 'godwit status'}, before you repeat the command`
@@ -370,9 +371,10 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `${/^[aeio]/.test(f.what) ? 'an' : 'a'} ${f.what} named ${f.name} exists already`,
     next: (f) =>
-      f.what === 'image'
+      f.next ??
+      (f.what === 'image'
         ? 'godwit image list; image import --replace makes a new version of it'
-        : listOf(f.what),
+        : listOf(f.what)),
   },
   UNSUPPORTED: { retry: false, exit: 2, say: (f) => `${f.what} is not supported` },
   DATA_MISSING: {
@@ -669,7 +671,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) =>
       `group ${f.group} has ${f.afterMs === 0 ? 'no leader' : `had no leader for ${span(f.afterMs)}`}`,
-    next: () => 'godwit raft list',
+    next: (f) => f.next ?? `godwit raft health --group ${f.group}`,
   },
   NO_QUORUM: {
     retry: true,
@@ -730,7 +732,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       (f.lacking.length === 0
         ? 'one of its members runs an older godwit or is unreachable'
         : `members that run an older godwit or are unreachable: ${f.lacking.join(', ')}`),
-    next: () => 'godwit raft health',
+    next: (f) => `godwit raft health --group ${f.group}`,
   },
   FEATURE_UNKNOWN: {
     retry: false,

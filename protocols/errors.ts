@@ -23,6 +23,7 @@ export type Failure =
       tried?: string[]
       effect?: 'none' | 'unknown'
       check?: string
+      next?: string
     }
   | { code: 'PEER_BUSY'; peer: string; what: string }
   | { code: 'TIMEOUT'; what: string; afterMs: number; next?: string }
@@ -57,7 +58,7 @@ export type Failure =
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
   | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }
   | { code: 'AMBIGUOUS'; what: string; name: string; choices: string[] }
-  | { code: 'NAME_TAKEN'; what: string; name: string }
+  | { code: 'NAME_TAKEN'; what: string; name: string; next?: string }
   | { code: 'UNSUPPORTED'; what: string }
   // The data folder and this machine
   | { code: 'DATA_MISSING'; folder: string }
@@ -157,7 +158,7 @@ export type Failure =
   | { code: 'RESTART_FAILED'; peer: string; why: string }
   | { code: 'RATE_LIMITED'; what: Words; retryAfterMs: number }
   // Raft groups
-  | { code: 'NO_LEADER'; group: string; afterMs: number }
+  | { code: 'NO_LEADER'; group: string; afterMs: number; next?: string }
   | { code: 'NOT_LEADER'; group: string; leader: string }
   | { code: 'NOT_VOTER'; group: string; peer: string; choices: string[] }
   | { code: 'PROPOSAL_DROPPED'; group: string; why: Words }

@@ -19,6 +19,7 @@ import type { Call } from '../rpc/call.ts'
 import type { Context, Handlers } from './context.ts'
 import { type GroupName, MESH_GROUP } from '../state/genesis.ts'
 import { connectedOf, findPeer, namingPeers, uniqueNameOf } from './lookup.ts'
+import { findKeepers, type Keeper, LOG_KEEPERS } from './lost-site/log-keepers.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import type { HealthView, TransferView } from '../rpc/views.ts'
 
@@ -28,6 +29,8 @@ const TRANSFER_MS = 6_000
 const BEHIND_ENTRIES = 64
 
 export const RAFT = {
+  ...LOG_KEEPERS,
+
   'raft.transfer'(context, call) {
     atGroup(context, call, (which) => atLeaderOf(context, which, call, () => transfer(context, which, call)))
   },
@@ -51,8 +54,10 @@ export const RAFT = {
 
   /** As the leader sees its members; without a leader, as this peer does. */
   'raft.health'(context, call) {
-    const { done, hops } = call
-    atGroup(context, call, (which) => {
+    const { hops, params } = call
+    const group = params.group === 'site' ? context.agreement.siteGroup : params.group
+    const done = hops === 0 && group !== MESH_GROUP ? orFromKeepers(context, group, call.done) : call.done
+    atGroup(context, { ...call, done }, (which) => {
       const { contact, leader, name, role } = context.agreement[which]
       const here = (): void => done(ok(healthOf(context, which)))
       if (role === 'leader' || leader === '' || contact.missing().length > 0 || hops > 1) return here()
@@ -138,6 +143,44 @@ function isElectable({ agreement, copies, succession }: Context, group: string, 
   const votes = (member: MemberId): boolean =>
     peerOf(member) !== without && !isRemoved(mesh.state, peerOf(member))
   return votersOf(configuration).length > 0 && isQuorum(configuration, votes)
+}
+
+/** If no host of the site tells its members, the answer still names the peers on which the group can be recovered. */
+function orFromKeepers(context: Context, group: string, done: Done<HealthView[]>): Done<HealthView[]> {
+  return (told) => {
+    if (told.ok) {
+      if (told.value.length > 0) return done(told)
+      return findKeepers(context, group, (keepers) => done(ok(healthByKeepers(context, group, keepers))))
+    }
+    const { failure } = told
+    if (failure.code !== 'PEER_UNREACHABLE') return done(told)
+    // A site that is only cut off still has its quorum, so this stays a failure to reach it.
+    findKeepers(context, group, (keepers) =>
+      done(failed({ ...failure, ...(keepers.length > 0 && { next: recoveryAt(context, group, keepers) }) })),
+    )
+  }
+}
+
+function recoveryAt(context: Context, group: string, keepers: readonly Keeper[]): string {
+  const names = keepers.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
+  return `the same command when it is back. If it is lost for good, on ${names}, with that peer stopped: godwit raft recover --group ${group}`
+}
+
+/** The voters are those of the newest log. */
+function healthByKeepers(context: Context, group: string, keepers: readonly Keeper[]): HealthView[] {
+  const voters = keepers[0]?.voters ?? []
+  return [...new Set([...voters, ...keepers.map(({ peer }) => peer)])].map((peer) => {
+    const kept = keepers.find((each) => each.peer === peer)
+    return {
+      ...healthOfCopy(context, peer),
+      ...(kept && { reachable: true, verdict: 'well', match: kept.index }),
+      group,
+      kind: voters.includes(peer) ? 'voter' : 'copy',
+      role: 'unknown',
+      ageMs: 0,
+      stale: true,
+    }
+  })
 }
 
 function healthOf(context: Context, which: GroupName): HealthView[] {

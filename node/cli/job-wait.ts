@@ -117,6 +117,9 @@ export function summary(job: JobView): string {
     return clean(
       `moved ${subject} to ${result['to']}; the logs say so, and its source has not reported figures\n`,
     )
+  const { leftAlone, warning } = result
+  if (leftAlone !== undefined)
+    return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
   const lines = [`${DONE[kind]} ${subject} in ${humanSeconds(Math.max(0, tookMs))}`]
   const figure = (name: string, text: string): void =>

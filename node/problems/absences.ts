@@ -77,7 +77,7 @@ export const ABSENCES = {
     of: ({ lostGroups = [] }) => lostGroups,
     title: (sites) => `No leader can be elected at ${namesOf(sites)}`,
     text: ([{ keeper, name }]) =>
-      `The hosts that voted for ${name} were removed. None of its VMs can be changed or brought back until its group is recovered, on one peer only.${keeper ? '' : ` That peer needs a copy of the log: godwit raft list shows site/${name} there.`}`,
+      `The hosts that voted for ${name} were removed. None of its VMs can be changed or brought back until its group is recovered, on one peer only.${keeper ? '' : ` That peer needs a copy of the log: godwit raft health --group site/${name} names those that have one.`}`,
     on: ([{ keeper }]) => keeper,
     next: ([{ name }]) => ['godwit', 'raft', 'recover', '--group', `site/${name}`],
     does: () => 'recover it, while that peer is stopped',
@@ -103,7 +103,7 @@ export const ABSENCES = {
       vms.filter(({ hostState, site }) => hostState === 'removed' && !abandonedSites.includes(site)),
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
     text: ([vm]) =>
-      `No other host starts ${vm.name} by itself. If it has no copy, replica or backup, godwit vm delete ${placeOf(vm)} --force gives it up.`,
+      `No other host starts ${vm.name} by itself. If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up, after which a backup of it can be restored.`,
     ...remedy((vm: VmView, known) =>
       // Without a leader at its site, a failover would make a fork elsewhere.
       hasLostGroup(known, vm.site)

@@ -358,7 +358,7 @@ const rows = {
     on: ([{ name }], { peers, status }) =>
       name === status.site ? undefined : peers.find((peer) => peer.site === name && !isOut(peer)),
     next: ([{ name }]) => ['godwit', 'raft', 'health', '--group', `site/${name}`],
-    does: () => 'see which host is missing',
+    does: () => 'see which host is missing, and which peers have the log',
   }),
   ...ABSENCES,
   'silent-host': row<PeerView>({

@@ -340,6 +340,13 @@ export const PEER_QUESTIONS = {
     answer: z.object({ electable: z.boolean() }),
     askers: 'mesh',
   },
+  'raft.kept': {
+    params: z.strictObject({ group: z.string().min(1).max(96) }),
+    answer: z.object({
+      log: z.object({ generation: z.number(), index: z.number(), voters: z.array(z.string()) }).optional(),
+    }),
+    askers: 'mesh',
+  },
   'peer.votes': {
     params: peer,
     answer: z.object({ votes: z.array(z.string()), sole: z.array(z.string()).optional() }),

@@ -78,6 +78,9 @@ const placeholder = new Proxy<object>(
   },
 ) as Failure
 
+/** The page shows the usual next step of a failure that may bring its own. */
+const withoutNext = Object.create(placeholder, { next: { value: undefined } }) as Failure
+
 type Say = (failure: Failure) => string | undefined
 
 function errorsPage(): string {
@@ -88,7 +91,7 @@ function errorsPage(): string {
       rule.exit,
       rule.retry ? 'yes' : 'no',
       inline(say(placeholder) ?? ''),
-      inline(next?.(placeholder) ?? ''),
+      inline(next?.(withoutNext) ?? next?.(placeholder) ?? ''),
     ]
     return `| ${cells.join(' | ')} |`
   })

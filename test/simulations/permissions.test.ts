@@ -112,6 +112,7 @@ const FROM_ANYWHERE: Questions = {
   'digests.fresh': [{}, 'ok'],
   'digests.read': [{ sites: [bb] }, 'ok'],
   'raft.electable': [{ group: 'mesh', without: aa2 }, 'ok'],
+  'raft.kept': [{ group: 'site/aa' }, 'ok'],
   'image.pin': [{ name: IMAGE, undo: true }, 'ok'],
   'image.find': [{ name: 'base' }, 'ok'],
   'image.vouch': [{ images: [IMAGE] }, 'ok'],

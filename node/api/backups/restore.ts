@@ -18,12 +18,14 @@ import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findPeer, fullNameOf } from '../lookup.ts'
+import { findPeer, fullNameOf, uniqueNameOf } from '../lookup.ts'
 import { awaitJob } from '../jobs/remote-job.ts'
 import { askSite, type Site } from '../sites/ask-site.ts'
+import type { FoundVm } from '../../rpc/call.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { describePoint, type PointJob, pullPoint, runJob, whyUnsupported } from '../points/point-jobs.ts'
+import { isHostLost } from '../vms/list.ts'
 import { checkNoTwinRuns } from '../vms/resolver.ts'
 import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 import { planRestore, type RestorePlan } from './restore-plan.ts'
@@ -92,7 +94,7 @@ function restore(context: Context, { done, params }: CallOf<'backup.restore'>, c
 
   const carryOut = (job: PointJob, plan: RestorePlan): void => {
     if (plan.kind === 'new') reviveAt(context, job, point, plan.site, params)
-    else if (ifGone) job.end(ok({ leftAlone: fullNameOf(plan.vm) }))
+    else if (ifGone) job.end(ok(leftAlone(context, plan.vm)))
     else hold(context, job, pointFor(context, point, plan.vm.id))
   }
   planRestore(
@@ -112,6 +114,11 @@ function restore(context: Context, { done, params }: CallOf<'backup.restore'>, c
       )
     }),
   )
+}
+
+function leftAlone(context: Context, vm: FoundVm): Record<string, string> {
+  const warning = `its host ${uniqueNameOf(context, vm.host)} does not answer; see godwit status`
+  return { leftAlone: fullNameOf(vm), ...(isHostLost(context, vm.host) && { warning }) }
 }
 
 export function whyNotRestored({ agreement }: Context, point: Point) {
@@ -202,13 +209,14 @@ function specHere(context: Context, point: Point): ReturnType<typeof revivedSpec
 function revive(context: Context, job: PointJob, point: Point, start: boolean): void {
   const { dropped, spec } = specHere(context, point)
   const vmSite = context.config.identity.siteName
-  const end = next<Record<string, string>>(job.end, ({ id = '', on = '' }) =>
+  const end = next<Record<string, string>>(job.end, ({ id = '', on = '', renamed }) =>
     job.end(
       ok({
         ...describePoint(point),
         id,
         vmSite,
         on,
+        ...(renamed && { renamed }),
         ...(dropped.length > 0 && { without: dropped.join(', ') }),
       }),
     ),

@@ -78,6 +78,13 @@ export function ofOneVm(
     const namesakes = saved.filter((vm) => wasNamed(vm, name))
     const siteless = namesakes.filter((vm) => vm.site === '')
     if (siteless.length > 0) return indistinct(typed, path, siteless)
+    const moved = namesakes.findLast(
+      (vm) => vm.site !== site && vm.backups.some((each) => each.site === site),
+    )
+    if (moved !== undefined && present === undefined) {
+      const check = `the same command with ${moved.exists ? fullNameOf(moved) : moved.id}: it has moved to ${moved.site}, and its backups go with it`
+      return failed({ code: 'NOT_FOUND', what: 'vm', name: typed, check })
+    }
     const check = `godwit backup list ${path}${namesakes.length > 0 ? ` ${name}` : ''}`
     return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }

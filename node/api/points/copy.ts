@@ -7,7 +7,7 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
-import { vmName } from '../../vm/spec.ts'
+import { vmName, type VmSpec } from '../../vm/spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost, SETTLE_MS } from '../forwarding.ts'
@@ -124,7 +124,22 @@ export function createFrom(
       const { state, why } = showVm(context, vm)
       if (state === 'failed') return failed({ code: 'HYPERVISOR', vm: as, why })
       if (vm.wanted === 'running' && state !== 'running') return undefined
-      return ok({ ...describePoint(point), copy: as, id, on: uniqueNameOf(context, vm.host) })
+      const renamed = renamedVolumes(spec, specOf(vm)).join('; ')
+      return ok({
+        ...describePoint(point),
+        copy: as,
+        id,
+        on: uniqueNameOf(context, vm.host),
+        ...(renamed && { renamed }),
+      })
     })
   })
 }
+
+/** The site's log gives a volume another name if its own is taken. */
+const renamedVolumes = (asked: VmSpec, created: VmSpec): string[] =>
+  asked.disks.flatMap(({ volume }, at) => {
+    const given = created.disks[at]?.volume
+    if (volume === undefined || volume === given) return []
+    return `volume ${volume} is ${given ?? 'an ordinary disk'} now, because the site has another ${volume}`
+  })

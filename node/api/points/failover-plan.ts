@@ -22,6 +22,7 @@ import { choose as chooseHost } from '../placement/choice.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { homeOf, peersOfSite } from '../../state/mesh.ts'
+import { otherName } from '../../state/volumes.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -30,7 +31,7 @@ import { showPeers } from '../show.ts'
 import { learnHosts } from '../vms/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
-import { checkNoTwinRuns } from '../vms/resolver.ts'
+import { checkNoTwinRuns, SEARCH_MS } from '../vms/resolver.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
 import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { sleeperFor } from '../sleep/placement.ts'
@@ -106,12 +107,27 @@ export function planFailover(context: Context, order: Order, done: Done<Failover
     const planned: typeof done = (plan) => {
       if (!plan.ok) return done(plan)
       const name = fullNameOf(plan.value)
-      checkNoTwinRuns(context, { id, name }, (alone) => done(alone.ok ? plan : alone))
+      checkNoTwinRuns(context, { id, name }, (alone) =>
+        alone.ok ? checkForkName(context, plan.value, done) : done(alone),
+      )
     }
     askSite(context, { site: siteId, vm: id, silent: catalog.missing }, (homes) =>
       decide(context, order, { id, siteId, catalog, homes, target: target.value }, planned),
     )
   })
+}
+
+/** Sites often have VMs of the same names. If the fork's host does not answer here, it checks the name when it makes the fork. */
+function checkForkName(context: Context, plan: FailoverPlan, done: Done<FailoverPlan>): void {
+  const { as, mode, name, site, to, toId, why } = plan
+  if (mode !== 'fork') return done(ok(plan))
+  const answered: Done<Answer<'vm.find'>> = (found) => {
+    if (!found.ok || found.value.vm?.name !== as) return done(ok(plan))
+    const other = otherName(name, site, (each) => each === as)
+    const next = `the same command with --as ${other}. It makes a fork on ${to}, because ${why}`
+    done(failed({ code: 'NAME_TAKEN', what: 'vm', name: as, next }))
+  }
+  context.rpc.call(toId, 'vm.find', { name: as }, answered, { timeoutMs: SEARCH_MS })
 }
 
 type Facts = {
@@ -285,7 +301,7 @@ function placeFork(
   closed: string | undefined,
 ): Outcome<PeerId> {
   const { agreement, config } = context
-  if (target?.host !== undefined) return ok(target.host)
+  if (target?.host !== undefined && target.site !== closed) return ok(target.host)
   const peers = [
     ...holders.map(({ peer }) => peer),
     config.identity.peer,

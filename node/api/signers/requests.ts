@@ -40,6 +40,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
 
     'raft.read',
     'raft.electable',
+    'raft.kept',
     'peer.votes',
     'peer.lives',
     'capacity.read',

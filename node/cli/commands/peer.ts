@@ -317,7 +317,7 @@ async function remove(session: Session, name: string): Promise<number> {
   if (volumes) session.note(`warning: these volumes exist only on ${peer}: ${volumes.join(', ')}`)
   for (const group of leaderless)
     session.note(
-      `warning: group ${group} has no quorum now. On one of its other peers: godwit raft recover --group ${group}`,
+      `warning: group ${group} has no quorum now. godwit raft health --group ${group} names the peers that have its log. On one of them: godwit raft recover --group ${group}`,
     )
   if (own) {
     // Waits, so that a `godwit join` on the next line of a script finds the data folder unlocked.

@@ -152,6 +152,10 @@ async function health(session: Session): Promise<number> {
   const read = () => session.ask('raft.health', { group: groupOf(session) })
   if (session.has('watch')) return watch(session, read, 'raft-health')
   const answered = await read()
+  if (answered.value.length === 0) {
+    const next = 'godwit raft list on the other peers, to find one that has its log'
+    throw new GodwitError({ code: 'NO_LEADER', group: groupOf(session), afterMs: 0, next })
+  }
   const failure = quorumLost(answered.value)
   // With JSON a failure is one line on stderr and nothing else.
   if (failure !== undefined && session.isJson) throw new GodwitError(failure)
@@ -159,6 +163,9 @@ async function health(session: Session): Promise<number> {
   if (failure === undefined) return 0
   session.note(`godwit: ${describeFailure(failure)}`)
   session.note(`  try: ${nextStep(failure) ?? ''}`)
+  const keepers = answered.value.filter(isCounted).map((each) => shownWithSites(each).peer)
+  if (keepers.length > 0)
+    session.note(`  raft recover needs a stopped peer that has the log: ${keepers.join(' or ')}`)
   return 4
 }
 

@@ -2,7 +2,8 @@
 import test, { type ExecutionContext } from 'ava'
 import type { BackupView } from '../../../node/rpc/operations/backups.ts'
 import type { EventView, JobView, VmView } from '../../../node/rpc/views.ts'
-import { simulated } from '../../pairs/simulated.ts'
+import { realKeys } from '../../../simulator/peer-keys.ts'
+import { ABILITIES, simulated } from '../../pairs/simulated.ts'
 import { longSerial } from '../../tier.ts'
 
 type Stage = Parameters<Parameters<typeof simulated>[0]>[0]
@@ -75,7 +76,7 @@ test.serial(
     for (const vm of ['harbour/till', 'hill/till', 'hill/db']) await run(`vm delete ${vm} --yes`)
     t.regex(await run('backup restore /nas till', 2), /harbour\/till, hill\/till/)
     t.notRegex(await run('backup restore /nas --all'), /without/)
-    await run('backup restore /nas --all')
+    t.regex(await run('backup restore /nas --all'), /^(left \w+\/\w+ alone: it exists\n){3}$/)
     t.deepEqual(running(), ['harbour/till', 'hill/db', 'hill/till'])
     t.is(await restores('hill/till'), 0)
 
@@ -109,6 +110,49 @@ test.serial(
     await stage.until('status names the twins', isReported)
     await run('vm stop hill/till')
     await stage.until('the problem ends', async () => !(await isReported()))
+  }),
+)
+
+longSerial(
+  'each refusal leads on from a lost site to its VM on a new box, and spares the namesake',
+  withTills(async (t, { run, running, stage }) => {
+    const { cluster } = stage
+    const says = (line: string, text: RegExp) =>
+      stage.until(`${line} says ${text}`, async () => {
+        const { err, out } = await stage.type({ peer: 'harbour-1' }, line.split(' '))
+        return text.test(err + out)
+      })
+    await run('vm protect hill/till --replica harbour')
+    await says('raft health --group site/hill', /harbour-\d +copy/)
+    await says('vm points hill/till', /harbour-/)
+    for (const host of cluster.hostsOf('hill')) host.cutPower()
+    await says('vm failover hill/till --dry-run', /exists already.*--as till-hill/s)
+    await run('vm failover hill/till --dry-run --as till-hill')
+    t.regex(await run('backup restore /nas --all', 7), /hill\/till may be.*--force --site hill --to/s)
+    const refusal = await run('backup restore /nas hill/till --force', 2)
+    t.regex(refusal, /no peer answers.*join a host to site hill/s)
+    t.notRegex(refusal, /delete/)
+    t.regex(await run('raft health --group site/hill', 5), /on harbour-\d.*raft recover/)
+
+    const box = cluster.add({ ...cluster.host('hill-1').terms, name: 'hill-3', ...realKeys('hill-3') })
+    box.abilities = ABILITIES
+    cluster.join(box, cluster.host('harbour-1'), () => {})
+    await says('peer list', /hill-3.*alive/)
+    await stage.linger()
+    t.regex(await run('backup restore /nas --all --force', 7), /no leader.*raft health --group site\/hill/s)
+    t.regex(await run('vm failover hill/till --to hill-3', 4), /no leader.*raft health --group site\/hill/s)
+    const health = await run('raft health --group site/hill', 4, 'hill-3')
+    t.regex(health, /unreachable: hill-[12]/)
+    const keeper = cluster.host(/has the log: (\S+)/.exec(health)?.[1] ?? '')
+    await run('peer remove hill-1 --force --yes')
+    await run('peer remove hill-2 --force --yes')
+    keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
+    await says('backup restore /nas hill/till', /vm delete hill\/till --force/)
+    t.regex(await run('backup restore /nas --all', 7), /which was removed/)
+    await run('vm delete hill/till --force --yes')
+    // The site's log is confirmed only once the new box leads it.
+    await says('backup restore /nas --all', /restored till/)
+    t.deepEqual(running(), ['harbour/till', 'hill/till'])
   }),
 )
 
@@ -150,7 +194,7 @@ longSerial(
     await stage.linger()
     for (const peer of ['harbour-1', 'hill-1'])
       t.regex(await run('vm show harbour/till', 8, peer), /godwit vm show hill\/till/)
-    await run('backup restore /nas harbour/till', 8)
+    t.regex(await run('backup restore /nas harbour/till', 8), /same command with hill\/till: it has moved/)
     await run('backup restore /nas hill/till')
     t.is(await restores('hill/till'), 1)
   }),
@@ -190,7 +234,7 @@ longSerial(
     await run('vm backup hill/db --to /nas')
     await run('vm delete hill/db harbour/till --yes')
     await stage.linger()
-    await run('backup restore /nas --all --site hill')
+    t.regex(await run('backup restore /nas --all --site hill'), /volume data is data-db now/)
     t.deepEqual(running(), ['hill/db', 'hill/till'])
     await run('backup restore /nas hill/db')
     await run('backup restore /nas --all --site harbour --to hill', 2)

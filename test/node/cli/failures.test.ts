@@ -89,7 +89,7 @@ const told: [failure: Failure, said: string][] = [
   ],
   [
     { code: 'NO_LEADER', group: 'mesh', afterMs: 12_345 },
-    'group mesh has had no leader for 12.3 s; godwit raft list',
+    'group mesh has had no leader for 12.3 s; godwit raft health --group mesh',
   ],
 ]
 
