@@ -74,6 +74,8 @@ type Stream = {
   completeMs: number | undefined
   failures: number
   failure: { readonly why: string; readonly sinceMs: number } | undefined
+  /** No peer of the mesh fits the target, so waiting for the rpo would only delay the news. */
+  lacksHolder: boolean
   isLate: boolean
 }
 
@@ -174,6 +176,7 @@ export class ReplicaSender {
       completeMs: isOpen ? this.#holdings.uptimeMs() : undefined,
       failures: 0,
       failure: undefined,
+      lacksHolder: false,
       isLate: false,
     }
   }
@@ -191,6 +194,7 @@ export class ReplicaSender {
     const isConfirmed = newest.point.id === stream.receipt?.point && nowMs < stream.confirmedMs + CONFIRM_MS
     if (isConfirmed && !this.#isResting(stream.holder ?? '')) return
     const peers = holdersFor(agreement.mesh.state, stream.target, { site, host: self })
+    stream.lacksHolder = !peers.ok && agreement.mesh.state.peers[self] !== undefined
     if (!peers.ok) return this.#fail(stream, peers.failure)
     const awake = peers.value.filter((peer) => !this.#isResting(peer))
     if (awake.length === 0) return this.#wake(stream, peers.value[0] as PeerId, grant.name)
@@ -297,7 +301,8 @@ export class ReplicaSender {
     if (newest !== undefined && imagesIn(newest.point).join('') === receipt?.images) stream.completeMs = nowMs
     // By both clocks: the wall clock may have been set back, and the other does not count while this peer is off.
     const ageMs = receipt ? Math.max(clock.wallMs() - receipt.atMs, nowMs - receipt.madeMs) : Infinity
-    const isLate = Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)
+    const isLate =
+      stream.lacksHolder || Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)
     if (isLate === stream.isLate) return
     stream.isLate = isLate
     const { name } = grant
