@@ -252,6 +252,7 @@ export function forSlow(vm: VmView): Remedy {
 export function forTaken(vm: TakenVm, { peers }: Known): Remedy {
   const old = peerNamed(peers, vm.takeover.from, vm.site)
   if (old === undefined) return { next: vmCommand('points', [vm]), does: 'see its recovery points' }
+  if (old.unknownDisksFolder !== undefined && !isOut(old)) return forUnknownFolder(old)
   return {
     next: vmCommand(
       'move',

@@ -9,10 +9,13 @@ const NAMED_MAX = 8
 
 export const isTaken = (vm: VmView): vm is TakenVm => vm.takeover !== undefined
 
-/** Whether the host that the VM was taken from answers again. */
+/** Whether the host that the VM was taken from answers again, and has its disks. */
 export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
   peers.some(
-    ({ name, outOfSightSince, site }) => [name, `${site}/${name}`].includes(from) && outOfSightSince === null,
+    ({ name, outOfSightSince, site, unknownDisksFolder }) =>
+      [name, `${site}/${name}`].includes(from) &&
+      outOfSightSince === null &&
+      unknownDisksFolder === undefined,
   )
 
 export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: readonly PeerView[]): string {

@@ -34,6 +34,17 @@ test('no advice starts a VM beside its fork', (t) => {
   t.deepEqual(advice(waiting, { ...db, ...off }, fork), ['stop fork'])
 })
 
+test('no advice moves a VM back to a host that has returned without its disks', (t) => {
+  const at = '2026-11-21T11:40:00Z'
+  const base = known(
+    vmWith({ takeover: { from: known().peers[0]?.name ?? '', how: 'lease', at, stateAt: at } }),
+  )
+  const said = (peers: typeof base.peers): string =>
+    JSON.stringify(problemsOf({ ...base, peers }).find(({ kind }) => kind === 'taken-over'))
+  t.regex(said(base.peers), /are kept.*"move"/)
+  t.notRegex(said(base.peers.map((peer) => ({ ...peer, unknownDisksFolder: '/disks' }))), /are kept|"move"/)
+})
+
 test('the office names a VM that waits for an operator, with the reason and the way out', (t) => {
   const { ask, host, pass, problems } = formed()
   host.cutPower()
