@@ -5,6 +5,7 @@ import { listed } from '../base/text.ts'
 import type { FleetSiteView } from '../rpc/operations/rollouts.ts'
 import { isPeerAway } from './job-poller.ts'
 import type { Session } from './session.ts'
+import { hasOutsider } from '../fleets/troubles.ts'
 
 /** Without --timeout. Each wave may wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
@@ -75,7 +76,9 @@ async function look(session: Session, name: string, number: number): Promise<num
   ))
     session.warn([`revision ${number} of ${name} is not confirmed at ${namesOf(sites)}: ${why}`])
   session.warn(
-    fleet.sites.flatMap(({ site, state, why }) => (state === 'pruned' && why ? `${site}: ${why}` : [])),
+    fleet.sites
+      .filter((each) => each.state === 'pruned' || (each.state === 'current' && hasOutsider(each)))
+      .flatMap(({ site, why }) => (why ? `${site}: ${why}` : [])),
   )
   session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)
   return behind.some(({ contact, state }) => contact === 'reachable' && FAILED.has(state)) ? 7 : 0

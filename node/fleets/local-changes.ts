@@ -16,6 +16,7 @@ import { specOf } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
 import { merge } from '../vm/changed-spec.ts'
 import { whyNotChanged } from '../vm/hardware.ts'
+import { looksDerived } from '../network/mac.ts'
 
 /** `null`: the key is absent. `was`: what the files had when the change was made. */
 export type LocalChange = {
@@ -45,7 +46,9 @@ export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], ke
 
 export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
   const noted = JSON.parse(member.noted) as LocalChange[]
-  const [base, own] = [flat(baseOf(member)), flat(spec)]
+  const inherited = inheritedMacs(member, spec)
+  const nics = spec.nics.map(({ mac, ...nic }, at) => (mac === inherited[at] ? nic : { ...nic, mac }))
+  const [base, own] = [flat(baseOf(member)), flat({ ...spec, nics })]
   return [...new Set([...base.keys(), ...own.keys(), ...noted.map(({ key }) => key)])].flatMap((key) => {
     const [site, files] = [own.get(key) ?? null, base.get(key) ?? null]
     const note = noted.find((each) => each.key === key && isSame(each.site, site))
@@ -53,6 +56,14 @@ export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
       ? []
       : [{ key, site, files, was: note ? note.was : files }]
   })
+}
+
+/** By card. A VM that came back under a new id has the addresses of its old id in its spec. They stay, and are no change of the site. */
+function inheritedMacs(member: Known, { nics }: VmSpec): (string | undefined)[] {
+  const ofFiles = baseOf(member).nics
+  return nics.map(({ mac = '' }, at) =>
+    ofFiles[at] && ofFiles[at].mac === undefined && looksDerived(mac) ? mac : undefined,
+  )
 }
 
 export type Merged = {
@@ -86,6 +97,12 @@ export function merged(
   const kept = changes.filter((each) => !dropped.includes(each))
   const values = flat(next)
   for (const { key, site } of kept) values.set(key, site)
+  const inherited = inheritedMacs(member, own)
+  const nics = values.get('nics') as VmSpec['nics']
+  values.set(
+    'nics',
+    nics.map((nic, at) => (inherited[at] ? { mac: inherited[at], ...nic } : nic)),
+  )
   const base = baseOf(member)
   // There is no way back to the host's kernel (node/vm/mountable.ts).
   if (own.isolation === 'vm') values.set('isolation', 'vm')

@@ -67,7 +67,7 @@ export function termsOf(
     spec: sealedSpec(spec, row.sealed),
     images: imageNamesIn(named).map(imageOf),
     replace: systemSlots(vm.disks, spec),
-    locked: locked.map((key) => (key === 'memory' ? 'memoryMiB' : key)),
+    locked: lockedKeys(locked),
     count: {
       min: count.min,
       max: count.max,
@@ -83,7 +83,7 @@ export function termsOf(
 }
 
 /** A container's changes go with its image. Those of a system container are its data, unless the template says otherwise. */
-function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec): number[] {
+export function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec): number[] {
   const slots = written.flatMap(({ replace }, slot) => (replace === true ? [slot] : []))
   if (!isContainer(spec)) return slots
   const added = lacksChangesDisk(written) ? 1 : 0
@@ -254,3 +254,7 @@ function typed(text: string, path: Path): unknown {
   if (type === 'boolean' && /^(false|no|off|0)$/i.test(text)) return false
   return text === '' ? undefined : text
 }
+
+/** By their names in a spec. */
+export const lockedKeys = (locked: readonly string[]): string[] =>
+  locked.map((key) => (key === 'memory' ? 'memoryMiB' : key))

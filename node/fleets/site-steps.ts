@@ -12,7 +12,7 @@ import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { isActive, type WallTime } from '../../protocols/rate/schedule.ts'
-import type { Head, Member, SiteFleet } from '../state/site-fleets.ts'
+import { fleetOfVm, type Head, type Member, type SiteFleet } from '../state/site-fleets.ts'
 import { deletedUnder, type SiteState, type SiteVm } from '../state/site.ts'
 import { countOf } from './counts.ts'
 import { isConflict, isLasting, isUnder } from './local-changes.ts'
@@ -38,6 +38,7 @@ import {
 } from './members.ts'
 import { recordNamed } from '../state/volumes.ts'
 import { afterReplacement } from './replaced-disks.ts'
+import { specOf } from '../vm/stored-spec.ts'
 
 /** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
 export type Trial = {
@@ -55,6 +56,7 @@ export type Trial = {
 
 export type Facts = {
   readonly site: string
+  readonly siteName: string
   readonly time: () => WallTime
   readonly newId: () => string
   /** The mesh offers another revision than the target. */
@@ -220,11 +222,29 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   if (work !== undefined) return work
   if (counted.some(({ member }) => member.phase === 'stuck')) return { state: 'stuck', why }
   if (counted.some(isOnTrial)) return { state: 'baking' }
-  if (counted.length === 0) return { state: 'left' }
+  const outside = findOutsider(scene, target)
+  const note = outside && { why: whyOutside(scene, target, outside) }
+  if (counted.length === 0) return { state: 'left', ...note }
   const proven = counted.filter(({ member }) => member.phase === 'done').map(({ member }) => member)
-  if (proven.length === 0) return { state: 'stopped' }
+  if (proven.length === 0) return { state: 'stopped', ...note }
   const returnable = proven.find(({ before }) => before !== undefined)
-  return { state: 'current', step: returnable && commit(settled(returnable, 'done')) }
+  return { state: 'current', ...note, step: returnable && commit(settled(returnable, 'done')) }
+}
+
+/** A VM with the name of a member that was deleted, such as one that came back from its backup. */
+function findOutsider({ fleet, site }: Scene, target: Target): SiteVm | undefined {
+  const names = fleet.members
+    .filter(({ index, phase, vm }) => index < target.count.max && phase !== 'released' && !site.vms[vm])
+    .map(({ index }) => nameOf(fleet.name, index))
+  return Object.values(site.vms).find((vm) => names.includes(vm.name) && canAdopt(site, target, vm))
+}
+
+const canAdopt = (site: SiteState, target: Target, vm: SiteVm): boolean =>
+  !vm.deleting && specOf(vm).project === target.spec.project && !fleetOfVm(site, vm.id)
+
+function whyOutside({ facts, fleet, site }: Scene, target: Target, vm: SiteVm): string {
+  const adopt = `, or use \`godwit fleet adopt ${fleet.name} --site ${facts.siteName}\``
+  return `the site has its own VM ${vm.name}: rename it${canAdopt(site, target, vm) ? adopt : ''}`
 }
 
 function updating(scene: Scene, target: Target, placed: Placed): Progress {
@@ -249,11 +269,8 @@ function creating(scene: Scene, target: Target): Progress | undefined {
     if (member && (member.phase !== 'creating' || site.vms[member.vm] || deletedUnder(site, member.vm)))
       continue
     const name = nameOf(fleet.name, index)
-    if (Object.values(site.vms).some((vm) => vm.name === name))
-      return {
-        state: 'blocked',
-        why: `the site has its own VM ${name}: rename it, or use \`godwit fleet adopt\``,
-      }
+    const own = Object.values(site.vms).find((vm) => vm.name === name)
+    if (own !== undefined) return { state: 'blocked', why: whyOutside(scene, target, own) }
     if (!facts.hasImages(undefined)) return { state: 'fetching', step: { kind: 'fetch', host: undefined } }
     const step: Step =
       member?.has.revision === target.revision && member.has.digest === target.digest

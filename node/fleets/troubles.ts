@@ -12,3 +12,7 @@ export const hasStopped = ({ since, state }: Fleet, nowMs: number): boolean =>
 /** A site that is cut off is a problem of its own. */
 export const cannotUpdate = ({ contact, state }: Site): boolean =>
   contact === 'reachable' && ['failed', 'stuck', 'blocked'].includes(state)
+
+/** A VM of the site has the name of one that the fleet lacks. Sites of all versions name this command then. */
+export const hasOutsider = ({ contact, state, why }: Site & { readonly why: string }): boolean =>
+  contact === 'reachable' && state !== 'removed' && why.includes('`godwit fleet adopt')

@@ -11,3 +11,6 @@ export function macOf(vm: VmId, index: number): string {
     ...Array.from(digest.subarray(0, 4), (byte) => byte.toString(16).padStart(2, '0')),
   ].join(':')
 }
+
+/** Whether `macOf` may have made it. Addresses that people choose for QEMU start with 52:54:00. */
+export const looksDerived = (mac: string): boolean => /^52:54:(?!00)/.test(mac)

@@ -189,6 +189,7 @@ export class FleetAtSite {
     const point = this.#point
     return {
       site: config.identity.site,
+      siteName: config.identity.siteName,
       time: () => (name === '' ? config.limits.wallTime : this.#zone.time)(ports.clock.wallMs()),
       newId: () => newUlid(ports.clock.wallMs(), ports.dice),
       isConfirmed: this.#isConfirmed(),

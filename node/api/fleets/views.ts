@@ -114,6 +114,8 @@ function showSite(
   const reported = isAboutAnother && !lasts ? 'pending' : report?.state
   const state = row === 'removed' || (row === 'pruned' && !report) ? row : (reported ?? 'pending')
   const seen = observation.digest(siteNamed(agreement.mesh.state, name)?.id ?? '')
+  // A site that is cut off runs on as last reported. The digest of this peer looks stale, because no peer probes itself.
+  const isReporterGone = seen?.stale && contact !== 'cut-off' && seen.digest.author !== config.identity.peer
   const down = seen?.digest.fleetsDown?.find((each) => each.name === fleet.name)?.vms ?? 0
   return {
     id: `${name}/${fleet.name}`,
@@ -124,7 +126,7 @@ function showSite(
     wave: (candidate && wave) ?? null,
     state,
     contact,
-    running: seen?.stale ? 0 : Math.max(0, (report?.running ?? 0) - down),
+    running: isReporterGone ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,
     why:

@@ -24,4 +24,8 @@ export type Difference = {
   readonly file: unknown
   /** Of a fleet. */
   readonly sites?: readonly string[]
+  /** Of a fleet whose files have changed: `file` is the value of the revision that the site has. */
+  readonly isOfRevision?: boolean
+  /** Of a fleet: the value of the site ends with its next update. */
+  readonly isReplaced?: boolean
 }

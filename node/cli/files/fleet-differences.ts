@@ -7,6 +7,7 @@ import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import type { Session } from '../session.ts'
 import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
+import { hasOutsider } from '../../fleets/troubles.ts'
 
 /** Envelopes and waves do not count: they differ each time. */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
@@ -84,7 +85,10 @@ export async function driftOf(
   troubled.delete('')
   return {
     drift: grouped(found.flat()),
-    notes: [...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
+    notes: [
+      ...[...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
+      ...sites.filter(hasOutsider).map(({ site, why }) => `${site}: ${why}`),
+    ],
   }
 }
 

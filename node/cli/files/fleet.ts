@@ -5,7 +5,7 @@ import { must } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
 import { nearest, valueAt } from '../../config/yaml.ts'
 import { harmToDisks } from '../../fleets/kept-disks.ts'
-import { type Rendered, termsOf, withDefaults } from '../../fleets/render.ts'
+import { lockedKeys, type Rendered, systemSlots, termsOf, withDefaults } from '../../fleets/render.ts'
 import type { FleetImage, Revision, SiteRow } from '../../fleets/revision.ts'
 import { type Draft, mistakeIn, planRevision } from '../../fleets/waves.ts'
 import { MIB } from '../../vm/disk-slots.ts'
@@ -29,6 +29,7 @@ import {
 } from './kind.ts'
 import { signed } from '../signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
+import { isLasting, isUnder } from '../../fleets/local-changes.ts'
 
 type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
 type Written = {
@@ -88,8 +89,11 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const changed = members.flatMap(({ changes, site }) => (changes > 0 && prune.includes(site) ? site : []))
   if (changed.length > 0)
     notes.push(`VMs that were changed there are released, and run on: ${listed(changed)}`)
-  const found: Difference[] = [...drift, ...ofSites(absent, 'skipped', 'not in the mesh yet')]
   const changes = [...changesSince(current, draft), ...ofSites(prune, 'change', 'state', 'pruned')]
+  const found: Difference[] = [
+    ...drift.map((each) => withOutlook(each, written, changes.length > 0)),
+    ...ofSites(absent, 'skipped', 'not in the mesh yet'),
+  ]
   if (isForeign) changes.push(...differences(null, 'yours', 'signature'))
   if (base.ahead.some((site) => rows.has(site)) && candidate === undefined)
     changes.push(...ofSites(base.ahead, 'change', 'revision', 'one that the log has'))
@@ -294,4 +298,15 @@ function wavesOf({ number, pruned, sites, waves }: Revision): string[] {
     (_, at) =>
       `revision ${number}, wave ${at + 1}: ${listed(all.flatMap(([site, { wave }]) => (wave === at + 1 ? site : [])))}`,
   )
+}
+
+/** A site compares its VM with its revision, and knows nothing of the files. An update ends the drift of system disks and locked keys. */
+function withOutlook(drift: Difference, { sites }: Written, haveFilesChanged: boolean): Difference {
+  const rendered = sites.find(({ name }) => name === drift.sites?.[0])?.rendered
+  if (rendered === undefined || drift.key === 'state') return drift
+  // The keys of all VMs but the first start with the VM's name, such as till-2.
+  const key = drift.key.replace(/^[^.]+-\d+\./, '')
+  const isSystem = systemSlots(rendered.vm.disks, rendered.spec).some((slot) => key === `disks.${slot}.image`)
+  const isReplaced = isSystem || (isUnder(lockedKeys(rendered.locked), key) && !isLasting(key))
+  return { ...drift, ...(isReplaced && { isReplaced }), ...(haveFilesChanged && { isOfRevision: true }) }
 }

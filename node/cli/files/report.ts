@@ -37,11 +37,12 @@ export async function printEntries(
   session.io.out(clean(`${lines.join('\n')}\n`))
 }
 
-function lineOf({ file, key, kind, live, sites }: Difference): string {
+function lineOf({ file, isOfRevision, isReplaced, key, kind, live, sites }: Difference): string {
   const where = sites === undefined ? '' : ` at ${listed(sites)}`
   if (kind === 'skipped') return `skipped ${listed(sites ?? [])}: ${key}`
+  if (isReplaced) return `${kind}${where}: ${key} is ${shown(live)}, until the next update replaces it`
   if (kind !== 'change')
-    return `${kind}${where}: ${key} is ${shown(live)}, and stays; the files say ${shown(file)}`
+    return `${kind}${where}: ${key} is ${shown(live)}, and stays; ${isOfRevision ? 'its revision has' : 'the files say'} ${shown(file)}`
   return `${key}: ${live === null ? '' : `${shown(live)} -> `}${shown(file)}${where}`
 }
 

@@ -200,6 +200,11 @@ test.serial('a fleet gets a revision when its files change, and its data disks s
   await run(t, 'vm show trial -o yaml', 0, /memoryMiB: 80/)
   await run(t, 'vm set aa/till --cpus 2')
   await run(t, 'diff -f shops --detailed-exitcode', 20, /drift at aa: cpus is 2, and stays; the files say 1/)
+  write('shops/till.yaml', TILL.replace('vm:', 'vm:\n  cpus: 3'))
+  await run(t, 'diff -f shops', 0, /cpus is 2, and stays; its revision has 1/)
+  write('shops/till.yaml', `${TILL}locked: [cpus]`)
+  await run(t, 'diff -f shops', 0, /cpus is 2, until the next update replaces it/)
+  write('shops/till.yaml', TILL)
 })
 
 longSerial('a revision that was rolled back is not published again unasked', async (t) => {
@@ -209,6 +214,17 @@ longSerial('a revision that was rolled back is not published again unasked', asy
   await run(t, 'apply -f shops', 7, /revision 2 was withdrawn/)
   await run(t, 'diff -f shops --republish', 0, /revision 3/)
   write('shops/till.yaml', TILL)
+})
+
+longSerial('a system disk that was restored is not said to stay', async (t) => {
+  await run(t, 'apply -f shops --wait')
+  await run(t, 'vm snapshot create aa/till first')
+  mesh.ask('aa-1', 'image.import', { name: 'second', path: 'next.raw', format: 'raw' })
+  mesh.until('the image', () => 'second' in mesh.context('aa-1').agreement.site.state.images, 60_000)
+  write('shops/till.yaml', TILL.replace('base', 'second'))
+  await run(t, 'apply -f shops --wait')
+  await run(t, 'vm snapshot restore aa/till first --yes')
+  await run(t, 'diff -f shops', 0, /disks.0.image is \S+, until the next update replaces it/)
 })
 
 longSerial('a row that was removed earlier can be pruned', async (t) => {
