@@ -15,6 +15,8 @@ import { findRemains } from './lost-site/remains.ts'
 import { findPoints } from './points/catalog.ts'
 import { showVms } from './vms/list.ts'
 import { findSite } from './sites/ask-site.ts'
+import { mayLackData } from '../problems/lost-data.ts'
+import type { UnmadeDisk } from '../rpc/operations/vms.ts'
 
 /** Two round trips over a slow link. A later answer serves the next request. */
 const WAIT_MS = 1_500
@@ -49,7 +51,10 @@ export function withRemedyFacts(context: Context, known: Known, run: (known: Kno
     }
     until(clock, Math.max(0, inquiry.atMs + WAIT_MS - clock.nowMs()), () => inquiry.isComplete, take)
   }
-  const subjects = [...known.vms.filter(needsDetail).slice(0, VMS_ASKED_MAX), ...(known.abandonedSites ?? [])]
+  const subjects = [
+    ...known.vms.filter((vm) => needsDetail(vm) || mayLackData(vm, known)).slice(0, VMS_ASKED_MAX),
+    ...(known.abandonedSites ?? []),
+  ]
   all(subjects, learn, () => run({ ...known, details, unrecoverable }))
 }
 
@@ -81,6 +86,12 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
     const detail = shown.value
     facts.detail = detail
     if (vm.hostState !== 'removed' && vm.lacksDisks === undefined) {
+      const { unmadeDisk } = detail
+      if (unmadeDisk !== undefined)
+        return askAboutDisk(context, vm, unmadeDisk, peers, (isLost) => {
+          if (isLost) facts.detail = { ...detail, lostDisk: unmadeDisk }
+          done()
+        })
       if (!hasFailed(vm)) return done()
       return rpc.callLocal('vm.explain', { name }, (told) => {
         if (told.ok) facts.detail = { ...detail, verdicts: told.value }
@@ -105,5 +116,22 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
       facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
       askWriters()
     })
+  })
+}
+
+/** An added disk comes from the VM's own site, and any other may come from any peer. All of those have to answer. */
+function askAboutDisk(
+  { rpc }: Context,
+  vm: VmView,
+  disk: UnmadeDisk,
+  peers: Known['peers'],
+  done: (isLost: boolean) => void,
+): void {
+  rpc.callLocal('image.locations', { name: disk.image }, (told) => {
+    if (!told.ok) return done(false)
+    const answers = told.value.filter(({ why }) => why === '')
+    if (answers.some(({ holds }) => holds === 'all')) return done(false)
+    const sources = peers.filter(({ site }) => disk.kind !== 'added' || site === vm.site)
+    done(disk.isHostRemoved || sources.every(({ id }) => answers.some(({ peerId }) => peerId === id)))
   })
 }

@@ -12,7 +12,7 @@ import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { Breach } from '../placement/breaches.ts'
 import { findBreaches } from './placement/rule-checks.ts'
-import { showRecord } from './volumes/views.ts'
+import { findLostVolumes } from './volumes/views.ts'
 import { leftByRemovals } from './lost-site/removed-hosts.ts'
 import { withRemedyFacts } from './remedy-facts.ts'
 import { withAllVms } from './vms/all-vms.ts'
@@ -47,9 +47,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   recovered: recoveredVms(context),
   ...leftByRemovals(context),
   breaches,
-  lostVolumes: (context.agreement.site.state.volumes ?? [])
-    .map((each) => showRecord(context, each))
-    .filter(({ state }) => state === 'lost'),
+  lostVolumes: findLostVolumes(context),
   signers: showSigners(context),
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),

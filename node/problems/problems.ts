@@ -10,7 +10,7 @@ import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
-import { cannotUpdate, hasStopped } from '../fleets/troubles.ts'
+import { cannotUpdate, hasOutsider, hasStopped } from '../fleets/troubles.ts'
 import type { FleetSiteView, FleetStatus } from '../rpc/operations/rollouts.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
@@ -22,7 +22,6 @@ import {
   type Known,
   type Recommended,
   type Place,
-  type Lost,
   type Level,
   type Cases,
   type Row,
@@ -47,6 +46,7 @@ import { forBackup, forFailed, forMissingDisks, forNoPoints, forSlow, forTaken, 
 import { forUnknownFolder } from './host-remedies.ts'
 import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
 import { idRecordOf } from '../vm/disks-folder.ts'
+import { LOST_DATA, lostDiskOf } from './lost-data.ts'
 
 export type { Known }
 
@@ -428,7 +428,8 @@ const rows = {
   }),
   'failed-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter((vm) => hasFailed(vm) && !vm.lacksDisks && !isLost(vm)),
+    of: (known) =>
+      known.vms.filter((vm) => hasFailed(vm) && !lostDiskOf(vm, known) && !vm.lacksDisks && !isLost(vm)),
     title: vmsThat('does not run', 'do not run'),
     text: (vms, known) =>
       vms.length === 1
@@ -531,15 +532,7 @@ const rows = {
       `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
     ...remedy(forNoPoints),
   }),
-  'lost-volume': row<Lost>({
-    level: 'act',
-    of: ({ lostVolumes = [] }) => lostVolumes,
-    title: (all) => `${all.length === 1 ? 'Volume' : 'Volumes'} ${namesOf(all)} cannot be attached`,
-    text: ([{ name, why }]) =>
-      `For ${name}, ${why}. It is free again when that host returns; godwit volume delete gives it up.`,
-    next: ([volume]) => ['godwit', 'volume', 'show', placeOf(volume)],
-    does: () => 'see which host has it',
-  }),
+  ...LOST_DATA,
   'broken-rule': row<Breach>({
     level: 'act',
     of: ({ breaches = [] }) => breaches,
@@ -568,11 +561,21 @@ const rows = {
   }),
   'failed-update': row<FleetSiteView>({
     level: 'act',
-    of: fleetSites(cannotUpdate),
+    of: fleetSites((site) => cannotUpdate(site) && !hasOutsider(site)),
     title: (all) => `A fleet cannot be updated at ${sitesOf(all)}`,
     text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
     next: ([{ fleet, site }]) => ['godwit', 'fleet', 'resume', fleet, '--site', site],
     does: () => 'try again, once the cause is mended',
+  }),
+  'vm-outside-fleet': row<FleetSiteView>({
+    level: 'act',
+    of: fleetSites(hasOutsider),
+    isApart: true,
+    title: (all) => `A VM at ${sitesOf(all)} is outside its fleet`,
+    text: ([{ fleet }]) =>
+      `It has a name that fleet ${fleet} uses, and gets no updates. A VM that came back from a backup is such a VM. If it is unrelated, rename it.`,
+    next: ([{ fleet, site }]) => ['godwit', 'fleet', 'adopt', fleet, '--site', site],
+    does: () => 'let the fleet replace its system disks; its data disks stay',
   }),
   'outdated-site': row<FleetSiteView>({
     level: 'act',
@@ -635,7 +638,7 @@ const rows = {
   }),
   'unarmed-vm': row<VmView>({
     level: 'watch',
-    of: copyFault('in-sync'),
+    of: (known) => copyFault('in-sync')(known).filter((vm) => !lostDiskOf(vm, known)),
     title: vmsThat('is not armed', 'are not armed'),
     text: ([{ copy }], known) =>
       `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && adviceFor(copy)}`,

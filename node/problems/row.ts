@@ -13,6 +13,7 @@ import { isSameMachine } from '../vm/twins.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 import { PAUSED_BY_LEASE } from '../reconcile/local-vm.ts'
+import type { UnmadeDisk } from '../rpc/operations/vms.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -50,13 +51,21 @@ export type Detail = {
   readonly protect?: Protection | undefined
   /** Whether the place of each rule in `protect.backups` has a backup of the VM; undefined where that is unknown. */
   readonly hasBackups?: readonly (boolean | undefined)[]
+  /** A disk that it is still to get, if no host that may have the data can return. */
+  readonly lostDisk?: UnmadeDisk
   /** What excludes each host of its site, for a VM that has failed. */
   readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 export type Recommended = Recommendation & { readonly name: string }
 export type Place = { readonly site: string; readonly name: string }
-export type Lost = Place & { readonly why: string }
+export type Lost = Place & {
+  readonly why: string
+  /** The VM that is to get the volume at its next start. */
+  readonly holderId?: string | undefined
+  /** It was free when its host was removed, so no standby or replica has it. */
+  readonly isFinal?: boolean
+}
 /** A site whose majority was removed. `keeper` has its log, or a copy of it. */
 export type LostGroup = { readonly name: string; readonly keeper: Place | undefined }
 export type Level = ProblemView['level']

@@ -145,8 +145,8 @@ function roomLines(losses: readonly Loss[]): string[] {
     ...short
       .slice(0, LOSS_LINES_MAX)
       .map(
-        ({ missing: { cpus, diskBytes, memoryMiB }, peer, stranded }) =>
-          `Room without ${peer}: no host for ${listed(stranded)} (${size(memoryMiB)} of memory, ${cpus} vCPU${cpus === 1 ? '' : 's'}, ${size(diskBytes / 1024 ** 2)} of disk).`,
+        ({ missing: { cpus, diskBytes, memoryMiB }, peer, stranded, why }) =>
+          `Room without ${peer}: no host for ${listed(stranded)} (${why ?? `${size(memoryMiB)} of memory, ${cpus} vCPU${cpus === 1 ? '' : 's'}, ${size(diskBytes / 1024 ** 2)} of disk`}).`,
       ),
     ...(more.length > 0 ? [`Room without ${named(more)}: too little as well.`] : []),
     ...(fitting.length > 0 ? [`Room without ${named(fitting)}: all VMs fit.`] : []),

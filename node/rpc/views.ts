@@ -832,6 +832,10 @@ const survivalView = z.object({
           .object({
             fits: z.boolean(),
             stranded: z.array(z.string()).describe('VMs for which no other host has room'),
+            why: z
+              .string()
+              .optional()
+              .describe('what keeps them off the other hosts, if more room would not help'),
             missing: z
               .object({ cpus: z.number(), memoryMiB: z.number(), diskBytes: z.number() })
               .describe('their size'),

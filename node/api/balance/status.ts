@@ -10,6 +10,11 @@ import type { Context } from '../context.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { hostsOfSite } from './load.ts'
 import { adviceOf } from './loop.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { logsOf } from '../../placement/hosts.ts'
+import { whyNoStart } from '../../placement/start-needs.ts'
+import { isWitness } from '../../state/site.ts'
+import { nameOfPeer } from '../lookup.ts'
 
 /** For each VM and host an answer is used again for this long: a minute in the largest site, and no time that shows in a small one. */
 const SHARED_MS = 0.06
@@ -38,7 +43,12 @@ export function findRooms(context: Context, done: (rooms: Rooms) => void): void 
     return new Map(
       all.map(({ host, missing, stranded }) => [
         host,
-        { fits: stranded.length === 0, stranded: stranded.map((id) => names.get(id) ?? id), missing },
+        {
+          fits: stranded.length === 0,
+          stranded: stranded.map((id) => names.get(id) ?? id),
+          missing,
+          ...obstacleOf(context, host, stranded),
+        },
       ]),
     )
   }
@@ -48,4 +58,19 @@ export function findRooms(context: Context, done: (rooms: Rooms) => void): void 
     (found) => inSlices(ports.clock, finding(), (rooms) => found(ok(rooms))),
     (outcome) => done(must(outcome)),
   )
+}
+
+/** The first reason, if no other host could start any of these VMs however much room it had. */
+function obstacleOf(context: Context, lost: string, stranded: readonly string[]): { why?: string } {
+  const { agreement, observation } = context
+  const { hosts, vms } = agreement.site.state
+  const others = Object.values(hosts).filter((host) => host.id !== lost && !isWitness(host))
+  let why: string | undefined
+  for (const vm of stranded.flatMap((id) => vms[id] ?? []))
+    for (const { id } of others) {
+      const lacks = whyNoStart(vm, id, observation.sample(id)?.sample.abilities, logsOf(agreement))
+      if (lacks === undefined) return {}
+      why ??= `${nameOfPeer(context, id)}: ${spelled(lacks)}`
+    }
+  return why === undefined ? {} : { why }
 }

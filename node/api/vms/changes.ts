@@ -41,6 +41,7 @@ import { withDevicesOf } from '../../vm/hardware.ts'
 import { withMarks } from '../../vm/mountable.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
+import { specWarnings } from './spec-warnings.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Context['config'], Set<VmId>>()
@@ -196,7 +197,11 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
   const hasNewRules =
     spec.placement !== undefined && (atOnce.includes('placement') || atOnce.includes('labels'))
-  const warnings = hasNewRules ? must(checkNewRules(context, { ...vm, name: spec.name, spec: text })) : []
+  const next = { ...vm, name: spec.name, spec: text }
+  const warnings = [
+    ...(hasNewRules ? must(checkNewRules(context, next)) : []),
+    ...specWarnings(context, next),
+  ]
   const answer = ok({
     id,
     name: spec.name,

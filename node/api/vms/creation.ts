@@ -45,6 +45,7 @@ import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.t
 import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { allVersions } from '../../images/versions.ts'
 import { nameTaken } from '../../state/site-commands/checks.ts'
+import { specWarnings } from './spec-warnings.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -195,13 +196,20 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
       }
       if (!placed.ok)
         return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
-      const placement = { id: vm, name: spec.name, host: nameOfPeer(context, placed.host), epoch: '1.1' }
+      const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
+      const warnings = specWarnings(context, { ...record, host: placed.host })
+      const placement = {
+        id: vm,
+        name: spec.name,
+        host: nameOfPeer(context, placed.host),
+        epoch: '1.1',
+        ...(warnings.length > 0 && { warnings }),
+      }
       const end: Done<unknown> = (outcome) => {
         forgetChoice(context, request.id)
         done(outcome.ok ? ok(placement) : outcome)
       }
       if (order.dryRun === true) return end(whyNoAddresses(context, { id: vm, spec: text }) ?? ok(undefined))
-      const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
       const entry = {
         kind: 'vm-create',
         vm,

@@ -15,6 +15,7 @@ import { breachOf } from '../placement/rule-checks.ts'
 import { networksIn } from '../networks/addresses.ts'
 import type { VmRecord } from '../../../protocols/vm-record.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { findUnmadeDisk } from './unmade-disk.ts'
 
 export const VM_DETAIL = {
   'vm.show'(context, call) {
@@ -22,14 +23,17 @@ export const VM_DETAIL = {
     if (arriving !== undefined) return call.done(ok(arriving))
     atSite(context, call, (vm) => {
       const spec = shownSpec(context.agreement.site.state.images, vm)
+      const view = showVm(context, vm)
+      const unmadeDisk = findUnmadeDisk(context, vm, view)
       const breach = breachOf(context, vm)
       call.done(
         ok({
-          vm: showVm(context, vm),
+          vm: view,
           spec,
           protect: context.points.ruleOf(vm),
           diskSizesMiB: diskSizesOf(vm),
           ...networksOf(vm),
+          ...(unmadeDisk && { unmadeDisk }),
           ...(breach && { brokenRule: breach.why }),
         }),
       )

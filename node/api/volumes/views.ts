@@ -14,6 +14,7 @@ import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { isHostLost } from '../vms/list.ts'
+import type { Lost } from '../../problems/row.ts'
 
 /** An operator waits. Without the answer the bytes in use are unknown. */
 const USE_MS = 3_000
@@ -55,6 +56,17 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
   }
 }
 
+export function findLostVolumes(context: Context): Lost[] {
+  const { state } = context.agreement.site
+  return (state.volumes ?? []).flatMap((record) => {
+    const view = showRecord(context, record)
+    if (view.state !== 'lost') return []
+    const holder = holderOf(state, record.name)
+    const holderId = holder && !isLeaving(holder, record.name) ? holder.id : undefined
+    return { ...view, holderId, isFinal: record.lostWith === undefined }
+  })
+}
+
 /** @throws GodwitError NOT_FOUND */
 export function showVolume(context: Context, name: string): VolumeView {
   const { state } = context.agreement.site
@@ -62,9 +74,15 @@ export function showVolume(context: Context, name: string): VolumeView {
   const held = volumeIn(vm, name)
   if (!vm || !held) return showRecord(context, record ?? refuse({ code: 'NOT_FOUND', what: 'volume', name }))
   const { mount = null, readOnly = false, slot = null } = volumeDisk(specOf(vm), name) ?? {}
+  const view = showRecord(context, { ...recordFrom(vm, held), host: record?.host ?? vm.host })
+  const stateOf = (): VolumeView['state'] => {
+    if (isLeaving(vm, name)) return 'detaching'
+    if (record === undefined) return 'attached'
+    return record.host !== undefined && view.state === 'lost' ? 'lost' : 'attaching'
+  }
   return {
-    ...showRecord(context, { ...recordFrom(vm, held), host: record?.host ?? vm.host }),
-    state: isLeaving(vm, name) ? 'detaching' : record ? 'attaching' : 'attached',
+    ...view,
+    state: stateOf(),
     usedBytes: record?.dataBytes ?? null,
     holder: vm.name,
     mount,

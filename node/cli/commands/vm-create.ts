@@ -175,6 +175,7 @@ export async function create(session: Session, spec: object): Promise<number> {
   const inSite = (text: string): string => (site === undefined ? text : `${site}/${text}`)
   const id = inSite(answered.value.id)
   tellChoice(session, choice)
+  session.warn(answered.value.warnings)
   for (const line of downloadsOf(answered.value)) session.note(line)
   if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)

@@ -65,7 +65,10 @@ export const VM_MACHINE = {
         .string()
         .optional()
         .describe('its host, if that is unreachable: it has the old spec until it is back'),
-      warnings: z.array(z.string()).optional().describe('new rules that its host breaks'),
+      warnings: z
+        .array(z.string())
+        .optional()
+        .describe('new rules that its host breaks, and what delays its start or disarms another VM'),
       withSite,
     }),
     kind: 'vm-changed',

@@ -20,6 +20,17 @@ import {
 import { protection } from '../../vm/spec-protection.ts'
 import { choiceView } from '../choice-view.ts'
 
+const unmadeDisk = z.object({
+  slot: z.number(),
+  image: z.string(),
+  volume: z.string().optional(),
+  isHostRemoved: z.boolean().describe('the host that had the volume was removed from the mesh'),
+  kind: z
+    .string()
+    .describe('added: it can be removed again; initial: of a VM that has never run; else essential'),
+})
+export type UnmadeDisk = z.infer<typeof unmadeDisk>
+
 const minuteOfDay = z
   .int()
   .min(0)
@@ -97,6 +108,7 @@ export const VMS = {
         .array(z.object({ network: z.string(), address: z.string() }))
         .optional()
         .describe('its address on each network'),
+      unmadeDisk: unmadeDisk.optional().describe('a disk whose data its next start needs, and cannot get'),
       brokenRule: z.string().optional().describe('a hard rule that it breaks where it is'),
       diskSizesMiB: z
         .array(z.number())
@@ -130,6 +142,7 @@ export const VMS = {
       name: z.string(),
       host: z.string(),
       epoch: z.string(),
+      warnings: z.array(z.string()).optional().describe('what delays its start, or disarms another VM'),
       wakes: z.boolean().optional().describe('of a dry run: the host is asleep, and would be woken'),
       site: z.string().optional().describe('if it is another one, or was chosen'),
       downloads: z

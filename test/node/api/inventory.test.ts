@@ -153,10 +153,16 @@ for (const [holder, other] of [
 
 test.serial(
   'a VM is armed only while its standby has its port and its bridge',
-  played(async ({ host, run, sees }) => {
+  played(async ({ host, run, sees }, t) => {
     await run(`${CREATE} --forward 8080:80 --nic bridge=${BRIDGE}`)
     await run(`${ARM} --replica harbour-2`)
-    await run('vm create wiki --image guest --host harbour-2 --forward 8080:80')
+    t.regex(
+      await run('vm create wiki --image guest --host harbour-2 --forward 8080:80'),
+      /warning: wiki takes port 8080\/tcp on harbour-2, the standby of db/,
+    )
+    await run('vm create blog --image guest --host harbour-3 --forward 8080:80')
+    await sees('status', /no host for db \(harbour-.: port 8080\/tcp is in use/)
+    await run('vm stop blog')
     await sees('vm show db', /not armed.*harbour-2 cannot start it: port 8080\/tcp is in use by wiki/)
     await run('vm stop wiki')
     await sees('vm show db', ARMED)

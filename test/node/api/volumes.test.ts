@@ -247,3 +247,42 @@ long(
     has('one', 'logs')
   }),
 )
+
+long(
+  'status leads VMs out of disks whose only host was removed, and gives up nothing before',
+  played(async ({ create, listed, run, stage, typed, write }, t) => {
+    const advice = async (peer: string): Promise<string[]> =>
+      ((await run('status', '', peer)).out.match(/vm (set \S+ --remove-\S+|delete) \S+/g) ?? []).toSorted()
+    await create('old', 'harbour-1', '--volume aa --volume bb --volume cc')
+    for (const name of ['aa', 'bb', 'cc']) write(name, name)
+    await typed('vm delete old --yes')
+    for (const name of ['db', 'disc', 'web']) await create(name, 'harbour-3', '--memory 64MiB')
+    stage.cluster.host('harbour-1').cutPower()
+    await stage.until('the silence', async () =>
+      (await run('volume show aa')).out.includes('does not answer'),
+    )
+    t.regex((await run('vm set web --volume aa')).err, /volume aa is on harbour-1, which does not answer/)
+    await typed('vm set db --volume bb')
+    await typed('vm set disc --cdrom data')
+    await create('new', 'harbour-3', '--volume cc --detach')
+    await run('vm restart db disc')
+    t.deepEqual(await advice('harbour-2'), [])
+    await typed('peer remove harbour-1 --force --yes')
+    await listed('aa lost web harbour-1', 'bb lost db harbour-1', 'cc lost new harbour-1')
+    const ofFailed = [
+      'vm delete harbour/new',
+      'vm set harbour/db --remove-volume bb',
+      'vm set harbour/disc --remove-disk 1',
+    ]
+    const all = [...ofFailed, 'vm set harbour/web --remove-volume aa']
+    await stage
+      .until('the advice', async () => (await advice('harbour-2')).length === all.length)
+      .catch(async () => t.log((await run('status')).out))
+    t.deepEqual(await advice('harbour-2'), all)
+    t.deepEqual(await advice('hill-1'), ofFailed)
+    for (const line of all) await typed(line.replace('delete', 'delete --yes'))
+    await listed('aa lost - harbour-1', 'bb lost - harbour-1', 'cc lost - harbour-1')
+    await stage.until('the starts', async () => !/failed|starting/.test(await typed('vm list')))
+    t.regex((await run('status')).out, /volume delete harbour\/aa/)
+  }),
+)

@@ -109,6 +109,33 @@ test('fleet status counts the VMs that run', (t) => {
   }
 })
 
+long('fleet status counts the VMs of its own quiet site, and those of a site that is cut off', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  shop.run(120_000)
+  t.like(showFleets(shop.context('bb-1')), [{ sites: [{ running: 1 }] }])
+  shop.host('bb-1').kill()
+  shop.run(120_000)
+  t.like(showFleets(shop.context('aa-1')), [{ sites: [{ contact: 'cut-off', running: 1 }] }])
+})
+
+long('a VM that came back under a new id is named for adoption, and its MAC address is no change', (t) => {
+  const shop = new Shop()
+  const vm = { nics: [{ kind: 'user' }] }
+  shop.rollOut('base', { vm })
+  const nics = [{ kind: 'user', mac: '52:54:9a:01:02:03' }]
+  const spec = { ...specOf(shop.named()), disks: [{ image: 'base' }, { image: 'base' }], nics }
+  shop.value('bb-1', 'vm.delete', { name: 'till', force: false })
+  shop.until('the deletion', () => shop.named() === undefined, 90_000)
+  shop.value('aa-1', 'vm.create', { spec, site: 'bb', start: true, dryRun: false })
+  shop.run(15_000)
+  t.like(shop.value('aa-1', 'problems', {}), [{ next: 'godwit fleet adopt till --site bb'.split(' ') }])
+  t.deepEqual(shop.order('adopt').changes, [])
+  shop.rollOut('next', { vm: { nics: [{ kind: 'user', forwards: ['8080:80'] }] } })
+  t.like(specOf(shop.named()).nics, [{ ...nics[0], forwards: ['8080:80'] }])
+  t.deepEqual([shop.show().changes, shop.show().why], [[], ''])
+})
+
 test('a good, a broken and a good revision keep the data disk and what the staff have changed', (t) => {
   const shop = new Shop()
   shop.rollOut('base')

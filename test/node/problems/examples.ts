@@ -46,6 +46,17 @@ function fleet(change: Partial<FleetStatus>, ofSite: Partial<FleetSiteView> = {}
   )
 }
 
+function lostDisk(): Known {
+  const base = known()
+  const { id, site } = base.vms[1]!
+  const disk = { slot: 1, image: '', volume: 'data', isHostRemoved: true, kind: 'added' }
+  return {
+    ...base,
+    lostVolumes: [{ name: 'data', site, why: 'its host was removed', holderId: id }],
+    details: new Map([[id, { spec: { nics: [] }, lostDisk: disk }]]),
+  }
+}
+
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
   'removed-peer': status({ removed: 'this peer was removed from the mesh by crane' }),
@@ -107,9 +118,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'lost-disk-data': lostDisk(),
   'lost-volume': {
     ...known({}),
-    lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed' }],
+    lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed', isFinal: true }],
   },
   'broken-rule': {
     ...known({}),
@@ -121,6 +133,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     since: '2026-11-21T11:00:00.000Z',
   }),
   'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
+  'vm-outside-fleet': fleet({}, { state: 'left', why: 'use `godwit fleet adopt till`' }),
   'outdated-site': fleet(
     {},
     { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },
