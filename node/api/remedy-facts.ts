@@ -5,7 +5,7 @@
  * Nothing is asked while all is well. What is not answered in time stays unknown.
  */
 import { all, until } from '../base/tasks.ts'
-import { needsDetail, peerNamed } from '../problems/remedies.ts'
+import { isDownForJob, needsDetail, peerNamed } from '../problems/remedies.ts'
 import { type Detail, hasFailed, type Known, runningTwinOf } from '../problems/row.ts'
 import type { VmView } from '../rpc/views.ts'
 import { derived } from '../state/mesh-index.ts'
@@ -90,6 +90,11 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
       if (unmadeDisk !== undefined)
         return askAboutDisk(context, vm, unmadeDisk, peers, (isLost) => {
           if (isLost) facts.detail = { ...detail, lostDisk: unmadeDisk }
+          done()
+        })
+      if (isDownForJob(vm))
+        return rpc.call(vm.hostId, 'job.show', { name: vm.job }, (told) => {
+          if (told.ok) facts.detail = { ...detail, move: told.value }
           done()
         })
       if (!hasFailed(vm)) return done()

@@ -6,7 +6,6 @@ import type { SiteView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
 import {
   hasFailed,
-  hostOf,
   isFenced,
   isLost,
   isOut,
@@ -21,7 +20,7 @@ import {
   vmCommand,
   vmsThat,
 } from './row.ts'
-import { forStopped, forStranded, remedy } from './remedies.ts'
+import { forMoving, forStopped, forStranded, remedy } from './remedies.ts'
 
 /** A site without a leader publishes nothing, unless another of its peers speaks for it. */
 const UNREPORTED_MS = 60_000
@@ -147,9 +146,7 @@ export const ABSENCES = {
     of: withGap('moving'),
     title: vmsThat('is down for a move', 'are down for moves'),
     text: (vms) => `${statesOf(vms)} For its progress, type godwit job show ${vms[0].job}.`,
-    on: hostOf,
-    next: ([{ job }]) => ['godwit', 'job', 'cancel', job],
-    does: () => 'run it where it was, if the move does not end',
+    ...remedy(forMoving),
   }),
   'stopping-vm': row<VmView>({
     level: 'watch',

@@ -43,12 +43,36 @@ export function needsDetail(vm: VmView): boolean {
     vm.lacksDisks !== undefined ||
     hasFailed(vm) ||
     lacksHolder(vm) ||
+    isDownForJob(vm) ||
     ['in-sync', 'out-of-sync'].includes(copyFaultOf(vm) ?? '')
   )
 }
 
 export const lacksHolder = ({ unprotected }: VmView): boolean =>
   /would be on|peer or site/.test(unprotected?.why ?? '')
+
+export const isDownForJob = (vm: VmView): boolean =>
+  vm.job !== '' && vm.wanted === 'running' && vm.state !== 'running' && !hasFailed(vm)
+
+/** In phase uncertain only the destination knows whether it runs the VM, so force is advised only once it has left the mesh. */
+export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
+  const on = hostOf([vm])
+  const cancel = ['godwit', 'job', 'cancel', vm.job]
+  const { phase, toPeer, toSite } = details?.get(vm.id)?.move ?? {}
+  if (phase !== 'uncertain')
+    return { on, next: cancel, does: 'run it where it was, if the move does not end' }
+  const destination = peers.find(({ name, site }) => name === toPeer && site === toSite)
+  if (destination === undefined)
+    return {
+      on,
+      next: [...cancel, '--force'],
+      does: 'run it where it was, only if its destination never starts again',
+    }
+  return {
+    next: ['godwit', 'peer', 'show', placeOf(destination)],
+    does: `see the destination, which has to answer; if it is lost for good, type ${cancel.join(' ')} --force`,
+  }
+}
 
 export function forStopped(vm: VmView, { vms }: Known): Remedy {
   if (vm.why === DELETION_LOST)

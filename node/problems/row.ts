@@ -53,6 +53,8 @@ export type Detail = {
   readonly hasBackups?: readonly (boolean | undefined)[]
   /** A disk that it is still to get, if no host that may have the data can return. */
   readonly lostDisk?: UnmadeDisk
+  /** The move for which it is down. */
+  readonly move?: Pick<JobView, 'phase' | 'toPeer' | 'toSite'>
   /** What excludes each host of its site, for a VM that has failed. */
   readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
 }

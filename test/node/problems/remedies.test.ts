@@ -19,6 +19,14 @@ function advised(change: Partial<VmView>, detail?: Partial<Detail>, more?: Parti
   return problem?.next.slice(1).join(' ').replace(placeOf(till), 'VM') ?? ''
 }
 
+test('an uncertain move is cancelled by force only once its destination was removed', (t) => {
+  const ofMove = (phase: string, toPeer: string): string =>
+    advised({ state: 'paused', job: 'JOB' }, { move: { phase, toPeer, toSite: till.site } })
+  t.is(ofMove('cancelling', ''), 'job cancel JOB')
+  t.is(ofMove('uncertain', till.host), `peer show arlon/${till.host}`)
+  t.is(ofMove('uncertain', ''), 'job cancel JOB --force')
+})
+
 test('a cause that passes costs no protection', (t) => {
   for (const state of ['in-sync', 'out-of-sync'] as const)
     for (const why of [
