@@ -125,36 +125,43 @@ const LISTED_BY: Readonly<Record<string, string | undefined>> = {
 const listOf = (what: string): string | undefined =>
   Object.hasOwn(LISTED_BY, what) ? LISTED_BY[what] : `godwit ${what} list`
 
+const inSite = (site: string | undefined, name: string): string =>
+  site === undefined || name.includes('/') ? name : `${site}/${name}`
+
 const volumeCause = ({
   by,
   cause,
+  site,
+  standby,
   volume,
-}: Record<'by' | 'cause' | 'volume', string>): string[] | undefined =>
+}: Record<'by' | 'cause' | 'volume', string> & { site?: string; standby?: string }): string[] | undefined =>
   ({
     attaching: [
       `becomes a disk of ${by} at its next start, and cannot leave the site before`,
-      `godwit vm restart ${by}`,
+      `godwit vm restart ${inSite(site, by)}`,
     ],
     changed: ['has changed meanwhile', 'the same command again'],
     dropped: [
       `would be gone from ${by}, with its data`,
-      `godwit vm set ${by} --remove-volume ${volume}, and stop or restart ${by}`,
+      `godwit vm set ${inSite(site, by)} --remove-volume ${volume}, and stop or restart ${inSite(site, by)}`,
     ],
     foreign: ['was imported, or a VM has held it, so no host mounts it', '--isolation vm'],
     full: ['is one more than a site may have', 'godwit volume list --filter state=free'],
-    held: [`is attached to ${by}`, `godwit vm set ${by} --remove-volume ${volume}`],
+    held: [`is attached to ${by}`, `godwit vm set ${inSite(site, by)} --remove-volume ${volume}`],
     kept: [
       `has its data on ${by} alone`,
-      `godwit peer drain ${by} hands it to another host of the site, if there is one; godwit volume list`,
+      `godwit peer drain ${inSite(site, by)} hands it to another host of the site, if there is one; godwit volume list`,
     ],
     leaving: [
       `is free once ${by} has stopped or restarted, and its host has stored it`,
-      `godwit volume show ${volume}`,
+      `godwit volume show ${inSite(site, volume)}`,
     ],
-    lost: [
-      'is on a host that is gone',
-      `bring that host back, or give it up: godwit volume delete ${volume}`,
-    ],
+    lost: standby
+      ? [`is free once ${standby} has stored it from its copy`, `godwit volume show ${inSite(site, volume)}`]
+      : [
+          'is on a host that is gone',
+          `bring that host back, or give it up: godwit volume delete ${inSite(site, volume)}`,
+        ],
     project: [`belongs to project ${by}`, 'another name for the volume'],
     taken: [
       'has the name of another volume at the destination',

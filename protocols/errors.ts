@@ -129,6 +129,10 @@ export type Failure =
   /** `by`: its holder, project or host. */
   | {
       code: 'VOLUME_REFUSED'
+      /** Of the volume, if another peer has asked: there its bare name may mean another one. */
+      site?: string
+      /** Of a lost one: the host that is to store it from its synchronous copy. */
+      standby?: string
       volume: string
       by: string
       cause:

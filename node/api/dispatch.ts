@@ -11,6 +11,7 @@ import { HANDLERS } from './handlers.ts'
 import { withCurrent } from './raft-handlers.ts'
 import { followVm } from './vms/search.ts'
 import { refusedForRuntime } from './program-refusals.ts'
+import { withVolumeHint } from './volumes/views.ts'
 
 type Run = (context: Context, call: Call<never>) => void
 
@@ -32,7 +33,10 @@ export function handlers(
       if (row === undefined) run(context(), call)
       else perform(context(), row, run, call)
     }
-    return (params, done, hops) => context().bugs.contain(method, done, (own) => handle(params, own, hops))
+    return (params, done, hops) => {
+      const hinted: typeof done = (outcome) => done(withVolumeHint(context(), outcome, hops))
+      context().bugs.contain(method, hinted, (own) => handle(params, own, hops))
+    }
   }
   return Object.fromEntries(
     Object.entries<Run>(HANDLERS).map(([method, run]) => [method, handlerFor(method, run)]),

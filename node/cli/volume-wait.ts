@@ -11,19 +11,28 @@ export async function onceStored<T>(session: Session, attempt: () => Promise<T>)
       return await attempt()
     } catch (error) {
       const failure = failureOf(error)
-      if (failure.code !== 'VOLUME_REFUSED' || failure.cause !== 'leaving') throw error
-      if (session.io.nowMs() >= endMs || !(await isStoring(session, failure))) throw error
+      if (failure.code !== 'VOLUME_REFUSED' || session.io.nowMs() >= endMs) throw error
+      const isComing =
+        failure.cause === 'leaving'
+          ? await isStoring(session, failure)
+          : failure.cause === 'lost' && failure.standby !== undefined
+      if (!isComing) throw error
       await session.io.sleep(AGAIN_MS)
     }
   }
 }
 
 /** The refusal may be of another site. */
-async function isStoring(session: Session, { by, volume }: { by: string; volume: string }): Promise<boolean> {
-  const site = await session.get('vm.show', { name: by }).then(
-    ({ vm }) => vm.site,
-    () => session.text('site'),
-  )
+async function isStoring(
+  session: Session,
+  { by, site: named, volume }: { by: string; site?: string; volume: string },
+): Promise<boolean> {
+  const site =
+    named ??
+    (await session.get('vm.show', { name: by }).then(
+      ({ vm }) => vm.site,
+      () => session.text('site'),
+    ))
   const view = await session.get('volume.show', { name: volume, site }).catch(() => undefined)
   return view?.why === '' && view.state !== 'detaching'
 }

@@ -15,6 +15,7 @@ import { refuse } from '../forwarding.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { isHostLost } from '../vms/list.ts'
 import type { Lost } from '../../problems/row.ts'
+import { failed, type Outcome } from '../../../protocols/outcome.ts'
 
 /** An operator waits. Without the answer the bytes in use are unknown. */
 const USE_MS = 3_000
@@ -34,7 +35,9 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
   const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
   const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
   const isHolderGone = lostWith !== undefined && context.agreement.site.state.vms[lostWith.vm] === undefined
-  const wayBack = isHolderGone ? `; a standby or replica may have it: godwit vm points ${lostWith.vm}` : ''
+  const inPoints = isHolderGone ? `; a standby or replica may have it: godwit vm points ${lostWith.vm}` : ''
+  const standby = storingStandby(context, record)
+  const wayBack = standby ? `; it is free once ${standby} has stored it from its copy` : inPoints
   return {
     name,
     site: context.config.identity.siteName,
@@ -54,6 +57,23 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
         ? `its holder was taken from its host by force${wayBack}`
         : silence,
   }
+}
+
+function storingStandby(context: Context, record: VolumeRecord | undefined): string | undefined {
+  const standby = record?.standby
+  return standby === undefined || isHostLost(context, standby) ? undefined : nameOfPeer(context, standby)
+}
+
+/** Adds what the hint of a volume's refusal needs, and a state machine does not know. The first peer to see it is of the volume's site. */
+export function withVolumeHint<T>(context: Context, outcome: Outcome<T>, hops: number): Outcome<T> {
+  if (outcome.ok || outcome.failure.code !== 'VOLUME_REFUSED' || outcome.failure.site) return outcome
+  const { failure } = outcome
+  const standby = storingStandby(context, recordNamed(context.agreement.site.state, failure.volume))
+  return failed({
+    ...failure,
+    ...(hops > 0 && { site: context.config.identity.siteName }),
+    ...(standby && { standby }),
+  })
 }
 
 export function findLostVolumes(context: Context): Lost[] {

@@ -67,6 +67,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     ...ORDER,
     name: 'fleet release',
     summary: "Make the fleet's VMs at a site ordinary VMs",
+    options: [SITE, YES, DRY_RUN],
     examples: [
       ['fleet release till --site shop-17', 'they run on, get no updates, and may move to other sites'],
     ],

@@ -76,9 +76,10 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     timeout: '30s',
     async run(session) {
       const [typed, dryRun] = [session.word('volume'), session.has('dryRun')]
+      const where = typed.includes('/') ? '' : " of this peer's site,"
       if (
         !dryRun &&
-        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${typed} and its data?`))
+        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${typed}${where} and its data?`))
       )
         return 1
       await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })

@@ -283,6 +283,27 @@ long(
     for (const line of all) await typed(line.replace('delete', 'delete --yes'))
     await listed('aa lost - harbour-1', 'bb lost - harbour-1', 'cc lost - harbour-1')
     await stage.until('the starts', async () => !/failed|starting/.test(await typed('vm list')))
+    const far = await run('vm create far --site harbour --image guest --volume aa', '', 'hill-1')
+    t.regex(far.err, /volume delete harbour\/aa/)
     t.regex((await run('status')).out, /volume delete harbour\/aa/)
+  }),
+)
+
+long(
+  'a command waits for a volume that the standby of its deleted holder still has',
+  played(async ({ create, has, stage, typed, write }) => {
+    await create('web', 'harbour-3')
+    write('one')
+    await typed('vm protect web --replica harbour-1 --rpo 0')
+    await stage.linger()
+    stage.cluster.host('harbour-3').cutPower()
+    await stage.until('the deletion', () =>
+      typed('vm delete web --force --yes').then(
+        () => true,
+        () => false,
+      ),
+    )
+    await create('db', 'harbour-1')
+    has('one')
   }),
 )
