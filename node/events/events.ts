@@ -235,7 +235,7 @@ export const EVENTS = {
     'info',
     'copy',
     'vm',
-    ({ name, standby, why }) => `the copy of ${name} on ${standby} is behind: ${why}`,
+    ({ name, standby, why }) => `the copy of ${name}${standby && ` on ${standby}`} is behind: ${why}`,
   ),
   'copy-out-of-sync': row<Paired>(
     'warn',

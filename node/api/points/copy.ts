@@ -19,6 +19,7 @@ import {
   captureSoon,
   describePoint,
   fetchPoint,
+  notStarted,
   type PointJob,
   runJob,
   untilStarted,
@@ -122,7 +123,7 @@ export function createFrom(
       if (vm === undefined) return isSeen ? failed({ code: 'NOT_FOUND', what: 'vm', name: as }) : undefined
       isSeen = true
       const { state, why } = showVm(context, vm)
-      if (state === 'failed') return failed({ code: 'HYPERVISOR', vm: as, why })
+      if (state === 'failed') return failed(notStarted(as, why))
       if (vm.wanted === 'running' && state !== 'running') return undefined
       const renamed = renamedVolumes(spec, specOf(vm)).join('; ')
       return ok({

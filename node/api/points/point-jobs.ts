@@ -153,11 +153,18 @@ export function startHere(
   const { config, vms } = context
   if (vms.grantOf(id)?.origin?.id !== origin) return undefined
   const view = vms.view(id)
-  if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
+  if (view?.state === 'failed') return failed(notStarted(name, view.why))
   return vms.isAsGranted(id)
     ? ok({ ...result, id, on: uniqueNameOf(context, config.identity.peer) })
     : undefined
 }
+
+/** A start that fails undoes nothing, and an operator must not think that the VM is as it was. */
+export const notStarted = (vm: string, why: string): Failure => ({
+  code: 'HYPERVISOR',
+  vm,
+  why: `${why}; the change stands, and its next start is from the recovery point`,
+})
 
 /** For the result of a job. */
 export const describePoint = ({ atMs, id, snapshot }: Point): JobView['result'] => ({

@@ -24,7 +24,15 @@ import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost } from '../forwarding.ts'
 import { choose, findPoints } from './catalog.ts'
-import { cancelled, describePoint, fetchPoint, type PointJob, runJob, whyUnsupported } from './point-jobs.ts'
+import {
+  cancelled,
+  describePoint,
+  fetchPoint,
+  notStarted,
+  type PointJob,
+  runJob,
+  whyUnsupported,
+} from './point-jobs.ts'
 import { POINTS } from '../../../protocols/features.ts'
 import { silentIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -162,7 +170,7 @@ function resultOf(
   const [record, grant, view] = [agreement.site.state.vms[vm], vms.grantOf(vm), vms.view(vm)]
   if (record === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
   if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined
-  if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: record.name, why: view.why })
+  if (view?.state === 'failed') return failed(notStarted(record.name, view.why))
   if (!vms.isAsGranted(vm)) return undefined
   points.kept.update()
   const conversion = points.kept.conversionOf(vm)
