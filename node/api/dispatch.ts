@@ -8,6 +8,7 @@ import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
 import { HANDLERS } from './handlers.ts'
+import { withHintSites } from './hints.ts'
 import { withCurrent } from './raft-handlers.ts'
 import { followVm } from './vms/search.ts'
 import { refusedForRuntime } from './program-refusals.ts'
@@ -34,7 +35,10 @@ export function handlers(
       else perform(context(), row, run, call)
     }
     return (params, done, hops) => {
-      const hinted: typeof done = (outcome) => done(withVolumeHint(context(), outcome, hops))
+      const hinted: typeof done = (outcome) => {
+        const whole = withVolumeHint(context(), outcome, hops)
+        done(row === undefined || hops > 0 ? whole : withHintSites(context(), whole))
+      }
       context().bugs.contain(method, hinted, (own) => handle(params, own, hops))
     }
   }

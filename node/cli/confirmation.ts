@@ -16,6 +16,36 @@ export function confirmed(session: Session, command: string, question: string): 
   return session.once(question, () => confirm(session, command, question))
 }
 
+/** `confirmed` with a question about VMs, which names their sites. */
+export function confirmedForVms(
+  session: Session,
+  command: string,
+  vms: readonly string[],
+  question: (names: string) => string,
+): Promise<boolean> {
+  return session.once(command, async () => {
+    const names: string[] = []
+    for (const vm of vms) names.push(await nameInQuestion(session, 'vm', vm))
+    return confirm(session, command, question(names.join(' ')))
+  })
+}
+
+/** `site/name`, if a question will be asked. A name that is not found stays as typed, and the command itself says why. */
+export async function nameInQuestion(
+  session: Session,
+  kind: 'vm' | 'volume',
+  typed: string,
+): Promise<string> {
+  if (typed.includes('/') || session.has('yes') || !isAtTerminal(session)) return typed
+  const params = { name: typed }
+  const shown: Promise<{ name: string; site: string }> =
+    kind === 'vm' ? session.get('vm.show', params).then(({ vm }) => vm) : session.get('volume.show', params)
+  return shown.then(
+    ({ name, site }) => `${site}/${name}`,
+    () => typed,
+  )
+}
+
 async function confirm(session: Session, command: string, question: string): Promise<boolean> {
   if (!session.has('yes') && !isAtTerminal(session))
     return usage(`${command} needs --yes when it is not typed on a terminal`, 'the same command with --yes')

@@ -7,6 +7,7 @@ import { type CopyMark, isHostSilent } from '../vm/vm-marks.ts'
 import type { OptionRow } from './command.ts'
 import { humanDuration } from './human.ts'
 import type { Session } from './session.ts'
+import { nameOfCreated } from './start-wait.ts'
 
 export const FAILOVER_FLAG: OptionRow = {
   flags: '--failover <mode>',
@@ -41,9 +42,9 @@ export async function untilCopied(
 ): Promise<void> {
   const { io } = session
   const show = () => session.get('vm.show', { name: id }, ANSWER_MS)
-  const { protect = {}, spec } = await show()
+  const { protect = {}, spec, vm: first } = await show()
   if (!isSynchronous(protect)) return
-  const { name } = spec
+  const name = nameOfCreated(session, first)
   const isAutomatic = spec.failover === 'automatic'
   if (isAutomatic) session.note(priceFor(name))
   if (session.has('detach')) return session.note(`godwit vm show ${name} says when its copy is in sync`)
@@ -63,7 +64,7 @@ export async function untilCopied(
     const isElsewhere = others.length > 0 && !others.includes(copy?.at ?? '')
     if (copy && isReached(copy, isAutomatic, forMs) && (!isElsewhere || forMs >= CHOICE_MS)) {
       if (isElsewhere) session.warn([`${others.join(', ')} cannot hold the copy of ${name} now`])
-      return sayReached(session, vm, copy)
+      return sayReached(session, { ...vm, name }, copy)
     }
     if (copy === undefined || (!isNew && io.nowMs() - last.saidMs < PROGRESS_MS)) continue
     session.note(`${name}: ${describeCopy(copy)} (${humanDuration(io.nowMs() - startMs)})`)

@@ -10,15 +10,17 @@ const ANSWER_MS = 30_000
 const LOOK_MS = 250
 
 /** @throws GodwitError HYPERVISOR when the start fails, DEFERRED when its host is lost, TIMEOUT while it goes on. */
-export async function untilRunning(session: Session, id: string, name: string, endMs: number): Promise<void> {
+export async function untilRunning(session: Session, id: string, bare: string, endMs: number): Promise<void> {
   const { io } = session
+  let name = bare
   let said = ''
   for (;;) {
     const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, endMs)
+    name = nameOfCreated(session, { name: bare, site })
     if (isHostSilent(hostState))
       throw new GodwitError({
         code: 'DEFERRED',
-        vm: `${site}/${name}`,
+        vm: `${site}/${bare}`,
         host: `${site}/${host}`,
         wanted: 'running',
       })
@@ -45,6 +47,12 @@ export async function untilRunning(session: Session, id: string, name: string, e
   }
 }
 
+/** A VM that the command has sent to a site or host may have a namesake at the operator's site. */
+export const nameOfCreated = (session: Session, { name, site }: Pick<VmView, 'name' | 'site'>): string =>
+  isSentAway(session) ? `${site}/${name}` : name
+
+const isSentAway = (session: Session): boolean => (session.text('site') ?? session.text('host')) !== undefined
+
 /** Also across a restart of the peer. */
 async function look(session: Session, id: string, name: string, endMs: number): Promise<VmView> {
   const { io } = session
@@ -60,7 +68,7 @@ async function look(session: Session, id: string, name: string, endMs: number): 
       if (!wasAway) session.note(`${name} was created; the peer does not answer. Waiting for it.`)
       const known = {
         meanwhile: `${name} was created, and its host starts it`,
-        check: `godwit vm show ${name}`,
+        check: `godwit vm show ${isSentAway(session) ? id : name}`,
       }
       if (io.nowMs() >= untilMs)
         throw failure.code === 'DAEMON_UNREACHABLE' ? new GodwitError({ ...failure, ...known }) : error

@@ -13,6 +13,7 @@ import type { Answer, CallOf, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
+import { withHintSites } from '../hints.ts'
 import { type FoundImage, searchImage } from '../images/search.ts'
 import { findPeer } from '../lookup.ts'
 import { askSite, findSite, type Site } from './ask-site.ts'
@@ -71,7 +72,11 @@ export function createAway(
 
 function createAt(context: Context, site: Site, order: Order, done: Done<Created & { site: string }>): void {
   const answered: Done<Created> = (outcome) =>
-    done(outcome.ok ? ok({ ...outcome.value, site: site.name }) : outcome)
+    done(
+      outcome.ok
+        ? ok({ ...outcome.value, site: site.name })
+        : withHintSites(context, outcome, { site: site.name, name: order.name }),
+    )
   const terms = { check: `godwit vm show ${site.name}/${order.name}`, timeoutMs: CREATE_MS }
   askSite(context, site, ['vm.create-here', order], answered, order.dryRun ? {} : terms)
 }

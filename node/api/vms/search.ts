@@ -12,7 +12,8 @@ import { type Done, failed } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
 import { answering, type Call, type FoundVm } from '../../rpc/call.ts'
 import type { Context } from '../context.ts'
-import { findVm, fullNameOf, takenVms } from '../lookup.ts'
+import { withHintSites } from '../hints.ts'
+import { findVm, takenVms } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { resolveVm, SEARCH_MS, searchVm } from './resolver.ts'
 
@@ -26,7 +27,7 @@ export function followVm<C extends Named>(context: Context, call: C, run: (call:
     if (resolution.kind !== 'found') return call.done(failed(resolution.failure))
     const { vm } = resolution
     const done: Done<unknown> = (outcome) =>
-      call.done(outcome.ok || call.hops > 0 ? outcome : failed(withSite(context, outcome.failure, vm)))
+      call.done(call.hops > 0 ? outcome : withHintSites(context, outcome, vm))
     attempt(context, { ...call, done }, vm, run)
   })
 }
@@ -74,18 +75,4 @@ function findTaken(context: Context, { id }: FoundVm, done: (vm: FoundVm | undef
   withCurrent(context, ['mesh'], () => (isCurrent = true))
   const answer = (): void => done(taken())
   until(context.ports.clock, SEARCH_MS, () => taken() ?? isCurrent, answer)
-}
-
-/** The VM's site advises commands with its bare name, which may mean another VM where the operator types them. */
-function withSite(context: Context, failure: Failure, vm: FoundVm): Failure {
-  const meant = findVm(context, vm.name)
-  if (meant.ok ? meant.value.id === vm.id : meant.failure.code === 'NOT_FOUND') return failure
-  const command = /(godwit vm (?:snapshot (?:list|restore|delete)|[a-z]+) )([\w/-]+)/g
-  const qualify = (name: string): string => (name === vm.name ? fullNameOf(vm) : name)
-  const fields = Object.entries(failure).map(([key, value]: [string, unknown]) => {
-    if (typeof value !== 'string') return [key, value]
-    if (key === 'vm') return [key, qualify(value)]
-    return [key, value.replaceAll(command, (_, words: string, name: string) => words + qualify(name))]
-  })
-  return Object.fromEntries(fields) as Failure
 }

@@ -1,7 +1,7 @@
 /** Commands that list the recovery points of a VM, and make a VM of one. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { agreed, YES_AT_TERMINAL } from '../confirmation.ts'
+import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../times.ts'
@@ -94,7 +94,8 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
-  if (!(await agreed(session, `End the guest of ${session.word('vm')}, and take it back to ${to}?`))) return 1
+  const vm = await nameInQuestion(session, 'vm', name)
+  if (!(await agreed(session, `End the guest of ${vm}, and take it back to ${to}?`))) return 1
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
 }
 

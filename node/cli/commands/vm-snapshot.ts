@@ -2,7 +2,7 @@
 import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Command } from '../command.ts'
-import { confirmed, YES } from '../confirmation.ts'
+import { confirmedForVms, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
@@ -93,10 +93,11 @@ async function remove(session: Session): Promise<number> {
   await session.get('point.show', params)
   const names = session.names.join(' ')
   if (
-    !(await confirmed(
+    !(await confirmedForVms(
       session,
       `vm snapshot delete ${params.name} ${names}`,
-      `Delete ${names} of ${params.name}?`,
+      [params.name],
+      (vm) => `Delete ${names} of ${vm}?`,
     ))
   )
     return 1

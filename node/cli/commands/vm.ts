@@ -1,7 +1,7 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmedForVms, DRY_RUN, YES } from '../confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'
@@ -138,9 +138,9 @@ async function removeOne(session: Session): Promise<number> {
     return 0
   }
   const names = session.names.join(' ')
-  const question =
-    session.names.length === 1 ? `Delete VM ${name} and its disks?` : `Delete VMs ${names} and their disks?`
-  if (!(await confirmed(session, `vm delete ${names}`, question))) return 1
+  const question = (vms: string): string =>
+    session.names.length === 1 ? `Delete VM ${vms} and its disks?` : `Delete VMs ${vms} and their disks?`
+  if (!(await confirmedForVms(session, `vm delete ${names}`, session.names, question))) return 1
   if (waiting !== undefined) return enqueue(session, waiting, 'vm.delete', {})
   const goesOn = `godwit vm show ${name}; the deletion goes on if it says so`
   const answered = await session.ask(

@@ -1,6 +1,6 @@
 /** Commands for volumes. `--volume` attaches one (volume-flag.ts). */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, nameInQuestion, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
@@ -76,10 +76,10 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     timeout: '30s',
     async run(session) {
       const [typed, dryRun] = [session.word('volume'), session.has('dryRun')]
-      const where = typed.includes('/') ? '' : " of this peer's site,"
+      const volume = await nameInQuestion(session, 'volume', typed)
       if (
         !dryRun &&
-        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${typed}${where} and its data?`))
+        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${volume} and its data?`))
       )
         return 1
       await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })

@@ -68,6 +68,25 @@ test.serial(
 )
 
 test.serial(
+  'advice from another site names that site, in errors, jobs and views',
+  withTills(async (t, { json, run, stage }) => {
+    for (const { hypervisor } of stage.cluster.hostsOf('hill')) hypervisor.refuse = 'no room'
+    t.regex(await run('backup restore /nas hill/till', 1), /the change stands.*vm logs hill\/till/s)
+    const job = (await json<JobView[]>('job list')).find(({ kind }) => kind === 'restore')
+    t.is(job?.next, 'godwit vm logs hill/till')
+    t.is((await json<JobView>(`job show ${job?.id}`)).next, 'godwit vm logs hill/till')
+
+    await run('vm delete hill/till --yes')
+    for (const { hypervisor } of stage.cluster.hostsOf('hill'))
+      hypervisor.refuse = '`godwit vm seal till --for hill`, or godwit volume delete sales'
+    const advice = /vm seal hill\/till --for hill.*volume delete hill\/sales/
+    t.regex(await run('vm create till --image guest --site hill', 1), advice)
+    await stage.until('the list has the advice', async () => advice.test(await run('vm list -o json')))
+    t.regex(await run('vm show till -o json', 0, 'hill-1'), /vm seal till /)
+  }),
+)
+
+test.serial(
   'all VMs come back, each at its site, and can go back to an earlier backup',
   withTills(async (t, { backups, restores, run, running, stage }) => {
     await run('vm create db --image guest --site hill')

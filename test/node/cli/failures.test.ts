@@ -183,7 +183,7 @@ test('vm delete asks for confirmation on a terminal', async (t) => {
   const terminal = { stdinTty: true, stdoutTty: true, stderrTty: true }
   const no = await type(peer, ['vm', 'delete', 'web'], fakeIo({ ...terminal, stdin: 'n' }))
   t.is(no.exit, 1)
-  t.regex(no.stderr, /Delete VM web and its disks\? \[y\/N\] nothing was changed/)
+  t.regex(no.stderr, /Delete VM harbour\/web and its disks\? \[y\/N\] nothing was changed/)
   t.false(peer.peer.asked.some(({ method }) => method === 'vm.delete'))
   const yes = await type(peer, ['vm', 'delete', 'web'], fakeIo({ ...terminal, stdin: 'y' }))
   t.is(yes.exit, 0)

@@ -8,6 +8,7 @@ const answerFor = ({ name }: { name: keyof typeof VMS }) =>
   name in VMS ? ok({ ...VMS[name], wanted: 'stopped', state: 'stopped' }) : unknown()
 const peer = await served({
   'vm.stop': answerFor,
+  'vm.show': ({ name }: { name: keyof typeof VMS }) => (name in VMS ? ok({ vm: VMS[name] }) : unknown()),
   'vm.delete': ({ name }: { name: keyof typeof VMS }) =>
     name in VMS ? ok({ id: `${name}-id`, name }) : unknown(),
 })
@@ -42,7 +43,7 @@ test('one question for all VMs that a command deletes', async (t) => {
   const io = fakeIo({ stdinTty: true, stderrTty: true, stdin: 'y' })
   const said = await type(peer, ['vm', 'delete', 'web', 'db'], io)
   t.is(said.exit, 0, said.stderr)
-  t.is(said.stderr, 'Delete VMs web db and their disks? [y/N] ')
+  t.is(said.stderr, 'Delete VMs harbour/web harbour/db and their disks? [y/N] ')
   t.is(said.stdout, 'ID       NAME\nweb-id   web\ndb-id    db\n')
 
   const no = await type(
@@ -51,5 +52,5 @@ test('one question for all VMs that a command deletes', async (t) => {
     fakeIo({ stdinTty: true, stderrTty: true, stdin: 'n' }),
   )
   t.is(no.exit, 1)
-  t.is(no.stderr, 'Delete VMs web db and their disks? [y/N] nothing was changed\n')
+  t.is(no.stderr, 'Delete VMs harbour/web harbour/db and their disks? [y/N] nothing was changed\n')
 })
