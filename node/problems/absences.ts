@@ -2,6 +2,8 @@
  * The rows that keep "All is well" true: each VM that is not as it is wanted, and each site whose state is unknown, is in one of
  * them, unless a row of problems.ts names the cause.
  */
+import { describeFailure } from '../../protocols/errors.ts'
+import { listed } from '../base/text.ts'
 import type { SiteView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
 import {
@@ -16,10 +18,12 @@ import {
   othersOf,
   placeOf,
   reasonsOf,
+  type Remedy,
   row,
   vmCommand,
   vmsThat,
 } from './row.ts'
+import { forAbandoned } from './refusals.ts'
 import { forMoving, forStopped, forStranded, remedy } from './remedies.ts'
 
 /** A site without a leader publishes nothing, unless another of its peers speaks for it. */
@@ -70,39 +74,60 @@ const withGap =
 const statesOf = (vms: readonly VmView[]): string =>
   reasonsOf(vms.map((vm) => ({ ...vm, why: vm.why || `its state is ${vm.state}` })))
 
+const refused = (why: string | undefined): string => (why === undefined ? '' : ` A dry run says: ${why}.`)
+
+function copiesOf({ keeper, name, silent }: LostGroup): string {
+  if (silent?.length)
+    return ` First see to ${listed(silent)}, which did not answer and may have a newer copy of the log.`
+  if (keeper !== undefined) return ''
+  return silent === undefined
+    ? ' That peer needs a copy of the log.'
+    : ` No peer has a copy of the log. If you have saved one, type godwit raft snapshot restore FILE on a stopped peer of ${name}.`
+}
+
+function forLostGroup({ keeper, name, silent }: LostGroup, { peers }: Known): Remedy {
+  const group = ['--group', `site/${name}`]
+  if (keeper !== undefined)
+    return {
+      on: keeper,
+      next: ['godwit', 'raft', 'recover', ...group],
+      does: 'recover it, while that peer is stopped',
+    }
+  const host = peers.find(({ site }) => site === name)
+  if (host === undefined || silent?.length !== 0)
+    return { next: ['godwit', 'raft', 'health', ...group], does: 'see which peers have a copy' }
+  return {
+    next: ['godwit', 'peer', 'remove', placeOf(host), '--force'],
+    does: `give up the log, if ${host.name} runs no VM; godwit site recover then starts the replicas, and the host can join again`,
+  }
+}
+
 export const ABSENCES = {
   'lost-group': row<LostGroup>({
     level: 'act',
     of: ({ lostGroups = [] }) => lostGroups,
     title: (sites) => `No leader can be elected at ${namesOf(sites)}`,
-    text: ([{ keeper, name }]) =>
-      `The hosts that voted for ${name} were removed. None of its VMs can be changed or brought back until its group is recovered, on one peer only.${keeper ? '' : ` That peer needs a copy of the log: godwit raft health --group site/${name} names those that have one.`}`,
-    on: ([{ keeper }]) => keeper,
-    next: ([{ name }]) => ['godwit', 'raft', 'recover', '--group', `site/${name}`],
-    does: () => 'recover it, while that peer is stopped',
+    text: ([group]) =>
+      `The hosts that voted for ${group.name} were removed. None of its VMs can be changed or brought back until its group is recovered, on one peer only.${copiesOf(group)}`,
+    ...remedy(forLostGroup),
   }),
   'abandoned-site': row<string>({
     level: 'act',
     of: ({ abandonedSites = [] }) => abandonedSites,
     title: (sites) => `No host is left at ${namesOf(sites.map((name) => ({ name })))}`,
-    text: ([site]) =>
-      `The hosts of ${site} were removed while they had VMs. A new host can join the site; godwit site remove ${site} --force gives up the VMs that are still there.`,
-    next: ([site], known) =>
-      known.unrecoverable?.has(site)
-        ? ['godwit', 'site', 'remove', site, '--force']
-        : ['godwit', 'site', 'recover', site, '--to', known.status.site, '--force'],
-    does: ([site], known) =>
-      known.unrecoverable?.has(site)
-        ? 'give up the VMs that are left, which have no replica or run elsewhere as forks'
-        : 'start its protected VMs from their replicas',
+    text: ([site], { recoveries }) =>
+      `The hosts of ${site} were removed while they had VMs. A new host can join the site; godwit site remove ${site} --force gives up the VMs that are still there.${refused(recoveries?.get(site)?.refusal)}`,
+    ...remedy(forAbandoned),
   }),
   'stranded-vm': row<VmView>({
     level: 'act',
     of: ({ abandonedSites = [], vms }) =>
       vms.filter(({ hostState, site }) => hostState === 'removed' && !abandonedSites.includes(site)),
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
-    text: ([vm]) =>
-      `No other host starts ${vm.name} by itself. If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up, after which a backup of it can be restored.`,
+    text: ([vm], { refusals }) => {
+      const refusal = refusals?.get(vm.id)
+      return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up, after which a backup of it can be restored.`
+    },
     ...remedy((vm: VmView, known) =>
       // Without a leader at its site, a failover would make a fork elsewhere.
       hasLostGroup(known, vm.site)

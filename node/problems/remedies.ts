@@ -6,6 +6,7 @@ import { DELETION_LOST } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { forHosts, forUnknownFolder, makeRoom } from './host-remedies.ts'
+import { forRefusedFailover } from './refusals.ts'
 import {
   hasFailed,
   hostOf,
@@ -207,6 +208,9 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   if (vm.deleting) return { next, does: 'end its deletion' }
   const replaced = forReplaced(vm, known)
   if (replaced !== undefined) return replaced
+  const refusal = known.refusals?.get(vm.id)
+  const lifted = refusal && forRefusedFailover(vm, refusal, known)
+  if (lifted !== undefined) return lifted
   if (!known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
   // A VM that its site still has would be restored on the host that is gone.

@@ -1,4 +1,5 @@
 /** What a row of the table of problems gets and gives, and the words that rows share. */
+import type { Failure } from '../../protocols/errors.ts'
 import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
 import type { HostVerdict } from '../rpc/operations/placement.ts'
 import type { SignerView } from '../rpc/operations/signers.ts'
@@ -25,6 +26,12 @@ export type Known = {
   readonly fleets?: readonly FleetStatus[]
   readonly recovered?: readonly RecoveredVm[]
   readonly lostGroups?: readonly LostGroup[]
+  /** Sites that have lost a host by removal, and of which no leader is known. The peers with their logs are asked. */
+  readonly unledSites?: readonly string[]
+  /** By the id of a stranded VM: why the dry run of its failover has failed. */
+  readonly refusals?: ReadonlyMap<string, Failure>
+  /** By the name of an abandoned site. */
+  readonly recoveries?: ReadonlyMap<string, Recovery>
   /** Sites whose last host was removed with VMs on it. */
   readonly abandonedSites?: readonly string[]
   /** By the id of a VM whose remedy needs it, if its site has answered. */
@@ -69,7 +76,14 @@ export type Lost = Place & {
   readonly isFinal?: boolean
 }
 /** A site whose majority was removed. `keeper` has its log, or a copy of it. */
-export type LostGroup = { readonly name: string; readonly keeper: Place | undefined }
+export type LostGroup = {
+  readonly name: string
+  readonly keeper: Place | undefined
+  /** Peers that may have a newer copy, and have not answered. Undefined until the peers were asked. */
+  readonly silent?: readonly string[]
+}
+/** The site that is to get the VMs of an abandoned one, and why its dry run has found a host for none of them. */
+export type Recovery = { readonly to: string; readonly refusal?: string }
 export type Level = ProblemView['level']
 export type Cases<C> = readonly [C, ...C[]]
 export type Row<C> = {

@@ -9,6 +9,7 @@ import {
   POINTS,
   RENAMED_DEPENDENCIES,
   STOPS_WHILE_CANCELLING,
+  TRANSITIONS,
   USER_DATA,
   RUNTIMES,
   LAST_COPIES,
@@ -137,12 +138,14 @@ export const VMS = {
       const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, next, vm) : undefined
       if (missing !== undefined) return noVm(missing)
       const others = { ...state, vms }
+      // Its host was removed. A change may be what lets it fail over, and the failover checks the room of the next host.
+      const isStranded = level >= TRANSITIONS && state.hosts[vm.host] === undefined
       const refused =
         whyOutdated(vm.name, read, vm.spec) ??
         nameTaken(others, id, next.name) ??
         whyNotHeld(state, id, next) ??
         overQuota(state, { ...vm, ...next }, level) ??
-        noRoom(others, vm.host, { ...next, disks: vm.disks })
+        (isStranded ? undefined : noRoom(others, vm.host, { ...next, disks: vm.disks }))
       if (refused !== undefined) return failed(refused)
       const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
       if (!renamed.ok) return renamed
