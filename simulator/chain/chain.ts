@@ -9,6 +9,7 @@ import { Changes } from './checkers/changes.ts'
 import { Data } from './checkers/data.ts'
 import { Results } from './checkers/results.ts'
 import { Rollouts } from './checkers/rollouts.ts'
+import { Takeovers } from './checkers/takeovers.ts'
 import { checkTwins } from './checkers/twins.ts'
 import { Coverage } from './coverage.ts'
 import { FAULTS } from './faults.ts'
@@ -40,11 +41,12 @@ export class Chain {
   readonly #changes: Changes
   readonly #results: Results
   readonly #rollouts: Rollouts
+  readonly #takeovers: Takeovers
   readonly #addresses = new Addresses()
   /** The faults that last, by what ends each. */
   readonly #faults = new Map<() => void, readonly SimHost[]>()
-  /** By site, when its last fault has ended. */
-  readonly #healedMs = new Map<string, number>()
+  /** When the last fault of each host has ended. */
+  readonly #healedMs = new Map<SimHost, number>()
   #guestChanges = 0
   #lookedMs = 0
 
@@ -56,6 +58,7 @@ export class Chain {
     this.data = new Data(this.shops, this.orders, this.flag)
     this.#changes = new Changes(this.shops, this.orders, this.flag)
     this.#results = new Results(this.shops, this.orders, this.data, this.flag)
+    this.#takeovers = new Takeovers(this.shops, this.orders, this.flag)
     this.#rollouts = new Rollouts(this.shops, this.flag)
   }
 
@@ -84,8 +87,8 @@ export class Chain {
     for (const { method, params } of exchanges)
       if (method === 'point.export') writeFileSync((params as { path: string }).path, '')
     this.#changes.succeeded(order)
-    if (order.vms.values().every(({ site }) => this.#isCalm(site, order.typedMs)))
-      this.#results.succeeded(order)
+    const hosts = order.vms.values().flatMap(({ site }) => this.shops.cluster.hostsOf(site))
+    if (hosts.every((host) => this.#isCalm(host, order.typedMs))) this.#results.succeeded(order)
     if (order.command === 'peer remove') this.#carryAway(order.rest[0] ?? '')
     return ran
   }
@@ -108,9 +111,9 @@ export class Chain {
     const end = (): void => {
       if (!this.#faults.delete(end)) return
       step.forMs = Math.round(shops.world.nowMs) - step.atMs
-      this.#healedMs.set(host.terms.site, shops.world.nowMs)
       undo?.()
       for (const each of struck) {
+        this.#healedMs.set(each, shops.world.nowMs)
         if (!shops.dead.has(each)) shops.away.delete(each)
         else if (each.running) each.cutPower()
       }
@@ -137,6 +140,7 @@ export class Chain {
     this.#look()
     this.#results.look()
     this.#rollouts.look()
+    this.#takeovers.look((host, sinceMs) => this.#isCalm(host, sinceMs))
     this.coverage.ran(this.shops.guests())
     for (const host of this.shops.cluster.hosts) {
       this.#addresses.check(host)
@@ -160,12 +164,12 @@ export class Chain {
     this.shops.world.record(printStep(step).replace(/^\S+ /, ''))
   }
 
-  #isCalm(site: string, sinceMs: number): boolean {
-    const isStruck = [...this.#faults.values()].flat().some(({ terms }) => terms.site === site)
+  #isCalm(host: SimHost, sinceMs: number): boolean {
+    const isStruck = [...this.#faults.values()].flat().includes(host)
     return (
       !isStruck &&
-      (this.#healedMs.get(site) ?? -Infinity) + AFTERMATH_MS < sinceMs &&
-      !this.shops.recovered.has(site)
+      (this.#healedMs.get(host) ?? -Infinity) + AFTERMATH_MS < sinceMs &&
+      !this.shops.recovered.has(host.terms.site)
     )
   }
 

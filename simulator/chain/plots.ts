@@ -4,7 +4,7 @@
  */
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
-import { OFFICE, type Shops, type Vm } from './shops.ts'
+import { OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
 
 /** What the week lends to a plot. */
 export type Stage = {
@@ -17,8 +17,8 @@ export type Stage = {
   readonly fresh: (prefix: string) => string
   readonly revision: (image: string) => string
   readonly type: (line: string, at?: SimHost) => Promise<void>
-  /** Types the second line while a peer works on the first. */
-  readonly race: (first: string, second: string) => Promise<void>
+  /** Types other lines, one after the other, while a peer works on the first. */
+  readonly race: (first: string, other: (turn: number) => string) => Promise<void>
   /** @returns What ends the fault early. */
   readonly strike: (host: SimHost, fault: string, forMs: number) => () => void
   /** Waits that long, or until the condition holds. */
@@ -57,8 +57,8 @@ export async function playPlot(stage: Stage): Promise<void> {
   const bringBack = standby && strike(standby, 'power-cut', OUTAGE_MS)
   if (standby !== undefined) await wait(SETTLING_MS, () => !isInSync())
   await change(stage)
-  if (!isOfFleet && dice.chance(0.6)) await type(`vm restart ${name}`)
-  await wait(1_000)
+  if (!isOfFleet && dice.chance(protection === 'armed' ? 0.3 : 0.6)) await type(`vm restart ${name}`)
+  await wait(protection === 'armed' ? dice.pick([1_000, 9_000, 9_000]) : 1_000)
   if (standby === undefined && dice.chance(0.8)) await wait(SETTLING_MS, isInSync)
   bringBack?.()
   await upset.act(stage)
@@ -84,6 +84,13 @@ const CHANGES: Readonly<Record<string, Act>> = {
     await detach(stage)
     await stage.type(`vm restart ${stage.name}`)
     await attach(stage)
+  },
+  async 'two backup rules at once'({ dice, name, shops, type }) {
+    await Promise.all(
+      PLACES.map((place) =>
+        type(`vm backup ${name} --to ${place} --plain --every 2m`, dice.pick(shops.cluster.hosts)),
+      ),
+    )
   },
   async 'image of its host alone'({ dice, fresh, name, type, vm }) {
     const image = fresh('i')
@@ -122,10 +129,13 @@ const lose =
 const IN_THE_SITE: Readonly<Record<string, Upset>> = {
   restore: {
     after: ['snapshot'],
-    act: ({ fresh, name, race }) =>
-      race(`vm snapshot restore ${name} ${SNAPSHOT} --yes`, `vm set ${name} --tag ${fresh('t')}`),
+    act: ({ name, race }) =>
+      race(
+        `vm snapshot restore ${name} ${SNAPSHOT} --yes`,
+        (turn) => `vm protect ${name} --every ${30 + turn}s`,
+      ),
   },
-  takeover: { after: ['armed'], act: lose(['power-cut', 'cable', 'death', 'death']) },
+  takeover: { after: ['armed'], act: lose(['power-cut', 'death']) },
   'forced failover': {
     after: ['copy', 'copy', 'replica'],
     mayBeStale: true,
@@ -135,8 +145,7 @@ const IN_THE_SITE: Readonly<Record<string, Upset>> = {
 
 const UPSETS: Readonly<Record<string, Upset>> = {
   ...IN_THE_SITE,
-  // The ending cuts the power of a host of armed VMs.
-  nothing: { after: ['armed'], act: ({ wait }) => wait(0) },
+  'short outage': { after: ['armed'], act: lose(['power-cut', 'cable']) },
   'move to another site': {
     after: ['none', 'snapshot', 'copy'],
     act: ({ dice, name, type }) =>
@@ -148,10 +157,11 @@ const UPSETS: Readonly<Record<string, Upset>> = {
   },
   'recovery of its site': {
     after: ['far-replica'],
-    async act({ dice, strike, type, vm, wait }) {
+    async act({ dice, name, strike, type, vm, wait }) {
       const { host, site } = vm()
       strike(host, dice.pick(['blackout', 'line-down']), OUTAGE_MS + 5_000)
       await wait(OUTAGE_MS)
+      if (dice.chance(0.4)) await type(`vm failover ${name} --yes`)
       await type(`site recover ${site} --to ${OFFICE} --force --yes`)
     },
   },

@@ -32,6 +32,8 @@ const LOST_MS = 20_000
 const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
 /** Rows may have nothing to be typed about. */
 const DRAWS_MAX = 20
+/** Long enough for a peer to ask the other sites before it proposes its change. */
+const RACE_MS = 150
 const TURNS = 4
 /** In one of so many seeds the only host of the smallest shop dies, which chance seldom brings about. */
 const FIRES_EVERY = 10
@@ -137,7 +139,14 @@ export class Week {
       revision: (image) => revision(this.#supply, [image]),
       type: (line, at = near()) => this.#type(at, line),
       race: async (one, other) => {
-        await Promise.all([this.#type(near(), one), this.#midway(20).then(() => this.#type(near(), other))])
+        const typed = this.#type(near(), one)
+        await this.#midway(5)
+        const endMs = shops.world.nowMs + RACE_MS
+        for (let turn = 0; shops.world.nowMs < endMs; turn++) {
+          await this.#type(near(), other(turn))
+          await terminals.sleep(2)
+        }
+        await typed
       },
       strike: (host, fault, forMs) =>
         this.#chain.strike(host, this.#isSpared(host, fault) ? 'power-cut' : fault, forMs),

@@ -53,6 +53,8 @@ export class Data {
   readonly #disks = new Set<Disk>()
   /** VMs that a fleet has had. One that leaves it may take an update along. */
   readonly #tills = new Set<string>()
+  /** By VM. One that changes its site takes its disks along. */
+  readonly #sites = new Map<string, string>()
   readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
   /** By VM, the time of the oldest recovery point that it has ever had. */
@@ -73,10 +75,12 @@ export class Data {
   look(): void {
     const { nowMs } = this.#shops.world
     const vms = this.#shops.vms()
-    for (const { id, isOfFleet } of vms.values()) if (isOfFleet) this.#tills.add(id)
-    for (const disk of this.#disks) {
-      const holder = vms.get(disk.vm)
-      if (holder?.spec.disks.some(({ volume }) => volume === disk.volume) === true) disk.site = holder.site
+    for (const { id, isOfFleet, site, spec } of vms.values()) {
+      if (isOfFleet) this.#tills.add(id)
+      if (this.#sites.get(id) === site) continue
+      this.#sites.set(id, site)
+      for (const disk of this.#disks)
+        if (disk.vm === id && spec.disks.some(({ volume }) => volume === disk.volume)) disk.site = site
     }
     for (const guest of this.#shops.guests()) {
       const epochs = this.#epochs.get(guest.vm) ?? []
