@@ -93,6 +93,8 @@ export class SimHost {
   /** Set once init or join has bound the host to a mesh. */
   identity: Identity | undefined
   node: Node | undefined
+  /** A real peer opens its control socket when it has started. */
+  isServing = false
   /** Of its configuration. */
   readonly signers: string[] = []
   readonly devices: Record<string, string> = {}
@@ -206,7 +208,11 @@ export class SimHost {
       },
       this.#ports(),
     )
-    this.node.start(done)
+    this.isServing = false
+    this.node.start(() => {
+      this.isServing = true
+      done()
+    })
   }
 
   /** Joins the network without a node, as a peer does before it is admitted. */

@@ -121,7 +121,7 @@ export class Terminals {
   connect(host: SimHost, command: Running = { waits: 0, exchanges: [] }): Outcome<ControlClient> {
     const { node, terms } = host
     const lost = failed({ code: 'DAEMON_UNREACHABLE', socket: terms.name })
-    if (node === undefined) return lost
+    if (node === undefined || !host.isServing) return lost
     return ok({
       hello: { version: VERSION, protocol: CONTROL_MAJOR, peer: terms.name },
       isClosed: () => host.node !== node,

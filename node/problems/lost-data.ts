@@ -66,7 +66,7 @@ export const LOST_DATA = {
 function forLostDisk(vm: Lacking): Remedy {
   const { image, kind, slot, volume } = vm.disk
   if (kind === 'initial')
-    return { next: vmCommand('delete', [vm]), does: 'give up the VM, which has never run; its volumes stay' }
+    return { next: vmCommand('delete', [vm]), does: 'give up the VM, if it has never run; its volumes stay' }
   if (kind === 'essential')
     return {
       next: ['godwit', 'image', 'locations', image],

@@ -117,7 +117,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 
 /** `godwit raft recover`, which works on the folder of a stopped peer. */
 export function recoverLog(shops: Shops, host: SimHost, group: string): void {
-  if (group !== MESH_GROUP) shops.recovered.add(host.terms.site)
+  if (group !== MESH_GROUP) shops.recovered.add(group.replace('site/', ''))
   byHand(host, (up) => host.recover(group, up))
 }
 
