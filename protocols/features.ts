@@ -302,7 +302,7 @@ export const FEATURES: readonly Feature[] = [
     level: TRANSITIONS,
     name: 'one transition for disks and hosts',
     gates:
-      'command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets; `vm-move` keeps a detached volume in its site; `move-cancel` and `vm-move-cancel` by the site of a lost source; `site-remove` cancels the moves from its site; `vm-spec` of a VM whose host was removed',
+      'command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets; `vm-move` keeps a detached volume in its site; `move-cancel` and `vm-move-cancel` by the site of a lost source; `site-remove` cancels the moves from its site; `present-grant` brings the disks of a grant of the same epoch; `vm-spec` of a VM whose host was removed',
     until:
       'a restore or a failover can pass for an update, undo a `vm set`, or leave a volume blank; a new leader begins the deadline of an update again; only its source cancels a move to another site; the VM of a removed host cannot be changed',
   },

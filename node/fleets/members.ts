@@ -210,9 +210,9 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
     (slot) => isSystem(member, own, slot) && isSystem(member, old, slot),
   )
   // No update removes a disk, so one that the VM lacks was removed at the site, and stays so.
-const remaining = slotted(old).filter(({slot}) => diskIn(own, slot))
-// A disc is changed by its source.
-const discs = remaining.map((disk) =>
+  const remaining = slotted(old).filter(({ slot }) => diskIn(own, slot))
+  // A disc is changed by its source.
+  const discs = remaining.map((disk) =>
     disk.media === 'cdrom' ? { source: diskIn(oldBase, disk.slot)?.source, ...disk } : disk,
   )
   const outcome = merged(member, own, { ...old, disks: discs }, replace, [])

@@ -20,7 +20,7 @@ import type { Reference } from '../images/references.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
-import { GrantPresentation } from '../reconcile/grant-presentation.ts'
+import { GrantPresentation, hasUnpresentedDisks } from '../reconcile/grant-presentation.ts'
 import {
   deleteUnusedUserData,
   extractUserData,
@@ -279,6 +279,8 @@ export class Guests {
       position: () => ({ generation: site.generation, index: site.appliedIndex }),
       endedUnder: (vm) => this.#endedUnder(vm),
       isRecoveryComplete: () => site.generation > 0 && silentIn(site.state).length === 0,
+      hasUnpresentedDisks: (grant) =>
+        hasUnpresentedDisks({ agreement, self, unconfirmedGrants: this.unconfirmedGrants }, grant),
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),

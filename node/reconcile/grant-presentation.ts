@@ -6,6 +6,7 @@
  * Invariant: nothing is presented while a grant is being written, so none that the old log gave can follow.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
+import { TRANSITIONS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
@@ -15,6 +16,8 @@ import type { UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf, isUnheard } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
+import { slotted } from '../vm/disk-slots.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import type { Vms } from './vms.ts'
 import { inOrder } from '../base/tasks.ts'
 import { transition } from '../state/site-commands/transitions.ts'
@@ -41,6 +44,32 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly vms: Vms
   readonly unconfirmedGrants: UnconfirmedGrants
+}
+
+/**
+ * Whether a recovered log may have lost a change of the VM's disks. The grant says which volume each disk on this host is, so it is
+ * kept until it has been presented. Following the log instead would make a detached volume anew, and drop an attached one.
+ */
+export function hasUnpresentedDisks(
+  {
+    agreement: { site },
+    self,
+    unconfirmedGrants,
+  }: Pick<Dependencies, 'agreement' | 'self' | 'unconfirmedGrants'>,
+  grant: Grant,
+): boolean {
+  if (site.level < TRANSITIONS || !isUnheard(site.state, self) || grant.generation === site.generation)
+    return false
+  const record = site.state.vms[grant.vm]
+  if (record?.host !== self || compareEpochs(record.epoch, grant.epoch) !== 0) return false
+  return unconfirmedGrants.knowsAll('site') && layoutOf(record) !== layoutOf(grant)
+}
+
+function layoutOf(vm: { readonly spec: string }): string {
+  const { disks, removedDisks = [] } = specOf(vm)
+  return JSON.stringify(
+    [disks, removedDisks].map((each) => slotted({ disks: each }).map(({ slot, volume }) => [slot, volume])),
+  )
 }
 
 export class GrantPresentation {
@@ -70,7 +99,7 @@ export class GrantPresentation {
       this.#repetition === 'replaced' ||
       (this.#repetition === 'started' && generationOf(agreement.site.state) > 0)
     if (!this.#inProgress.site && (isRepeated || this.#isAwaited('site')))
-      this.#present('site', this.#unknownToSite(), (held, generation, done) =>
+      this.#present('site', [...this.#unknownToSite(), ...this.#withOtherDisks()], (held, generation, done) =>
         presentToSite(agreement, { host: self, generation, held }, done),
       )
   }
@@ -118,6 +147,10 @@ export class GrantPresentation {
       const home = homeOf(mesh.state, vm)
       return home.site === this.#deps.site || compareHomes(epoch, home.epoch) > 0
     })
+  }
+
+  #withOtherDisks(): Grant[] {
+    return this.#grants().filter((grant) => hasUnpresentedDisks(this.#deps, grant))
   }
 
   /**

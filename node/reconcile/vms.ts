@@ -469,7 +469,7 @@ export class Vms {
   #updateGrant(record: SiteVm): void {
     const local = this.#local(record.id)
     const grant = grantFrom(record, local, this.#deps.position())
-    if (grant === undefined) return
+    if (grant === undefined || (local.grant && this.#deps.hasUnpresentedDisks?.(local.grant))) return
     const isHeld = local.grant !== undefined && compareEpochs(local.grant.epoch, grant.epoch) === 0
     if (isHeld || this.#deps.unproven('site', grant.epoch) === undefined) this.#grants.save(local, grant)
   }

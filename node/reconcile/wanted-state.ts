@@ -38,6 +38,8 @@ export type Dependencies = {
   endedUnder(vm: VmId): Epoch | undefined
   /** Whether the site's log was recovered, and all hosts have presented their grants to it. */
   isRecoveryComplete?(): boolean
+  /** Whether the grant has a change of disks that a recovered log has yet to learn. */
+  hasUnpresentedDisks?(grant: Grant): boolean
   /** Why no VM may be started or stopped: the data folder is not this peer's, or was replaced and its groups are not heard yet. */
   blocked(): string | undefined
   /** Why this VM may not be started though there is a grant: the grant came with a replaced data folder. */

@@ -1,6 +1,6 @@
 /** Commands by which a VM that exists enters the site's log: from another site, or from its host's grant after a recovery. */
 import { compareEpochs, epoch, nextHome } from '../../../protocols/epoch.ts'
-import { MOVES_ACROSS_RECOVERIES, PAIRS } from '../../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, PAIRS, TRANSITIONS } from '../../../protocols/features.ts'
 import { name, peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { origin } from '../../../protocols/points.ts'
@@ -10,9 +10,9 @@ import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { itself, VOTER } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
-import { generation, generationOf } from '../recovery.ts'
+import { generation, generationOf, isUnheard } from '../recovery.ts'
 import { deletedUnder, reservationFields, type SiteState } from '../site.ts'
-import { disks, specText as spec, wanted } from '../vm-spec.ts'
+import { disks, specText as spec, wanted, withDisksOf } from '../vm-spec.ts'
 import { full, nameTaken } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
 import { whyNotBrought } from '../volumes.ts'
@@ -107,6 +107,9 @@ export const ARRIVALS = {
       if (presentedIn !== generationOf(state)) return ok(known?.epoch ?? vm.epoch)
       // A log that was never recovered has lost nothing, whatever another generation gave before it gave way.
       const isComplete = generationOf(state) === 0 && level >= MOVES_ACROSS_RECOVERIES
+      // Under one epoch the host knows best which disks the VM has.
+      const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
+      if (isOwn && level >= TRANSITIONS && isUnheard(state, vm.host)) known.spec = withDisksOf(vm, known)
       // With a tombstone: the grant was presented before the host deleted the VM, and applied after.
       for (const held of [deletedUnder(state, id), known?.epoch])
         if (held !== undefined && (isComplete || compareEpochs(held, vm.epoch) >= 0)) return ok(held)

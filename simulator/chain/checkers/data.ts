@@ -87,7 +87,7 @@ export class Data {
       const order = compareEpochs(guest.epoch, epochs.at(-1)?.epoch ?? [0, 0, 0, 0])
       // What a guest writes after an operator has forced a newer one, or its deletion, is promised to nobody.
       if (order < 0 || isDrill(guest.spec)) continue
-if (!vms.has(guest.vm) && this.#orders.mayDestroy(guest.vm, 'disk 0')) continue
+      if (!vms.has(guest.vm) && this.#orders.mayDestroy(guest.vm, 'disk 0')) continue
       if (order > 0) this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, sinceMs: nowMs }])
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
