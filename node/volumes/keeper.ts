@@ -12,10 +12,11 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { type DiskImage, type DiskState, imagesOf } from '../../protocols/disk-state.ts'
-import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import { compareEpochs, type Epoch, nextPlacement } from '../../protocols/epoch.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
+import type { Point } from '../../protocols/points.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { dataBytesOf } from '../../storage/images/manifest.ts'
 import type { Store } from '../../storage/store.ts'
@@ -150,15 +151,10 @@ export class VolumeKeeper {
   }
 
   #forRecord(record: VolumeRecord): Chore[] {
-    const { agreement, holdings, self } = this.#ports
+    const { agreement, self } = this.#ports
     const { content, host, lostWith, name } = record
     if (lostWith !== undefined) {
-      const { point } =
-        holdings
-          .of(lostWith.vm)
-          .findLast(
-            (each) => each.role === 'kept' && compareEpochs(each.point.epoch, lostWith.epoch) === 0,
-          ) ?? {}
+      const point = this.#keptPoint(lostWith)
       // The VM's host may have written more than its standby has.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
       const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
@@ -182,6 +178,24 @@ export class VolumeKeeper {
         stored.ok ? agreement.proposeSite(kept, done) : done(stored),
       )
     return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
+  }
+
+  /** Of the disks that the VM had last. If this host was lost before it carried out a restore, they are of the epoch before. */
+  #keptPoint({ epoch, vm }: Holder): Point | undefined {
+    const {
+      drivers: { disks },
+      holdings,
+      vms,
+    } = this.#ports
+    const kept = holdings.of(vm).filter(({ role }) => role === 'kept')
+    const exact = kept.findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)
+    if (exact !== undefined) return exact.point
+    const isUnstored = disks
+      .keptCopies()
+      .some((each) => each.vm === vm && kept.every(({ copy }) => copy !== each.name))
+    if (isUnstored || vms.grantOf(vm) !== undefined || disks.has(vm)) return undefined
+    return kept.findLast(({ point }) => compareEpochs(nextPlacement(point.epoch, epoch[2]), epoch) === 0)
+      ?.point
   }
 
   /** A log that is being replayed names images that are long gone. */

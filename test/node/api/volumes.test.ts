@@ -307,3 +307,26 @@ long(
     has('one')
   }),
 )
+
+long(
+  'a lost volume is found again on a host that died before it carried out a restore',
+  played(async ({ create, has, listed, run, stage, typed, write }, t) => {
+    const host = stage.cluster.host('harbour-3')
+    await create('web', 'harbour-3')
+    await typed('vm snapshot create web monday')
+    write('tuesday')
+    const { site } = stage.cluster.host('harbour-1').node!.context.agreement
+    const cutOnceCommitted = (): void => {
+      if (Object.values(site.state.vms).some(({ origin }) => origin !== undefined)) host.cutPower()
+      else stage.cluster.world.after(0.1, cutOnceCommitted)
+    }
+    cutOnceCommitted()
+    await run('vm snapshot restore web monday --yes --timeout 5s')
+    t.false(host.running)
+    await stage.until('the deletion', async () => (await run('vm delete web --force --yes')).code === 0)
+    await stage.start('harbour-3')
+    await listed('data free - harbour-3')
+    await create('db', 'harbour-1')
+    has('tuesday')
+  }),
+)
