@@ -48,7 +48,7 @@ function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: Actio
 }
 
 /** A guest that takes longer is reported as a failure. It may still shut down later. */
-const POWER_OFF_MS = 60_000
+export const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
 export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {

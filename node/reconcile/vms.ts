@@ -25,7 +25,7 @@ import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks } from './actions.ts'
+import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks, POWER_OFF_MS } from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
@@ -74,6 +74,7 @@ export class Vms {
   readonly #actionPorts: ActionPorts
   readonly #vms = new Map<VmId, LocalVm>()
   #isStarted = false
+  #startedMs = 0
 
   constructor(deps: Dependencies, given: Ports) {
     const { drivers } = given
@@ -146,6 +147,7 @@ export class Vms {
   start(started: () => void, done: () => void): void {
     this.find(done, () => {
       this.#isStarted = true
+      this.#startedMs = this.#ports.clock.nowMs()
       this.reconcile()
       this.#tasks.every(RECONCILE_MS, () => this.reconcile())
       started()
@@ -560,7 +562,8 @@ export class Vms {
     }
     if (event.kind !== 'exited') return
     const local = this.#vms.get(event.vm)
-    const host = { isStarted: this.#isStarted, isEnding: this.power.isHostEnding }
+    const isJustStarted = this.#ports.clock.nowMs() < this.#startedMs + POWER_OFF_MS
+    const host = { isStarted: this.#isStarted, isJustStarted, isEnding: this.power.isHostEnding }
     if (local === undefined || !noteExit(local, event, host, { clock, events })) return
     this.#deps.changed()
     this.reconcile()
