@@ -74,7 +74,13 @@ export class Changes {
       if (BY_TAKEOVER.test(key)) return true
     }
     // A VM that has stayed off after a reboot, for lack of `autostart`, arrives from a move as stopped.
-    if (key === 'wanted' && value === 'stopped' && before.host !== vm.host && !vm.spec.autostart) return true
+    if (
+      key === 'wanted' &&
+      value === 'stopped' &&
+      !vm.spec.autostart &&
+      this.#orders.about(vm.id).some((order) => allows(order, 'host', ''))
+    )
+      return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
     const isLate = key === 'wanted' || before.site !== vm.site
     return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))

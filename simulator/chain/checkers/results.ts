@@ -2,6 +2,7 @@
 import type { SimHost } from '../../host.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import { PLACES, type Shops, type Vm } from '../shops.ts'
+import { isDrill } from './changes.ts'
 import { type Data, describe, follows, type Stamp } from './data.ts'
 
 /** A recovery point or a backup that has to stay. `what` is as in `destroys` of meanings.ts. */
@@ -48,7 +49,11 @@ export class Results {
         []) {
         this.#data.saved(point)
         const isNamed = /^s\d+$/.test(point.snapshot ?? '')
-        if (role === 'own' && (isNamed || (point.cause === 'schedule' && keepMs > HOUR_MS)))
+        if (
+          role === 'own' &&
+          !isDrill(vm.spec) &&
+          (isNamed || (point.cause === 'schedule' && keepMs > HOUR_MS))
+        )
           this.#points.set(point.id, {
             vm,
             what: isNamed ? `snapshot ${point.snapshot}` : 'history',
