@@ -92,7 +92,9 @@ export class KeptPoints {
 
   #isDue(copy: KeptCopy): boolean {
     const nowMs = this.#ports.clock.nowMs()
-    const wait = this.#waits.get(copy.name) ?? { untilMs: nowMs + (isReplaced(copy) ? 0 : SETTLE_MS) }
+    // Other disks have writes that exist nowhere else, and until they are a point a failover would choose an older one.
+    const isOfMove = !isReplaced(copy) && copy.content.length > 0
+    const wait = this.#waits.get(copy.name) ?? { untilMs: nowMs + (isOfMove ? SETTLE_MS : 0) }
     this.#waits.set(copy.name, wait)
     return nowMs >= wait.untilMs
   }
