@@ -211,6 +211,9 @@ async function readEverything(chain: Chain): Promise<void> {
         .find((guest) => holder && guest.vm !== holder.id && isSameMachine(guest.vm, holder.id))
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
+      // The manual's way to a volume that only the standby of a dead host has.
+      if (free?.lostWith !== undefined && shops.dead.has(shops.hostOf(free.host) as SimHost))
+        return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${OFFICE} --force --yes`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]
       return free === undefined
         ? []

@@ -6,7 +6,7 @@
 import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
 import { packState } from '../../../node/vm/firmware-state.ts'
 import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
-import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
+import { compareEpochs, compareHomes, type Epoch } from '../../../protocols/epoch.ts'
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
@@ -53,8 +53,8 @@ export class Data {
   readonly #disks = new Set<Disk>()
   /** VMs that a fleet has had. One that leaves it may take an update along. */
   readonly #tills = new Set<string>()
-  /** By VM. One that changes its site takes its disks along. */
-  readonly #sites = new Map<string, string>()
+  /** By VM, the epoch in which it came to its site. It has brought its disks along. */
+  readonly #homes = new Map<string, Epoch>()
   readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
   /** By VM, the time of the oldest recovery point that it has ever had. */
@@ -75,10 +75,10 @@ export class Data {
   look(): void {
     const { nowMs } = this.#shops.world
     const vms = this.#shops.vms()
-    for (const { id, isOfFleet, site, spec } of vms.values()) {
+    for (const { id, isOfFleet, record, site, spec } of vms.values()) {
       if (isOfFleet) this.#tills.add(id)
-      if (this.#sites.get(id) === site) continue
-      this.#sites.set(id, site)
+      if (compareHomes(record.epoch, this.#homes.get(id) ?? [0, 0, 0, 0]) <= 0) continue
+      this.#homes.set(id, record.epoch)
       for (const disk of this.#disks)
         if (disk.vm === id && spec.disks.some(({ volume }) => volume === disk.volume)) disk.site = site
     }
