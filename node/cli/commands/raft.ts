@@ -152,11 +152,9 @@ async function health(session: Session): Promise<number> {
   const read = () => session.ask('raft.health', { group: groupOf(session) })
   if (session.has('watch')) return watch(session, read, 'raft-health')
   const answered = await read()
-  if (answered.value.length === 0) {
-    const next = 'godwit raft list on the other peers, to find one that has its log'
-    throw new GodwitError({ code: 'NO_LEADER', group: groupOf(session), afterMs: 0, next })
-  }
-  const failure = quorumLost(answered.value)
+  const next = 'godwit raft list on the other peers, to find one that has its log'
+  const noLog = { code: 'NO_LEADER', group: groupOf(session), afterMs: 0, next } as const
+  const failure = answered.value.length === 0 ? noLog : quorumLost(answered.value)
   // With JSON a failure is one line on stderr and nothing else.
   if (failure !== undefined && session.isJson) throw new GodwitError(failure)
   await session.show('raft-health', answered)
