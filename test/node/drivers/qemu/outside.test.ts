@@ -84,10 +84,15 @@ whenMounted('a guest whose disk is full is paused, and goes on by itself when th
   writeFileSync(join(place, 'filler'), Buffer.alloc(bavail * bsize))
 
   const host = await open(t, join(folder, 'machines'), vm)
-  await started(host, vm, { path, format: 'qcow2' })
-  await realUntil(() => host.events.length > 0, 10_000)
+  const config = machineConfig({ vm, disks: [{ path, format: 'qcow2' }] })
+  const first = await toPromise<Machine>((done) => host.hypervisor.start(config, done))
   const paused = { state: 'paused', paused: 'disk-full' } as const
-  t.like(host.events, [{ kind: 'changed', machine: paused }])
+  // On a busy machine the guest writes before its start is answered, and then that answer is the report.
+  if (first.state === 'paused') t.like(first, paused)
+  else {
+    await realUntil(() => host.events.length > 0, 10_000)
+    t.like(host.events, [{ kind: 'changed', machine: paused }])
+  }
   const refused = await new Promise((resolve) => host.hypervisor.pause(vm, resolve))
   t.like(refused, { ok: false, failure: { code: 'ILLEGAL_STATE' } })
 
