@@ -6,6 +6,7 @@
  *   another one          a restore, during the checks     counts the revision as failed, and leaves the disks alone
  *   another one          a restore, at another time       counts that as a change of the site
  *   one that has failed  a failover                       goes back again
+ *   a later or unknown   a failover, during a rollout     goes back too
  *   another one          a failover                       updates the VM again
  *
  * Invariant: only disks of a revision pass its checks.
@@ -51,11 +52,11 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const disks = pristineDisks(baseOf(member))
   const mayReturn = !head.isHeld && has.replace.every((slot) => !isGap(disks[slot]))
   // A revision that has failed must not run until the next update, and none begins while it is the target.
-  if (
-    mayReturn &&
-    head.failed !== undefined &&
-    [head.target?.revision, revision?.number].includes(head.failed.revision)
-  ) {
+  const hasFailed =
+    head.failed !== undefined && [head.target?.revision, revision?.number].includes(head.failed.revision)
+  // Disks that may never have passed their checks must not become the way back from a candidate.
+  const isUntried = head.target?.isProven === false && (!revision?.number || revision.number > has.revision)
+  if (mayReturn && (hasFailed || isUntried)) {
     const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
     const back = returned(site, { member: { ...actual, before }, vm }, id)
     if (back.ok) return back.value
@@ -74,13 +75,16 @@ function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revisio
 
 /** The member with an edition that says what the VM has. What the transition has changed is no change of the site. */
 function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevision): Member {
-  const { has } = member
+  const { before, has } = member
   const base = baseOf(member)
   const changed = changedKeys(was, own).atNextStart.map((key) => [key, own[key as keyof VmSpec]] as const)
   const disks = slotted(base).flatMap((disk) => {
     const [earlier, present] = [diskIn(was, disk.slot), diskIn(own, disk.slot)]
     if (present === undefined) return earlier === undefined ? disk : []
-    return present.image === earlier?.image ? disk : present
+    if (present.image === earlier?.image) return disk
+    // The spec lacks the source of a disk with which the VM was created, and a later way back may need it.
+    const former = before && diskIn(baseOf({ has: before.had }), disk.slot)
+    return former?.source && former.image === present.image ? { source: former.source, ...present } : present
   })
   return {
     ...member,

@@ -1,5 +1,6 @@
 /** A rollout whose pilot, site bb, is restored, fails over or loses its leader. Site cc is in the second wave. */
 import test from 'ava'
+import { afterReplacement } from '../../../node/fleets/replaced-disks.ts'
 import { fleetAt } from '../../../node/state/site-fleets.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
@@ -124,6 +125,18 @@ long('a pilot that fails over to a replica from before its update is tried again
   shops.breakPilot()
   shops.failOver()
   t.deepEqual(shops.result(), WITHDRAWN)
+})
+
+long('disks of an unknown revision do not become the way back from a candidate', (t) => {
+  const shops = new Shops()
+  const [member] = structuredClone(shops.fleet.members)
+  const replaced = { isRestore: false, was: shops.till.spec }
+  shops.breakPilot()
+  const { systems } = shops.fleet.members[0]!
+  const placed = { member: { ...member!, systems, replaced }, vm: shops.till }
+  t.like(afterReplacement(shops.state, shops.fleet.head, placed, 'id'), {
+    member: { phase: 'returning', has: { revision: 1 } },
+  })
 })
 
 long('a VM that fails over to a replica of an earlier revision gets the stable one again', (t) => {
