@@ -129,8 +129,8 @@ export const ABSENCES = {
       return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up, after which a backup of it can be restored.`
     },
     ...remedy((vm: VmView, known) =>
-      // Without a leader at its site, a failover would make a fork elsewhere.
-      hasLostGroup(known, vm.site)
+      // Without a leader at its site, a failover would make a fork elsewhere. After a recovery the new host takes a while to lead.
+      hasLostGroup(known, vm.site) || known.unledSites?.includes(vm.site)
         ? {
             next: vmCommand('points', [vm]),
             does: 'see from what it can come back, once its site has a leader',
