@@ -178,7 +178,7 @@ function quorumLost(members: readonly HealthView[]) {
     return half.length > 0 && well < Math.floor(half.length / 2) + 1
   }
   if (!lost('voter') && !lost('outgoing')) return undefined
-  const voters = members.filter(({ kind }) => kind !== 'learner')
+  const voters = members.filter(({ kind }) => kind !== 'learner' && kind !== 'copy')
   const gone = voters.filter((each) => !isCounted(each))
   return {
     code: 'NO_QUORUM' as const,
