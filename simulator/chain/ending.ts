@@ -206,9 +206,10 @@ async function readEverything(chain: Chain): Promise<void> {
       // A volume that its site no longer knows has left with its VM, perhaps under another name.
       const holder = named ?? (free === undefined ? shops.vms().get(vm) : undefined)
       // Of a VM and its fork only one runs at a time.
+      const reader = holder?.id ?? free?.lostWith?.vm
       const twin = shops
         .guests()
-        .find((guest) => holder && guest.vm !== holder.id && isSameMachine(guest.vm, holder.id))
+        .find((guest) => reader && guest.vm !== reader && isSameMachine(guest.vm, reader))
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
       // The manual's way to a volume that only the standby of a dead host has.
