@@ -17,8 +17,9 @@ type Subject = { readonly site: string; readonly name?: string | undefined }
 type Fields = Readonly<Record<string, unknown>>
 
 const ADVICE = new Set(['why', 'error', 'next', 'check', 'warning', 'warnings'])
-/** The fields of views that lead to more advice. */
-const NESTED = new Set([
+/** The fields with advice, and those with nested views that have more. */
+const VISITED = new Set([
+  ...ADVICE,
   'vm',
   'vms',
   'jobs',
@@ -56,7 +57,7 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
     let view = value as Fields
     // The site in a failure may be a destination.
     const subject = (outcome.ok ? subjectOf(context, view) : undefined) ?? outer
-    for (const key of [...ADVICE, ...NESTED]) {
+    for (const key of VISITED) {
       const field = visit(view[key], subject, ADVICE.has(key))
       if (field !== view[key]) view = { ...view, [key]: field }
     }

@@ -14,17 +14,18 @@ export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
   const drained = [...near, ...peers.filter(({ name }) => why.startsWith(`${name} is drained`))].find(
     ({ draining }) => draining,
   )
-  if (drained !== undefined)
-    return {
-      next: ['godwit', 'peer', 'drain', placeOf(drained), '--undo'],
-      does: `use ${drained.name} again, once its maintenance is over`,
-    }
+  if (drained !== undefined) return undoDrain(drained)
   const asleep = near.find(({ state }) => state === 'asleep')
   if (asleep !== undefined)
     return { next: ['godwit', 'peer', 'wake', placeOf(asleep)], does: `use ${asleep.name} again` }
   const silent = near.find(isOut)
   return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
 }
+
+export const undoDrain = (host: Place): Remedy => ({
+  next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
+  does: `use ${host.name} again, once its maintenance is over`,
+})
 
 export const makeRoom = (on: Place): Remedy => ({
   on,

@@ -1,13 +1,14 @@
 /**
  * The command that lifts what the dry run of `vm failover` or `site recover` has refused. Causes are matched on the text of the refusal.
  *
- * A VM comes back with the hardware of its recovery point, so `vm set` helps only with its policy, its rules and its devices.
+ * A failover takes CPUs, memory and NICs from the recovery point, so changing them with `vm set` does not help. It takes the policy,
+ * the placement rules and the devices from the current spec, so the advice changes only those.
  */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { otherName } from '../state/volumes.ts'
 import { LACKS_FOLDER } from '../vm/disks-folder.ts'
-import { forUnknownFolder, makeRoom } from './host-remedies.ts'
+import { forUnknownFolder, makeRoom, undoDrain } from './host-remedies.ts'
 import { isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 
 type Reason = { readonly host: PeerView; readonly why: string }
@@ -21,7 +22,7 @@ const CHANGES: readonly (readonly [cause: RegExp, flag: string, value: string, l
   [/(no|given?) device/, '--device', '', 'its devices'],
 ]
 
-/** Undefined where the failover itself is the way: it wakes a host, and its other refusals pass. */
+/** Returns undefined if nothing has to change first: a failover wakes a sleeping host itself, and its other refusals are temporary. */
 export function forRefusedFailover(vm: VmView, refusal: Failure, known: Known): Remedy | undefined {
   const text = describeFailure(refusal)
   if (text.includes('is pinned'))
@@ -77,11 +78,7 @@ function reasonsIn(text: string, site: string, { peers }: Known): Reason[] {
 
 /** These come first, because they cost the VM nothing. */
 function forHost({ host, why }: Reason): Remedy | undefined {
-  if (host.draining && why.includes('drain'))
-    return {
-      next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
-      does: `use ${host.name} again, once its maintenance is over`,
-    }
+  if (host.draining && why.includes('drain')) return undoDrain(host)
   if (why.includes('disk is full')) return makeRoom(host)
   if (why.includes(LACKS_FOLDER)) return forUnknownFolder(host)
   const [, key, value] =
