@@ -129,9 +129,9 @@ export type Failure =
   /** `by`: its holder, project or host. */
   | {
       code: 'VOLUME_REFUSED'
-      /** Of the volume, if another peer has asked: there its bare name may mean another one. */
+      /** The volume's site. It is set for a forwarded request, because the operator's site may have a volume of the same name. */
       site?: string
-      /** Of a lost one: the host that is to store it from its synchronous copy. */
+      /** The standby that will recover a lost volume from its synchronous copy. */
       standby?: string
       volume: string
       by: string

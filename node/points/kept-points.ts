@@ -92,7 +92,7 @@ export class KeptPoints {
 
   #isDue(copy: KeptCopy): boolean {
     const nowMs = this.#ports.clock.nowMs()
-    // Other disks have writes that exist nowhere else, and until they are a point a failover would choose an older one.
+    // Only disks left by a move can wait. Any others may have the newest writes, which a failover cannot use until they are a point.
     const isOfMove = !isReplaced(copy) && copy.content.length > 0
     const wait = this.#waits.get(copy.name) ?? { untilMs: nowMs + (isOfMove ? SETTLE_MS : 0) }
     this.#waits.set(copy.name, wait)

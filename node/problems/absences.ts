@@ -126,7 +126,7 @@ export const ABSENCES = {
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
     text: ([vm], { refusals }) => {
       const refusal = refusals?.get(vm.id)
-      return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up, after which a backup of it can be restored.`
+      return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up. You can then restore it from a backup.`
     },
     ...remedy((vm: VmView, known) =>
       // Without a leader at its site, a failover would make a fork elsewhere. After a recovery the new host takes a while to lead.

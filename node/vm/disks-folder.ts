@@ -1,4 +1,4 @@
-/** What operators are told of a host whose folder of disks is not the one that it had (node/drivers/qemu/folder-id.ts). */
+/** Messages for a host whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/folder-id.ts). */
 import type { Failure } from '../../protocols/errors.ts'
 
 /** Follows the name of the host. */

@@ -180,7 +180,10 @@ export class VolumeKeeper {
     return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
   }
 
-  /** Of the disks that the VM had last. If this host was lost before it carried out a restore, they are of the epoch before. */
+  /**
+   * Finds the recovery point of the VM's last disks on this host. A restore raises the epoch in the log first. If the host went down
+   * before it replaced the disks, their point has the previous epoch.
+   */
   #keptPoint({ epoch, vm }: Holder): Point | undefined {
     const {
       drivers: { disks },

@@ -67,7 +67,7 @@ function isLed({ agreement, config, observation }: Context, site: string): boole
   return author !== undefined && !isRemoved(agreement.mesh.state, author) && !missing && !seen?.stale
 }
 
-/** What this peer can tell by itself, which counts while the others have not answered. */
+/** Decides from local state whether the site's group has lost its majority. `status` uses this until `askIfLost` has an answer. */
 function lostGroupOf(
   context: Context,
   { id, name }: { readonly id: string; readonly name: string },

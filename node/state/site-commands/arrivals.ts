@@ -107,7 +107,7 @@ export const ARRIVALS = {
       if (presentedIn !== generationOf(state)) return ok(known?.epoch ?? vm.epoch)
       // A log that was never recovered has lost nothing, whatever another generation gave before it gave way.
       const isComplete = generationOf(state) === 0 && level >= MOVES_ACROSS_RECOVERIES
-      // Under one epoch the host knows best which disks the VM has.
+      // A change of disks keeps the epoch, and the recovered log may have lost it. So the host's list of disks replaces the log's.
       const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
       if (isOwn && level >= TRANSITIONS && isUnheard(state, vm.host)) known.spec = withDisksOf(vm, known)
       // With a tombstone: the grant was presented before the host deleted the VM, and applied after.
