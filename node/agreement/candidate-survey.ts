@@ -24,8 +24,9 @@ import type { Admitted } from '../state/mesh-index.ts'
 export type Knowledge = {
   /** Peers that are admitted to the group. */
   peersOf(group: string): readonly Admitted[]
-  /** Whether a peer was removed from the mesh, or belongs to another site than the group and is not its witness. */
-  isNoneOf(group: string, peer: PeerId): boolean
+  isRemoved(peer: PeerId): boolean
+  /** Whether a peer belongs to another site than the group, and is not its witness. */
+  isOutsider(group: string, peer: PeerId): boolean
   witness(group: string, peer: PeerId): Candidate['witness']
   /** Whether it is asleep, or going to sleep. */
   isResting(group: string, peer: PeerId): boolean

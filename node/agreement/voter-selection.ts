@@ -324,11 +324,14 @@ class GroupSelection {
     const memberIds = new Map(membersOf(configuration).map((member) => [peerOf(member), member]))
     const found: Candidate[] = []
     for (const peer of new Set([...memberIds.keys(), ...answers.keys(), self])) {
-      if (this.#knowledge.isNoneOf(this.group.name, peer)) continue
+      if (this.#knowledge.isRemoved(peer)) continue
       const isSelf = peer === self
       const answer = isSelf ? this.candidate(this.#survey.pool()) : answers.get(peer)
       const member = answer?.member ?? memberIds.get(peer)
       if (member === undefined) continue
+      // A former witness is drained, not dropped: if a host has just died, the two voters that would be left have no majority.
+      const isOutsider = this.#knowledge.isOutsider(this.group.name, peer)
+      if (isOutsider && !isVoter(configuration, member)) continue
       const isResting = this.#knowledge.isResting(this.group.name, peer)
       // A learner gets heartbeats, which must not cross sites for a host that sleeps.
       if (isResting && this.#kind === 'mesh' && !isVoter(configuration, member)) continue
@@ -356,9 +359,9 @@ class GroupSelection {
         rttMs: answer?.rttMs ?? {},
         noVote: answer?.noVote ?? false,
         metered: known?.metered,
-        draining: known?.draining === true || isResting,
+        draining: known?.draining === true || isResting || isOutsider,
         leaving: answer?.leaving === true || this.#isLeaving(member, nowMs),
-        witness: this.#knowledge.witness(this.group.name, peer),
+        witness: isOutsider ? 'remote' : this.#knowledge.witness(this.group.name, peer),
         caughtUp:
           isSelf || (isReachable && canApply && state === 'replicate' && match + BEHIND_MAX >= lastIndex),
       })

@@ -263,13 +263,11 @@ export class Groups {
   #selectVoters(): VoterSelection {
     const knowledge: Knowledge = {
       peersOf: (group) => (this.backups.isSettled(group) ? this.#peersOf(group) : []),
-      isNoneOf: (group, peer) => {
-        const { peers, removed = {} } = this.agreement.mesh.state
-        if (removed[peer] !== undefined) return true
-        return (
-          peers[peer] !== undefined && !this.#isOfGroup(group, peer) && this.#stateOf(group)?.witness !== peer
-        )
-      },
+      isRemoved: (peer) => this.agreement.mesh.state.removed?.[peer] !== undefined,
+      isOutsider: (group, peer) =>
+        this.agreement.mesh.state.peers[peer] !== undefined &&
+        !this.#isOfGroup(group, peer) &&
+        this.#stateOf(group)?.witness !== peer,
       witness: (group, peer) => {
         const state = this.#stateOf(group)
         return isWitness(state?.hosts[peer]) ? 'local' : state?.witness === peer ? 'remote' : undefined

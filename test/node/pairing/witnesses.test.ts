@@ -293,6 +293,19 @@ long('a witness is replaced by another, and one that leaves the mesh is forgotte
   t.not(copy?.isMember(mesh.host('bb-1').terms.id), true)
 })
 
+for (const [what, peer, after] of [
+  ['replaced', 'bb-2', 'aa-1 aa-2 bb-2'],
+  ['removed', undefined, 'aa-1'],
+] as const)
+  long(`a site keeps its majority when its witness is ${what} just after a host has died`, (t) => {
+    const mesh = remote()
+    lead(mesh, 'aa-1')
+    mesh.host('aa-2').cutPower()
+    mesh.value('aa-1', 'site.witness', { name: 'aa', ...(peer && { peer }) })
+    t.is(voters(mesh), after)
+    t.true(mesh.typed('aa-1', 'site.protect', { changes: { every: '1h' } }).ok)
+  })
+
 long('a witness that has recovered the group of its lost site gives it back to the hosts', (t) => {
   const mesh = remote()
   const { name } = groupAt(mesh, 'aa-1')
