@@ -28,6 +28,7 @@ import type { SourceEvent } from './conversation.ts'
 import { DownloadReports } from './download-reports.ts'
 import { type DownloadRequest, DownloadRequests } from './download-requests.ts'
 import { type DownloadState, startDownload } from './download-state.ts'
+import { guardedPorts } from './guarded-ports.ts'
 import { ManifestSearch } from './manifest-search.ts'
 import { type Effect, type Event, step } from './picker.ts'
 import type { SwarmPorts } from './ports.ts'
@@ -90,13 +91,14 @@ export class Download {
 
   constructor(
     { image, like }: Pick<DownloadRequest, 'image' | 'like'>,
-    ports: SwarmPorts,
+    shared: SwarmPorts,
     callbacks: Callbacks,
   ) {
+    const ports = guardedPorts(shared, (callback) => this.#guard(callback))
     this.#image = image
     this.#ports = ports
     this.#callbacks = callbacks
-    this.#requests = new DownloadRequests(ports.clock)
+    this.#requests = new DownloadRequests(shared.clock)
     this.#hold = ports.chunks.hold()
     const isBarred = (peer: PeerId): boolean => callbacks.isBanned(peer) || this.#spentOn(peer) !== undefined
     this.#channels = new SourceChannels(ports, isBarred, {
@@ -106,7 +108,7 @@ export class Download {
     this.#reports = new DownloadReports(ports.clock, this.#channels)
     this.#manifestSearch = new ManifestSearch(image, this.#channels, ports.manifests, {
       askManifest: (channel, terms) => this.#hello(channel, terms),
-      found: (manifest) => this.#prepare(manifest),
+      found: this.#guard((manifest) => this.#prepare(manifest)),
       bad: (channel, why) => this.#ban(channel, why),
       redundant: (channel) => this.#lose(channel),
       failed: (failure) => this.#finish(failed(failure)),
@@ -182,7 +184,7 @@ export class Download {
   #scheduleTick(): void {
     this.#ports.clock.after(PICK_MS, () => {
       if (this.#phase === 'ended') return
-      this.#guard(() => this.#tick(this.#ports.clock.nowMs()))()
+      this.#tick(this.#ports.clock.nowMs())
       this.#scheduleTick()
     })
   }
@@ -509,8 +511,8 @@ export class Download {
     }
     const chunkBytes = chunkLength(manifest, index)
     // An assembled chunk was hashed and packed by this process, so the store need not verify it again.
-    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes }], this.#guard(written))
-    else this.#ports.chunks.write(id, frame, chunkBytes, this.#guard(written))
+    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes }], written)
+    else this.#ports.chunks.write(id, frame, chunkBytes, written)
   }
 
   // The end --------------------------------------------------------------------------------------------------------
@@ -546,17 +548,17 @@ export class Download {
   }
 
   /** A bug in the callback fails this download. That is safe, because its state is dropped, and only verified chunks are stored. */
-  #guard<A extends unknown[]>(callback: (...args: A) => void): (...args: A) => void {
+  #guard<A extends unknown[]>(callback: (...args: A) => unknown): (...args: A) => unknown {
     return (...args) => {
       try {
-        callback(...args)
+        return callback(...args)
       } catch (error) {
         const { reportBug } = this.#ports
         // A GodwitError blames the sender of a frame. Half a step of the cleanup, or of a move that waits, cannot be dropped here.
         const passes = error instanceof GodwitError || this.#phase === 'ended' || this.#requests.isReporting
         if (passes || reportBug === undefined) throw error
         reportBug(error)
-        this.#finish(failed(failureOf(error)))
+        return this.#finish(failed(failureOf(error)))
       }
     }
   }

@@ -112,17 +112,25 @@ test('a bug at either end of a move that has not touched its guest ends only the
   }
 })
 
-test('a bug in a download fails its job, and the next download succeeds', (t) => {
+test('a bug in any phase of a download fails its job, and a later download succeeds', (t) => {
   const { ask, cluster, pass } = formed()
   const kiosk = cluster.host('kiosk-1')
   const { jobs, ports } = (kiosk.node as Node).context
   kiosk.failsOnBug = false
-  plant(ports.chunks, 'write')
-  for (const end of [{ state: 'failed', code: 'INTERNAL' }, { state: 'done' }]) {
+  const pull = () => {
     const { job } = must(ask('image.pull', { name: 'base' }, 'kiosk-1')) as { job: string }
     pass(10_000)
-    t.like(jobs.get(job), end)
+    return jobs.get(job)
   }
+  for (const [port, method] of [
+    [ports.manifests, 'pending'],
+    [ports.chunks, 'write'],
+    [ports.directory, 'provide'],
+  ] as const) {
+    plant(port, method as never)
+    t.like(pull(), { state: 'failed', code: 'INTERNAL' }, method)
+  }
+  t.like(pull(), { state: 'done' })
 })
 
 test('a bug in serving a channel closes it', (t) => {
