@@ -70,12 +70,16 @@ export const FAILOVER = {
         fetchPoint(context, job, chosen.value, (fetched) => {
           if (!fetched.ok) return job.end(fetched)
           // Another command may have brought it back during the download.
-          checkNoTwinRuns(context, { id: name, name: fetched.value.name }, (alone) => {
-            if (!alone.ok) return job.end(alone)
-            if (fork === undefined)
-              withLostVm(context, job, fetched.value, (vm) => takeOver(context, job, vm, fetched.value))
-            else makeFork(context, job, fetched.value, { as: fork, start })
-          })
+          checkNoTwinRuns(
+            context,
+            { id: name, name: fetched.value.name, epoch: fetched.value.epoch },
+            (alone) => {
+              if (!alone.ok) return job.end(alone)
+              if (fork === undefined)
+                withLostVm(context, job, fetched.value, (vm) => takeOver(context, job, vm, fetched.value))
+              else makeFork(context, job, fetched.value, { as: fork, start })
+            },
+          )
         }),
       )
     })

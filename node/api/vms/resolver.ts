@@ -8,6 +8,7 @@
  *
  * Invariant: silence never makes a VM gone, and never makes a name unique.
  */
+import { compareHomes, type Epoch } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -49,9 +50,11 @@ export function resolveVm(context: Context, typed: string, done: (resolution: Re
   }
   const vm = known.value
   if (vm.name !== typed || vm.siteId === context.config.identity.site) return done({ kind: 'found', vm })
-  const unreported = otherSites(context).filter((site) => site.id !== vm.siteId && !isReported(context, site))
-  if (unreported.length === 0) return done({ kind: 'found', vm })
-  askSites(context, unreported, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [vm])))
+  // This peer's log may lag, for example on a full disk, and a VM of its own site comes first.
+  const doubtful = sitesWithPeers(context).filter(
+    (site) => isOwn(context, site) || (site.id !== vm.siteId && !isReported(context, site)),
+  )
+  askSites(context, doubtful, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [vm])))
 }
 
 /** Runs with the VMs of all these names. A name that is not found, or a GodwitError of `run`, goes to `done`. */
@@ -68,10 +71,10 @@ export function withVms(
   )
 }
 
-/** For a name that this site lacks: asks the other sites, whatever they have reported. */
+/** For a name that this peer's copies lack: asks the sites, whatever they have reported. */
 export function searchVm(context: Context, typed: string, done: (resolution: Resolution) => void): void {
   const { site } = splitName(typed)
-  const meant = otherSites(context).filter(({ name }) => name === (site ?? name))
+  const meant = sitesWithPeers(context).filter(({ name }) => name === (site ?? name))
   askSites(context, meant, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [])))
 }
 
@@ -84,7 +87,7 @@ function decide(
   const told = replies.flatMap(({ answer, site }) => (answer?.vm ? [locatedAt(site, answer.vm)] : []))
   // Both sites of a move may have the VM.
   const vms = new Map([...known, ...told].map((vm) => [vm.id, vm]))
-  const found = find('vm', typed, [...vms.values()], '')
+  const found = find('vm', typed, [...vms.values()], context.config.identity.siteName)
   const silent = replies.filter(isInconclusive).map(({ site }) => site)
   if (!found.ok) {
     if (found.failure.code !== 'NOT_FOUND') return { kind: 'ambiguous', failure: found.failure }
@@ -93,6 +96,7 @@ function decide(
     return { kind: 'unknown', failure: { ...failure, silent: namesOf(silent).map((name) => `site ${name}`) } }
   }
   const vm = found.value
+  if (vm.siteId === context.config.identity.site) return { kind: 'found', vm }
   const rivals = silent.filter(
     (site) => vm.name === typed && mayHave(context, site, ({ id, name }) => name === typed && id !== vm.id),
   )
@@ -144,14 +148,18 @@ export function resolveMachine(
   )
 }
 
-/** Fails while another VM runs as this machine. */
+/** Fails while another VM runs as this machine. With `epoch` the VM itself counts too, if it has come to another site since then. */
 export function checkNoTwinRuns(
   context: Context,
-  vm: { readonly id: VmId; readonly name: string },
+  vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch },
   done: Done<void>,
 ): void {
   resolveMachine(context, vm.id, [], ({ vms }) => {
-    const twin = vms.find(({ id, isActive }) => isActive && id !== vm.id)
+    const home = homeOf(context.agreement.mesh.state, vm.id)
+    const hasLeft = vm.epoch !== undefined && compareHomes(home.epoch, vm.epoch) > 0
+    const twin = vms.find(
+      ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
+    )
     done(
       twin === undefined ? ok(undefined) : failed({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) }),
     )
@@ -211,6 +219,9 @@ function mayHave(
   site: Site,
   isMeant: (vm: { id: VmId; name: string }) => boolean,
 ): boolean {
+  // A leader that this peer cannot follow has gone on without it.
+  if (isOwn(context, site) && context.agreement.site.leader !== '') return true
+  if (isOwn(context, site)) return context.observation.digest(site.id)?.digest.vms.some(isMeant) === true
   if (isReported(context, site))
     return reportedVms(context).some((vm) => vm.siteId === site.id && isMeant(vm))
   const copy = context.copies.get(siteGroupOf({ siteName: site.name }))
@@ -223,8 +234,7 @@ function isReported({ observation }: Context, site: Site): boolean {
   return digest !== undefined && digest.vmsTotal <= digest.vms.length
 }
 
-const otherSites = (context: Context): Site[] =>
-  sitesWithPeers(context).filter(({ id }) => id !== context.config.identity.site)
+const isOwn = ({ config }: Context, { id }: Site): boolean => id === config.identity.site
 
 const locatedAt = <T>(site: Site, vm: T) => ({ ...vm, site: site.name, siteId: site.id })
 
