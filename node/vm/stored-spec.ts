@@ -41,6 +41,12 @@ export const writeSpec = (spec: VmSpec): string =>
 
 export const specOf = (stored: Stored): VmSpec => parsedOf(stored).spec
 
+/** A VM that has arrived at a site under a free name still has its old name in its stored spec. */
+export const namedSpecOf = (vm: Stored & { readonly name: string }): VmSpec => ({
+  ...specOf(vm),
+  name: vm.name,
+})
+
 /** Paths of what the first release cannot read: its keys are fixed, and each of its disks has an image. */
 export function keysOfNewer({ spec }: Stored): string[] {
   const root = JSON.parse(spec) as Record<string, unknown>

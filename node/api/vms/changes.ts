@@ -10,7 +10,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { basedOn } from '../../state/basis.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -127,7 +127,7 @@ function nextSpec(
   params: CallOf<'vm.set'>['params'],
 ): VmSpec {
   const [{ images }, volume] = [context.agreement.site.state, freeVolumeIn(context)]
-  const [before, shown] = [specOf(vm), shownSpec(images, vm)]
+  const [before, shown] = [namedSpecOf(vm), shownSpec(images, vm)]
   if (params.ifDigest !== undefined && params.ifDigest !== digestOf(shown))
     refuse({
       code: 'USAGE',
@@ -187,7 +187,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
   const { agreement } = context
   const vm = agreement.site.state.vms[id]
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
-  const before = specOf(vm)
+  const before = namedSpecOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
   const text = writeSpec(spec)
   const off = whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text)

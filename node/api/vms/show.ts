@@ -4,7 +4,7 @@ import { arrivingVms } from './arriving-vms.ts'
 import type { Context, Handlers } from '../context.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { namedSpecOf, specOf } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { atSite } from '../forwarding.ts'
 import { find, reportedVms } from '../lookup.ts'
@@ -68,7 +68,7 @@ function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpe
 
 /** Its spec as operators see it. Renamed images have their present names, so that another VM can be created from it. */
 export function shownSpec(images: Readonly<Record<string, SiteImage>>, vm: SiteVm): VmSpec {
-  const spec = specOf(vm)
+  const spec = namedSpecOf(vm)
   const disks = slotted(spec).map((disk) => {
     if (disk.image === undefined || Object.hasOwn(images, disk.image)) return disk
     const now = Object.values(images).find(
