@@ -31,8 +31,8 @@ export type Turn = {
 
 /** Between two questions of a host, and a fifth of the schedule's interval at most. */
 const ASK_MS = 15_000
-/** A peer that restarts is back sooner. */
-const SILENT_MS = 120_000
+/** A peer that restarts is back sooner. The wait begins again when the VM's host restarts or changes. */
+const SILENT_MS = 60_000
 const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 15 * 60_000]
 /** Between two looks at a place while nothing is due. So a disk that is gone is reported before the next backup needs it. */
 const LOOK_MS = 3_600_000
