@@ -293,7 +293,9 @@ export function reset(placed: Placed): Outcome<Entry> {
   // Otherwise the way back from an update in progress would bring the changes back.
   const before = member.before && {
     ...member.before,
-    spec: writeSpec(withValuesOf(baseOf({ has: member.before.had }), dropped, specOf(member.before))),
+    spec: writeSpec(
+      withValuesOf(baseOf({ has: member.before.had }), dropped, specBefore(member, own, member.before)),
+    ),
   }
   return ok({
     member: { ...member, noted, has, ...(before && { before }) },
