@@ -214,12 +214,18 @@ function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts,
 }
 
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts, done: Done<void>): void {
+function archiveStaleDisks(
+  { vm, grant }: LocalVm,
+  { clock, disks, guests }: ActionPorts,
+  done: Done<void>,
+): void {
   const [atMs, replaced] = [clock.wallMs(), grant?.origin?.replaced]
   const guest = grant?.wanted === 'stopped' && ({ guest: 'off' } as const)
   const point = grant && replaced && { ...replaced, ...guest, cause: 'replaced', name: grant.name }
   const terms = { atMs, content: [], ...(point && { point }) }
-  disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
+  const label = `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`
+  // If the VM was recovered during its move to this host, a machine that is not reported still waits for its memory on these disks.
+  guests.kill(vm, (killed) => (killed.ok ? disks.archive(vm, label, terms, done) : done(killed)))
 }
 
 function prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts, done: Done<void>): void {
