@@ -65,8 +65,6 @@ export function withRemedyFacts(context: Context, known: Known, run: (known: Kno
   const recoveries = new Map<string, Recovery>()
   const groups = Map.groupBy(known.lostGroups ?? [], ({ name }) => name)
   const unrecoverable = new Set<string>()
-  // A host that sleeps is not asked, and may hold a replica.
-  const areAllAwake = known.peers.every(({ state }) => state !== 'asleep')
   const learn = ({ ask, subject, topic }: Question, done: (value: undefined) => void): void => {
     const key = `${topic} ${subject}`
     const inquiry = inquiries.get(key) ?? inquire(context, ask)
@@ -77,7 +75,7 @@ export function withRemedyFacts(context: Context, known: Known, run: (known: Kno
       if (facts.refusal !== undefined) refusals.set(subject, facts.refusal)
       if (facts.recovery !== undefined) recoveries.set(subject, facts.recovery)
       if (facts.lostGroups !== undefined) groups.set(subject, facts.lostGroups)
-      if (facts.isUnrecoverable === true && areAllAwake) unrecoverable.add(subject)
+      if (facts.isUnrecoverable === true) unrecoverable.add(subject)
       done(undefined)
     }
     const waitMs = topic === 'failover' || topic === 'site' ? DRY_RUN_MS : WAIT_MS

@@ -22,6 +22,17 @@ export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
   return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
 }
 
+/** Before a VM is given up: a host that sleeps is not asked what it holds. */
+export function forSleepingHolder({ peers }: Known): Remedy | undefined {
+  const asleep = peers.find(({ state }) => state === 'asleep')
+  return (
+    asleep && {
+      next: ['godwit', 'peer', 'wake', placeOf(asleep)],
+      does: `see whether ${asleep.name} has a replica`,
+    }
+  )
+}
+
 export const undoDrain = (host: Place): Remedy => ({
   next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
   does: `use ${host.name} again, once its maintenance is over`,

@@ -5,7 +5,7 @@ import { copyFaultOf } from '../vm/copy-advice.ts'
 import { DELETION_LOST } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
-import { forHosts, forUnknownFolder, makeRoom } from './host-remedies.ts'
+import { forHosts, forSleepingHolder, forUnknownFolder, makeRoom } from './host-remedies.ts'
 import { forRefusedFailover } from './refusals.ts'
 import {
   hasFailed,
@@ -213,6 +213,8 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   if (lifted !== undefined) return lifted
   if (!known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
+  const wake = forSleepingHolder(known)
+  if (wake !== undefined) return wake
   // A VM that its site still has would be restored on the host that is gone.
   const backup = fromBackup(vm, known)
   if (backup === undefined) return { next, does: 'give it up, because no peer has a copy or a replica' }

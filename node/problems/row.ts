@@ -36,7 +36,7 @@ export type Known = {
   readonly abandonedSites?: readonly string[]
   /** By the id of a VM whose remedy needs it, if its site has answered. */
   readonly details?: ReadonlyMap<string, Detail>
-  /** The ids of stranded VMs, and the names of abandoned sites, for which all peers have said that they hold nothing to bring back. */
+  /** The ids of stranded VMs, and the names of abandoned sites, for which all peers that are awake hold nothing to bring back. */
   readonly unrecoverable?: ReadonlySet<string>
   readonly signers?: readonly SignerView[]
   /** This host names signers, and an older peer keeps them out of the mesh's log. */
