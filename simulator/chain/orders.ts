@@ -101,7 +101,11 @@ export class Orders {
       if (found.length > 0 && !/^(backup prune|vm replica)/.test(command)) return found
       return former.filter((vm) => isMeant(vm) || vm.record.name === name)
     }
-    for (const vm of typeof about === 'function' ? present.filter(about) : about.flatMap(named))
+    // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
+    const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
+    for (const vm of typeof about === 'function'
+      ? [...present, ...deleted].filter(about)
+      : about.flatMap(named))
       if (!vms.has(vm.id)) vms.set(vm.id, vm)
   }
 }

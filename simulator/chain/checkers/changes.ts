@@ -12,6 +12,8 @@ export class Changes {
   readonly #flag: Flag
   readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
   readonly #takenOver = new Set<string>()
+  /** By VM, when its log last changed what is wanted of it. */
+  readonly #wantedMs = new Map<string, number>()
   #lookedMs = 0
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -26,6 +28,7 @@ export class Changes {
       if (before?.vm === vm) continue
       const aspects = aspectsOf(vm)
       this.#last.set(vm.id, { vm, aspects })
+      if (before?.vm.record.wanted !== vm.record.wanted) this.#wantedMs.set(vm.id, this.#shops.world.nowMs)
       if (before === undefined || this.#isExempt(before.vm)) continue
       for (const key of Object.keys({ ...before.aspects, ...aspects })) {
         const [from = '', to = ''] = [before.aspects[key], aspects[key]]
@@ -62,10 +65,16 @@ export class Changes {
     const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
     for (const [key, value] of Object.entries(order.sets ?? {})) {
       if (this.#takenOver.has(vm.id) && BY_TAKEOVER.test(key)) continue
+      if (key === 'wanted' && this.#isOverruled(order, vm, others)) continue
       const found = aspects[key] ?? ''
       if (found !== value && !others.some((other) => allows(other, key, found)))
         this.#flag('false success', vm.address, `${key} is "${found}" after ${order.text}`)
     }
+  }
+
+  /** A takeover or a restore beats a start or stop that a host has accepted without a majority, and has not reported yet. */
+  #isOverruled({ typedMs }: Order, { id }: Vm, others: readonly Order[]): boolean {
+    return (this.#wantedMs.get(id) ?? 0) < typedMs && others.some(({ goesBack }) => goesBack === true)
   }
 
   #isAllowed(before: Vm, vm: Vm, key: string, value: string): boolean {
