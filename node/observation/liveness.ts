@@ -117,7 +117,7 @@ export class Liveness {
     const { mesh, site } = this.#agreement
     if (!this.#isCalledAsleep(peer)) return this.#sleptMs.has(peer) && this.#memberOf(peer)?.state !== 'alive'
     // A group without a leader cannot record that the peer is back.
-    return !(this.answers(peer) && (site.state.hosts[peer] ? site : mesh).freshness().stale)
+    return !(this.answers(peer) && (site.state.hosts[peer] ? site : mesh).isAdrift)
   }
 
   /** The admitted peers without those that are asleep: an answer of the whole mesh is complete with these. */

@@ -202,13 +202,22 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
    * How old this peer's state of the group may be, as its members or the peer from which the log is followed report.
    */
   freshness(): Freshness {
+    return this.#freshness(() => this.contact.missing().length > 0)
+  }
+
+  /** Whether its state is stale, without regard to which voters are reachable. So that may depend on this. */
+  get isAdrift(): boolean {
+    return this.#freshness(() => false).stale
+  }
+
+  #freshness(lacksQuorum: () => boolean): Freshness {
     const heard = this.contact.freshness()
     if (this.heardLeader() !== '') return heard
     const ageMs = this.#deps.followedMs(this.name)
     if (ageMs >= heard.ageMs) return heard
     // What a candidate knows is newer than what other peers report: there may be no leader any more.
     const isCandidate = this.role === 'candidate' || this.role === 'pre-candidate'
-    return { ageMs, stale: isCandidate || ageMs > FOLLOW_ADRIFT_MS || this.contact.missing().length > 0 }
+    return { ageMs, stale: isCandidate || ageMs > FOLLOW_ADRIFT_MS || lacksQuorum() }
   }
 
   #reportDamage(): void {
