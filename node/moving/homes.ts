@@ -53,11 +53,12 @@ export class Homes {
     // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
-    // A move takes every volume along. A recovery takes those of its point, and none is known to have gone once the mesh has forgotten it.
+    // A move takes every volume along. A recovery takes those of its point, and none is known to have gone once the mesh has forgotten it,
+    // or has a cancelled move in its place.
     const isMoved = move !== undefined && home.unsafe !== true
     const spec = isMoved
       ? undefined
-      : (agreement.mesh.state.moves[id]?.spec ?? writeSpec({ ...specOf(vm), disks: [], removedDisks: [] }))
+      : agreement.mesh.state.moves[id]?.spec || writeSpec({ ...specOf(vm), disks: [], removedDisks: [] })
     this.#proposals.run(`left ${id}`, (done) =>
       agreement.proposeSite(transition(agreement.site, left, { spec }), done),
     )
