@@ -305,7 +305,7 @@ export class Guests {
         ...this.points.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
-        copy: this.pairs.host.markOf(vm),
+        copy: this.pairs.markOf(vm),
         health: this.health.markOf(vm),
       }),
       whyPaired: (grant) => this.pairs.host.whyNoStart(grant),

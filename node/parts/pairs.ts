@@ -111,7 +111,21 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     followTpms: tpmFollower({ ...shared, copies, rpc: deps.rpc }),
     ...forStandby(ports, deps),
   })
-  return { host, standby, copies }
+  const markOfProcess = processMarks(ports, deps)
+  return { host, standby, copies, markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm) }
+}
+
+/** A container keeps its isolation until its next start, so it may lack a copy that its spec asks for. */
+function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['markOf'] {
+  const since = new WeakMap<Grant, string>()
+  return (vm) => {
+    const grant = deps.vms.grantOf(vm)
+    if (!grant || drivers.of(vm).pairing || !drivers.namedIn(grant).pairing || !wishOf(deps, grant))
+      return undefined
+    if (!since.has(grant)) since.set(grant, new Date(clock.wallMs()).toISOString())
+    const why = 'it was started without `isolation: vm`; restart or move it'
+    return { state: 'out-of-sync', at: '', why, since: since.get(grant) }
+  }
 }
 
 /** Whether the VM has gone without its host: another site has recovered it, or it was deleted and has left a volume in this copy. */
