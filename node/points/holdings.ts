@@ -11,7 +11,7 @@ import { imagesOf } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { comparePoints, contentOf, point, type Point } from '../../protocols/points.ts'
-import { integer, type Of, oneOf, optional, record, text } from '../../protocols/shape.ts'
+import { boolean, integer, type Of, oneOf, optional, record, text } from '../../protocols/shape.ts'
 import { key } from '../../storage/keyspace.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { Reference } from '../images/references.ts'
@@ -27,6 +27,8 @@ const holdingShape = record({
   /** Absent: until an operator deletes it. */
   keepMs: optional(milliseconds),
   copy: optional(text(256)),
+  /** The volumes in it that a recovered log had lost were given back (node/volumes/keeper.ts). */
+  isSalvaged: optional(boolean),
 })
 export type Holding = Of<typeof holdingShape>
 const holdingRecord = codec('point', holdingShape)

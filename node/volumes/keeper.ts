@@ -4,6 +4,7 @@
  *   it has made the disk of one that is attaching        commit that
  *   one is leaving a VM here, and no guest has it        capture ─▶ shelve ─▶ commit; only then may the disk go
  *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
+ *   a recovered log lacks one of those in a kept point   shelve it as of the lost log, so that it is presented
  *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
  *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
  *
@@ -12,7 +13,7 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { type DiskImage, type DiskState, imagesOf } from '../../protocols/disk-state.ts'
-import { compareEpochs, type Epoch, nextPlacement } from '../../protocols/epoch.ts'
+import { compareEpochs, compareHomes, type Epoch, nextPlacement } from '../../protocols/epoch.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
@@ -21,18 +22,27 @@ import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { dataBytesOf } from '../../storage/images/manifest.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Agreement } from '../agreement/agreement.ts'
-import { backoffMs } from '../base/tasks.ts'
+import { backoffMs, inOrder } from '../base/tasks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Pull } from '../images/downloads.ts'
 import type { Reference } from '../images/references.ts'
-import type { Holdings } from '../points/holdings.ts'
+import type { Holding, Holdings } from '../points/holdings.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { isRemoved, refusesVms } from '../state/mesh.ts'
 import { isWitness, type SiteVm } from '../state/site.ts'
 import { isResting } from '../state/sleep.ts'
 import type { VolumeRecord } from '../state/volume-record.ts'
-import { holderOf, isLeaving, recordFrom, recordNamed, volumeIn, volumesOf } from '../state/volumes.ts'
+import {
+  type HeldVolume,
+  holderOf,
+  isLeaving,
+  isTaken,
+  recordFrom,
+  recordNamed,
+  volumeIn,
+  volumesOf,
+} from '../state/volumes.ts'
 import { diskIn, GAP, isGap, type SlottedDisk } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { volumeDisk } from '../vm/volume-disks.ts'
@@ -44,7 +54,7 @@ type Ports = {
   readonly clock: Clock
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
-  readonly holdings: Pick<Holdings, 'of'>
+  readonly holdings: Pick<Holdings, 'add' | 'of' | 'ofCopies'>
   readonly manifests: ManifestStore
   readonly store: Store
   readonly vms: Vms
@@ -97,11 +107,12 @@ export class VolumeKeeper {
   }
 
   update(): void {
-    const { agreement, clock, events, vms } = this.#ports
+    const { agreement, clock, events, holdings, vms } = this.#ports
     const { state } = agreement.site
     const chores = [
       ...vms.grants().flatMap(({ vm }) => (state.vms[vm] ? this.#forHolder(state.vms[vm]) : [])),
       ...(state.volumes ?? []).flatMap((record) => this.#forRecord(record)),
+      ...holdings.ofCopies().flatMap((kept) => this.#forKept(kept)),
       ...this.#shelf
         .all()
         .flatMap((item): Chore[] =>
@@ -178,6 +189,31 @@ export class VolumeKeeper {
         stored.ok ? agreement.proposeSite(kept, done) : done(stored),
       )
     return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
+  }
+
+  /** A failover may recover a log that has never heard of a volume. Each point is searched once, or a deleted volume would come back. */
+  #forKept(kept: Holding): Chore[] {
+    const { agreement, caughtUp, holdings } = this.#ports
+    const { point } = kept
+    const [vm, generation] = [agreement.site.state.vms[point.vm], point.epoch[2]]
+    if (kept.isSalvaged === true || vm === undefined) return []
+    if (compareHomes(vm.epoch, point.epoch) !== 0 || vm.epoch[2] === generation) return []
+    const salvage = (held: HeldVolume, next: Done<unknown>): void => {
+      const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
+      if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) return next(ok(undefined))
+      this.#shelve(recordFrom(point, held), content, next, generation)
+    }
+    const run = (done: Done<unknown>): void =>
+      caughtUp((read) => {
+        if (!read.ok) return done(read)
+        inOrder(volumesOf(point), salvage, (all) =>
+          all.ok && holdings.of(point.vm).includes(kept)
+            ? holdings.add({ ...kept, isSalvaged: true }, done)
+            : done(all),
+        )
+      })
+    const [first] = volumesOf(point)
+    return first === undefined ? [] : [[first.volume, run]]
   }
 
   /**
@@ -264,6 +300,7 @@ export class VolumeKeeper {
     { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
     content: DiskImage,
     done: Done<VolumeRecord>,
+    generation?: number,
   ): void {
     const { agreement, manifests, pull } = this.#ports
     const { image } = content
@@ -277,7 +314,7 @@ export class VolumeKeeper {
       manifests.get(image, (found) => {
         if (!found.ok) return end(found)
         const volume = { ...record, content, dataBytes: dataBytesOf(found.value) }
-        const item = { volume, image, generation: agreement.site.generation }
+        const item = { volume, image, generation: generation ?? agreement.site.generation }
         this.#shelf.put(item, (written) => end(written.ok ? ok(volume) : written))
       })
     }
