@@ -8,6 +8,7 @@
  */
 import type { VmId } from '../../protocols/ids.ts'
 
+const TIME_START = 9
 const MACHINE_START = 19
 const MACHINE_END = 29
 
@@ -15,6 +16,9 @@ const MACHINE_END = 29
 export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
 
 export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)
+
+export const isCreatedAfter = (one: VmId, other: VmId): boolean =>
+  one.slice(TIME_START, MACHINE_START) > other.slice(TIME_START, MACHINE_START)
 
 /** Turns a new id into that of a twin of `original`. */
 export const twinId = (fresh: VmId, original: VmId): VmId =>

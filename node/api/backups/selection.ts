@@ -10,7 +10,7 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
-import { isSameMachine, machineOf } from '../../vm/twins.ts'
+import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import type { Context } from '../context.ts'
 import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../lookup.ts'
 import { choose } from '../points/catalog.ts'
@@ -153,9 +153,11 @@ function savedVms(context: Context, all: readonly Backup[]): Saved[] {
 const wasNamed = (vm: Saved, name: string): boolean =>
   vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
 
-/** The VM itself, or a twin whose place it has taken. */
-const isEarlierSelf = (vm: Saved, present: FoundVm): boolean =>
-  vm.id === present.id || (!vm.exists && isSameMachine(vm.id, present.id))
+/** The VM itself, or a twin whose place it has taken. A site that is cut off does not know that its VM has a fork elsewhere. */
+function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
+  const isForkElsewhere = vm.site !== present.site && isCreatedAfter(vm.id, present.id)
+  return vm.id === present.id || (!vm.exists && !isForkElsewhere && isSameMachine(vm.id, present.id))
+}
 
 function isSuccession(vms: readonly Saved[]): boolean {
   // The id of a VM tells which site created it, although not that site's name.
