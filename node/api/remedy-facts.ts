@@ -176,7 +176,8 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
         done()
       })
     }
-    if (detail.vm.copy?.at) return done()
+    const hasCopy = Boolean(detail.vm.copy?.at)
+    if (hasCopy && vm.hostState !== 'removed') return done()
     const askWriter = (rule: BackupRule, next: (exists: boolean | undefined) => void): void => {
       const writer = peerNamed(peers, rule.via, vm.site)
       if (writer === undefined) return next(undefined)
@@ -189,7 +190,7 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
         facts.detail = { ...detail, hasBackups }
         done()
       })
-    if (vm.hostState !== 'removed') return askWriters()
+    if (hasCopy || vm.hostState !== 'removed') return askWriters()
     findPoints(context, name, false, (found) => {
       facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
       askWriters()

@@ -38,6 +38,7 @@ import {
 } from './members.ts'
 import { recordNamed } from '../state/volumes.ts'
 import { afterReplacement } from './replaced-disks.ts'
+import { UNPROVEN } from './troubles.ts'
 import { specOf } from '../vm/stored-spec.ts'
 
 /** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
@@ -121,11 +122,21 @@ export function stepsOf(
         why: `revision ${head.failed.revision} has failed here: ${head.failed.why}`,
       }),
     ...progress,
+    ...whyUnproven(progress, counted),
     running: all.filter(({ vm }) => vm.wanted === 'running' || facts.lingerMs(vm) !== undefined).length,
     ...(changes.length > 0 && { changes: changes.length }),
     ...(conflicts > 0 && { conflicts }),
   }
   return { upkeep, update: count === head.count ? step : undefined, report }
+}
+
+/** A hold, or the wait for the next revision, must not hide a VM that may not work. */
+function whyUnproven({ state }: Progress, counted: readonly Placed[]): { why: string } | undefined {
+  if (state !== 'held' && state !== 'waiting') return undefined
+  const found = counted.find(
+    (each) => isToRun(each) && (each.member.phase === 'stuck' || (state === 'held' && isDown(each))),
+  )
+  return found && { why: `${found.vm.name} ${UNPROVEN} ${found.member.has.revision}` }
 }
 
 const isOnTrial = (placed: Placed): boolean =>

@@ -16,3 +16,10 @@ export const cannotUpdate = ({ contact, state }: Site): boolean =>
 /** A VM of the site has the name of one that the fleet lacks. Sites of all versions name this command then. */
 export const hasOutsider = ({ contact, state, why }: Site & { readonly why: string }): boolean =>
   contact === 'reachable' && state !== 'removed' && why.includes('`godwit fleet adopt')
+
+/** In the report of a site, between the name of a VM and its revision. */
+export const UNPROVEN = 'has not passed its checks with revision'
+
+/** Its VM may not work, and nothing changes that by itself. */
+export const hasUnproven = ({ contact, state, why }: Site & { readonly why: string }): boolean =>
+  contact === 'reachable' && state !== 'removed' && why.includes(UNPROVEN)

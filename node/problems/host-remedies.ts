@@ -15,7 +15,9 @@ export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
     ({ draining }) => draining,
   )
   if (drained !== undefined) return undoDrain(drained)
-  const asleep = near.find(({ state }) => state === 'asleep')
+  const asleep = near.find(
+    ({ name, state }) => state === 'asleep' || ` ${why}`.includes(` ${name} is going to sleep`),
+  )
   if (asleep !== undefined)
     return { next: ['godwit', 'peer', 'wake', placeOf(asleep)], does: `use ${asleep.name} again` }
   const silent = near.find(isOut)

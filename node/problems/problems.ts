@@ -10,7 +10,7 @@ import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
-import { cannotUpdate, hasOutsider, hasStopped } from '../fleets/troubles.ts'
+import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../fleets/troubles.ts'
 import type { FleetSiteView, FleetStatus } from '../rpc/operations/rollouts.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
@@ -566,6 +566,22 @@ const rows = {
     text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
     next: ([{ fleet, site }]) => ['godwit', 'fleet', 'resume', fleet, '--site', site],
     does: () => 'try again, once the cause is mended',
+  }),
+  'unproven-vm': row<FleetSiteView>({
+    level: 'act',
+    of: fleetSites(hasUnproven),
+    isApart: true,
+    title: (all) => `A VM of a fleet may not work at ${sitesOf(all)}`,
+    text: ([{ id, state, why }]) =>
+      `${id} is ${state === 'held' ? 'held' : 'waiting for its rollout'}, and ${why}. Nothing changes that VM meanwhile.`,
+    next: ([{ fleet, site, state }]) => [
+      'godwit',
+      'fleet',
+      'resume',
+      fleet,
+      ...(state === 'held' ? ['--site', site] : []),
+    ],
+    does: () => 'let the fleet go on, once nobody works on that VM',
   }),
   'vm-outside-fleet': row<FleetSiteView>({
     level: 'act',

@@ -211,7 +211,9 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   const refusal = known.refusals?.get(vm.id)
   const lifted = refusal && forRefusedFailover(vm, refusal, known)
   if (lifted !== undefined) return lifted
-  if (!known.unrecoverable?.has(vm.id))
+  // The log may name a standby whose copy was never made.
+  const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
+  if (!hasNothing && !known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
   const wake = forSleepingHolder(known)
   if (wake !== undefined) return wake

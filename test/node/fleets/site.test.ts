@@ -6,6 +6,7 @@ import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 import { publish } from './publish.ts'
 import type { FleetSite } from '../../../node/rpc/operations/fleet-sites.ts'
+import type { StatusView } from '../../../node/rpc/views.ts'
 import { failed } from '../../../protocols/outcome.ts'
 import { long } from '../../tier.ts'
 import { showFleets } from '../../../node/api/fleets/views.ts'
@@ -184,6 +185,7 @@ test('a good, a broken and a good revision keep the data disk and what the staff
 
 for (const [what, memoryMiB, change] of [
   ["a change to the revision's value", 512, (shop: Shop) => shop.set({ memoryMiB: 512 })],
+  ['that change and a reset', 512, (shop: Shop) => [shop.set({ memoryMiB: 512 }), shop.order('reset')]],
   ['a reset', 256, (shop: Shop) => shop.order('reset')],
 ] as const)
   long(`${what} during an update outlasts the way back`, (t) => {
@@ -199,6 +201,20 @@ for (const [what, memoryMiB, change] of [
     shop.reports('current', 1)
     t.like(specOf(shop.named()), { cpus: 1, memoryMiB })
   })
+
+test('status names a VM that is held before it has passed its checks', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  shop.offer('broken')
+  shop.until('the update', () => shop.system() === 'broken', 30_000)
+  shop.order('hold')
+  const problems = () =>
+    shop.value<StatusView>('aa-1', 'status', {}).problems.filter(({ kind }) => kind === 'unproven-vm')
+  shop.until('the problem', () => problems().length > 0, 60_000)
+  t.deepEqual(problems()[0]?.next, ['godwit', 'fleet', 'resume', 'till', '--site', 'bb'])
+  shop.order('resume')
+  shop.until('the way back', () => shop.system() === 'base', 60_000)
+})
 
 test('a VM that is held, stopped, deleted, released or pruned', (t) => {
   const shop = new Shop()

@@ -133,6 +133,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     since: '2026-11-21T11:00:00.000Z',
   }),
   'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
+  'unproven-vm': fleet({}, { state: 'held', why: 'till has not passed its checks with revision 7' }),
   'vm-outside-fleet': fleet({}, { state: 'left', why: 'use `godwit fleet adopt till`' }),
   'outdated-site': fleet(
     {},

@@ -78,6 +78,23 @@ test('nothing is given up that may still come back', (t) => {
   )
 })
 
+test('a VM is given up once no peer has anything of it, and none sleeps', (t) => {
+  const refused = (more: object) => ({
+    refusals: new Map([[till.id, { code: 'NO_POINT', vm: 'till', which: 'yet', ...more } as const]]),
+  })
+  const stranded = { hostState: 'removed' } as const
+  t.is(advised(stranded, {}, refused({})), 'vm delete VM --force')
+  t.is(advised(stranded, {}, refused({ silent: ['b'] })), 'vm failover VM --force')
+  const peers = well.peers.map((peer) => (peer.self ? peer : { ...peer, state: 'asleep' as const }))
+  t.regex(advised(stranded, {}, { ...refused({}), peers }), /^peer wake /)
+})
+
+test('a host that does not get to sleep is woken for a copy', (t) => {
+  const peers = [...well.peers, { ...well.peers.find(({ name }) => name === till.host)!, id: 'b', name: 'b' }]
+  const why = 'no host can hold its copy: b is going to sleep'
+  t.is(advised({ copy: { ...copy, state: 'out-of-sync', why } }, {}, { peers }), 'peer wake arlon/b')
+})
+
 test('a holder without room is told to make some', (t) => {
   const why = `${till.host} has no room: its disk is full`
   t.is(advised({ unprotected: { kind: 'late', why } }, {}), 'image prune')
