@@ -19,6 +19,7 @@ export function aspectsOf({ host, record, spec }: Vm): Aspects {
   const entries: [string, unknown][] = [
     ...Object.entries({
       ...others,
+      name: record.name,
       exists: record.deleting ? '' : 'yes',
       host: host.terms.name,
       wanted: record.wanted,

@@ -197,7 +197,8 @@ async function readEverything(chain: Chain): Promise<void> {
   await endDrains(chain)
   await chain.terminals.sleep(POLL_MS)
   await until(chain, READ_MS, async () => {
-    const lines = unseen().flatMap(({ site, vm, volume }) => {
+    const lines = unseen().flatMap(({ vm, ...last }) => {
+      const { site, volume } = placeOf(chain, vm, last)
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
       const named = shops
         .vms()
@@ -226,6 +227,17 @@ async function readEverything(chain: Chain): Promise<void> {
   })
   for (const disk of unseen())
     chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
+}
+
+type Place = { readonly site: string; readonly volume: string | undefined }
+
+/** A volume may have come to another site with its VM, under another name, and have been detached there before any guest had it. */
+function placeOf({ data, shops }: Chain, vm: string, last: Place): Place {
+  const [site = last.site, { volume }] = [data.siteOf(vm), last]
+  const namesAt = (at: string): string[] => shops.stateOf(at)?.volumes?.map(({ name }) => name) ?? []
+  if (volume === undefined || site === last.site || namesAt(last.site).includes(volume)) return last
+  const found = namesAt(site).find((name) => `${name}-`.startsWith(`${volume}-`))
+  return found === undefined ? last : { site, volume: found }
 }
 
 async function endDrains(chain: Chain): Promise<void> {

@@ -53,8 +53,8 @@ export class Data {
   readonly #disks = new Set<Disk>()
   /** VMs that a fleet has had. One that leaves it may take an update along. */
   readonly #tills = new Set<string>()
-  /** By VM, the epoch in which it came to its site. It has brought its disks along. */
-  readonly #homes = new Map<string, Epoch>()
+  /** By VM, its site and the epoch in which it came there. It has brought its disks along. */
+  readonly #homes = new Map<string, { readonly epoch: Epoch; readonly site: string }>()
   readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
   /** By VM, the time of the oldest recovery point that it has ever had. */
@@ -77,8 +77,8 @@ export class Data {
     const vms = this.#shops.vms()
     for (const { id, isOfFleet, record, site, spec } of vms.values()) {
       if (isOfFleet) this.#tills.add(id)
-      if (compareHomes(record.epoch, this.#homes.get(id) ?? [0, 0, 0, 0]) <= 0) continue
-      this.#homes.set(id, record.epoch)
+      if (compareHomes(record.epoch, this.#homes.get(id)?.epoch ?? [0, 0, 0, 0]) <= 0) continue
+      this.#homes.set(id, { epoch: record.epoch, site })
       for (const disk of this.#disks)
         if (disk.vm === id && spec.disks.some(({ volume }) => volume === disk.volume)) disk.site = site
     }
@@ -104,6 +104,11 @@ export class Data {
     // After a jump of its host's clock the point may be of any time.
     const madeMs = ageMs < -WRITE_MS ? 0 : world.nowMs - ageMs
     this.#firstSavedMs.set(vm, Math.min(madeMs, this.#firstSavedMs.get(vm) ?? Infinity))
+  }
+
+  /** Its last site, also after it was deleted. */
+  siteOf(vm: string): string | undefined {
+    return this.#homes.get(vm)?.site
   }
 
   /** The last acknowledged stamp on the VM's first disk. */
@@ -188,8 +193,10 @@ export class Data {
     if (known !== undefined || found === undefined) return known
     if (follows(found, found.disk.last)) found.disk.renamedMs = this.#shops.world.nowMs
     // The recovery of a site takes it along as its replica has it.
-    if (found.disk.vm === vm && found.disk.site !== host.terms.site && this.#mayGoBack(vm, found.disk.seenMs))
-      this.#disks.delete(found.disk)
+    const { disk } = found
+    const hasCome = disk.vm === vm || this.siteOf(disk.vm) === host.terms.site
+    if (hasCome && disk.site !== host.terms.site && this.#mayGoBack(disk.vm, disk.seenMs))
+      this.#disks.delete(disk)
     return undefined
   }
 

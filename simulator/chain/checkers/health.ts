@@ -1,5 +1,7 @@
 /** What is wrong with each VM in truth: it does not run as wanted, or is not protected as asked. */
+import { drillName } from '../../../node/api/backups/drill.ts'
 import { parseSpan } from '../../../node/vm/protection.ts'
+import type { SimHost } from '../../host.ts'
 import type { Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
 import { isDrill } from './changes.ts'
@@ -28,15 +30,28 @@ export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
 function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   const { deleting, move, wanted } = vm.record
   const guest = shops.guestOf(vm)
-  if (isDrill(vm.spec)) return 'is left from a drill'
+  if (isDrill(vm.spec)) return isInTrial(shops, vm) ? undefined : 'is left from a drill'
   if (deleting) return 'is not deleted'
   if (move !== undefined) return 'is in a move'
-  if (shops.dead.has(vm.host)) return 'is on a dead host'
+  // A drained host may be off for maintenance, and a stopped VM does not need it.
+  if (shops.dead.has(vm.host))
+    return wanted === 'stopped' && isDrained(shops, vm.host) ? undefined : 'is on a dead host'
   if (wanted === 'stopped') return guest && 'runs although it was stopped'
   if (guest === undefined) return 'does not run'
   if (guest.isPaused) return 'is paused'
   return undefined
 }
+
+/** A drill gives its guest ten minutes to pass the check, which a broken system never does. */
+const isInTrial = (shops: Shops, { host, id, record, site }: Vm): boolean =>
+  host.disks.isBroken(id) &&
+  shops
+    .up(site)
+    .flatMap(({ node }) => node?.context.jobs.list() ?? [])
+    .some((job) => job.state === 'running' && drillName(job) === record.name)
+
+const isDrained = (shops: Shops, { terms }: SimHost): boolean =>
+  shops.up().some(({ node }) => node?.context.agreement.mesh.state.peers[terms.id]?.draining === true)
 
 /** A fleet takes its VM back from a broken revision, unless an operator has restored that. */
 function whyBroken(orders: Orders, { host, id, isOfFleet, record }: Vm): string | undefined {
