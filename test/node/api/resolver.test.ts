@@ -1,5 +1,6 @@
 /** Names and twins of VMs while one of three sites is silent. */
 import test from 'ava'
+import { must } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { PointMesh } from '../points/support.ts'
 
@@ -19,6 +20,32 @@ test('a name does not become unique because a site is cut off and the others hav
     t.like(mesh.typed('aa-1', method, { name: 'till' }), { failure: { code: 'VM_UNKNOWN', sites: ['cc'] } })
   t.is(mesh.guests().length, 2)
   t.true(mesh.typed('aa-1', 'vm.stop', { name: 'bb/till' }).ok)
+})
+
+test('a peer whose log lags does not take a bare name for the VM of another site', (t) => {
+  const mesh = new PointMesh([
+    { name: 'aa', peers: 1 },
+    { name: 'bb', peers: 3 },
+  ])
+  const far = mesh.running('till', 'aa-1')
+  mesh.run(30_000)
+  const [lagging = '', other = ''] = ['bb-3', 'bb-2', 'bb-1'].filter(
+    (name) => mesh.context(name).agreement.site.role !== 'leader',
+  )
+  mesh.host(lagging).fillDisk()
+  const { id: own } = must(
+    mesh.typed<{ id: string }>('aa-1', 'vm.create', {
+      site: 'bb',
+      spec: specNamed('till'),
+      host: other,
+      start: true,
+    }),
+  )
+  mesh.until('it runs', () => mesh.whereRuns(own).length > 0)
+  t.is(mesh.vm(lagging, own), undefined)
+  t.like(mesh.typed(lagging, 'vm.stop', { name: 'till' }), { failure: { code: 'VM_UNKNOWN', sites: ['bb'] } })
+  mesh.run(10_000)
+  t.deepEqual([mesh.whereRuns(far), mesh.whereRuns(own)], [['aa-1'], [other]])
 })
 
 test('neither site recover nor a second failover starts a VM beside its fork', (t) => {

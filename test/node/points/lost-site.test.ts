@@ -138,6 +138,7 @@ long('a recovery that was killed goes on with the rest, under free names and wit
     [['bb-1'], ['bb-1']],
   )
   t.deepEqual(specOf(mesh.vm('bb-1', app) ?? { spec: '' }).dependsOn, ['db-aa'])
+  t.true(mesh.typed('bb-1', 'vm.set', { name: 'db-aa', changes: { cpus: 2 } }).ok)
   mesh.value('bb-1', 'vm.delete', { name: 'app', force: false })
   mesh.run(5_000)
   mesh.host('aa-1').start()
