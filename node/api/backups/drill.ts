@@ -100,17 +100,22 @@ export function drill(
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
-/** What has failed a drill often fails the deletion of its VMs too. The job lasts until they are gone, because no other would delete them. */
+/**
+ * What has failed a drill often fails the deletion of its VMs too. The job lasts until they are gone, because no other would delete them.
+ * One that is cancelled ends at once, and the attempts go on without it.
+ */
 export function cleanUpDrill(context: Context, job: PointJob, done: Done<unknown>): void {
   const { clock } = context.ports
   const endMs = clock.nowMs() + CLEAN_UP.forMs
-  const attempt = (): void =>
+  const attempt = (hasEnded: boolean): void =>
     deleteDrillVms(context, job.id, (deleted) => {
-      if (deleted.ok || job.isCancelled() || clock.nowMs() >= endMs) return done(deleted)
-      job.phase('cleaning up')
-      clock.after(CLEAN_UP.everyMs, attempt)
+      const isLast = deleted.ok || clock.nowMs() >= endMs
+      const ends = hasEnded || isLast || job.isCancelled()
+      if (!isLast) clock.after(CLEAN_UP.everyMs, () => attempt(ends))
+      if (!ends) job.phase('cleaning up')
+      else if (!hasEnded) done(deleted)
     })
-  attempt()
+  attempt(false)
 }
 
 /** All VMs of the drill with this job id. */
@@ -119,6 +124,12 @@ export function deleteDrillVms(context: Context, id: string, done: Done<unknown>
     if (!read.ok) return done(read)
     const names = Object.values(context.agreement.site.state.vms).map(({ name }) => name)
     const own = names.filter((name) => name.endsWith(drillName({ id, subject: '' })))
+    // A creation that has failed for lack of a majority may still be committed.
+    const { commit, lastIndex } = context.agreement.site.status()
+    if (own.length === 0 && commit < lastIndex)
+      return done(
+        failed({ code: 'BUSY', vm: 'the log of the site', by: 'a change that is not committed yet' }),
+      )
     inOrder(own, (name, next: Done<unknown>) => deleteDrillVm(context, name, next), done)
   })
 }
