@@ -88,9 +88,15 @@ export function ofOneVm(
     const check = `godwit backup list ${path}${namesakes.length > 0 ? ` ${name}` : ''}`
     return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }
-  if (vms.every((vm) => own.includes(vm)) || isSuccession(vms)) return ok(backupsIn(all, vms))
+  const renamed = site === undefined ? saved.filter((vm) => wasNamesakeElsewhere(vm, name, vms)) : []
+  if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(vms)))
+    return ok(backupsIn(all, vms))
   if (own.length > 0 && site !== undefined) return ok(backupsIn(all, own))
-  const choices = [...new Set(vms.map(fullNameOf))].slice(0, CHOICES_MAX)
+  // The first choice is the advice, and must not send an operator to another site's VM.
+  const isFar = ({ backups }: Saved): number =>
+    Number(backups.every((each) => each.site !== context.config.identity.siteName))
+  const meant = [...vms, ...renamed].toSorted((a, b) => isFar(a) - isFar(b))
+  const choices = [...new Set(meant.map(fullNameOf))].slice(0, CHOICES_MAX)
   if (choices.length === 1 || vms.some((vm) => vm.site === '')) return indistinct(typed, path, vms)
   return failed({ code: 'AMBIGUOUS', what: 'VM with backups', name: typed, choices })
 }
@@ -152,6 +158,13 @@ function savedVms(context: Context, all: readonly Backup[]): Saved[] {
 
 const wasNamed = (vm: Saved, name: string): boolean =>
   vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
+
+/** Whether it has backups under this name from a site of none of those VMs. It may have got another name since, as in a recovery. */
+const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): boolean =>
+  vms.every(({ id }) => !isSameMachine(id, vm.id)) &&
+  vm.backups.some(
+    ({ point, site }) => point.name === name && site !== undefined && vms.every((each) => each.site !== site),
+  )
 
 /** The VM itself, or a twin whose place it has taken. A site that is cut off does not know that its VM has a fork elsewhere. */
 function isEarlierSelf(vm: Saved, present: FoundVm): boolean {

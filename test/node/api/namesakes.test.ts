@@ -68,6 +68,17 @@ test.serial(
 )
 
 test.serial(
+  'a bare name does not come to mean the VM of another site when its namesake gets another name',
+  withTills(async (t, { restores, run, stage }) => {
+    await run('vm rename harbour/till other')
+    await stage.linger()
+    t.regex(await run('backup restore /nas till', 2), /with harbour\/other/)
+    await run('backup prune /nas till --keep 5s', 2)
+    t.is(await restores('hill/till'), 0)
+  }),
+)
+
+test.serial(
   'advice from another site names that site, in errors, jobs and views',
   withTills(async (t, { json, run, stage }) => {
     for (const { hypervisor } of stage.cluster.hostsOf('hill')) hypervisor.refuse = 'no room'
