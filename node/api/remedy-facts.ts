@@ -16,6 +16,7 @@ import {
   runningTwinOf,
 } from '../problems/row.ts'
 import type { VmView } from '../rpc/views.ts'
+import { PASSED_ON } from '../vm/disk-state.ts'
 import { derived } from '../state/mesh-index.ts'
 import type { BackupRule } from '../vm/spec-protection.ts'
 import type { Context } from './context.ts'
@@ -88,7 +89,9 @@ export function withRemedyFacts(context: Context, known: Known, run: (known: Kno
 
 function questionsOf(context: Context, known: Known): Question[] {
   const { abandonedSites = [], unledSites = [] } = known
-  const vms = known.vms.filter((vm) => needsDetail(vm) || mayLackData(vm, known)).slice(0, VMS_ASKED_MAX)
+  const vms = known.vms
+    .filter((vm) => needsDetail(vm) || vm.why === PASSED_ON || mayLackData(vm, known))
+    .slice(0, VMS_ASKED_MAX)
   const stranded = vms.filter(
     ({ hostState, site }) =>
       hostState === 'removed' && !abandonedSites.includes(site) && !unledSites.includes(site),
@@ -158,7 +161,8 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
     if (!shown.ok) return done()
     const detail = shown.value
     facts.detail = detail
-    if (vm.hostState !== 'removed' && vm.lacksDisks === undefined) {
+    const isHostGone = vm.hostState === 'removed' || vm.why === PASSED_ON
+    if (!isHostGone && vm.lacksDisks === undefined) {
       const { unmadeDisk } = detail
       if (unmadeDisk !== undefined)
         return askAboutDisk(context, vm, unmadeDisk, peers, (isLost) => {
@@ -177,7 +181,7 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
       })
     }
     const hasCopy = Boolean(detail.vm.copy?.at)
-    if (hasCopy && vm.hostState !== 'removed') return done()
+    if (hasCopy && !isHostGone) return done()
     const askWriter = (rule: BackupRule, next: (exists: boolean | undefined) => void): void => {
       const writer = peerNamed(peers, rule.via, vm.site)
       if (writer === undefined) return next(undefined)
@@ -190,7 +194,7 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
         facts.detail = { ...detail, hasBackups }
         done()
       })
-    if (hasCopy || vm.hostState !== 'removed') return askWriters()
+    if (hasCopy || !isHostGone) return askWriters()
     findPoints(context, name, false, (found) => {
       facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
       askWriters()

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
-import { DELETION_LOST } from '../vm/disk-state.ts'
+import { DELETION_LOST, PASSED_ON } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { forHosts, forSleepingHolder, forUnknownFolder, makeRoom } from './host-remedies.ts'
@@ -75,7 +75,18 @@ export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
   }
 }
 
-export function forStopped(vm: VmView, { vms }: Known): Remedy {
+export function forStopped(vm: VmView, { peers, unrecoverable, vms }: Known): Remedy {
+  // The host that has not reported was removed, and its disks with it.
+  if (vm.why === PASSED_ON && peers.every(({ site, state }) => site !== vm.site || state === 'alive'))
+    return !unrecoverable?.has(vm.id)
+      ? {
+          next: vmCommand('restore', [vm], '--at', '1s'),
+          does: 'go back to its newest point, if the host that had it is gone',
+        }
+      : {
+          next: vmCommand('delete', [vm], '--force'),
+          does: 'give it up, if the host that had it is gone; a backup can then be restored',
+        }
   if (vm.why === DELETION_LOST)
     return {
       next: vmCommand('delete', [vm], '--force'),

@@ -3,7 +3,7 @@ import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
-import { DELETION_LOST, DISKS_LOST } from '../vm/disk-state.ts'
+import { DELETION_LOST, PASSED_ON, DISKS_LOST } from '../vm/disk-state.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
 import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } from './local-vm.ts'
@@ -69,9 +69,7 @@ function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies):
     return { state: 'stopped', why: 'it has left this site', epoch: undefined }
   if (isPassedOn && deps.isRecoveryComplete?.() === true)
     return { state: 'stopped', why: DELETION_LOST, epoch: undefined }
-  const why = isPassedOn
-    ? 'this host has passed it on, and the host that has it has not reported since a recovery'
-    : deps.unproven('site', record.epoch)
+  const why = isPassedOn ? PASSED_ON : deps.unproven('site', record.epoch)
   return why ? { state: 'stopped', why, epoch: undefined } : undefined
 }
 

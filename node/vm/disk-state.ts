@@ -29,6 +29,8 @@ export const areDisksOf = (
 ): boolean => (origin === undefined || origin.id === madeFor) && compareDisks(madeFrom, disks) !== 'stale'
 
 export const DELETION_LOST = 'no host has it: a recovery of the log has lost its deletion'
+export const PASSED_ON =
+  'this host has passed it on, and the host that has it has not reported since a recovery'
 export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
 
 /** The disks that a host has to add to those that it has. */

@@ -34,6 +34,7 @@ import {
   whyUnsupported,
 } from './point-jobs.ts'
 import { POINTS } from '../../../protocols/features.ts'
+import { isRemoved } from '../../state/mesh.ts'
 import { silentIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { retryOutdated } from '../../state/basis.ts'
@@ -130,9 +131,9 @@ function commit(context: Context, job: PointJob, point: Point): void {
     return job.end(
       failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' }),
     )
-  // A recovered log may still name this host, although it has given the VM to one that is silent since.
+  // A recovered log may still name this host, although it has given the VM to one that is silent since. One that was removed never reports.
   const isPassedOn = vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined
-  if (isPassedOn && silentIn(agreement.site.state).length > 0) {
+  if (isPassedOn && silentIn(agreement.site.state).some((host) => !isRemoved(agreement.mesh.state, host))) {
     const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
     return job.end(failed({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` }))
   }

@@ -3,6 +3,7 @@ import test from 'ava'
 import { type Known, problemsOf } from '../../../node/problems/problems.ts'
 import { type Detail, placeOf } from '../../../node/problems/row.ts'
 import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
+import { PASSED_ON } from '../../../node/vm/disk-state.ts'
 import { ABILITIES, simulated } from '../../pairs/simulated.ts'
 import { long } from '../../tier.ts'
 import { known } from './examples.ts'
@@ -87,6 +88,14 @@ test('a VM is given up once no peer has anything of it, and none sleeps', (t) =>
   t.is(advised(stranded, {}, refused({ silent: ['b'] })), 'vm failover VM --force')
   const peers = well.peers.map((peer) => (peer.self ? peer : { ...peer, state: 'asleep' as const }))
   t.regex(advised(stranded, {}, { ...refused({}), peers }), /^peer wake /)
+})
+
+test('a VM that was passed on to a removed host goes back or is given up, but not while a host is silent', (t) => {
+  const passedOn = { state: 'stopped', why: PASSED_ON } as const
+  t.is(advised(passedOn, {}), 'vm restore VM --at 1s')
+  t.is(advised(passedOn, {}, { unrecoverable: new Set([till.id]) }), 'vm delete VM --force')
+  const silent = { ...well.peers.find(({ name }) => name === till.host)!, id: 'b', state: 'suspect' as const }
+  t.is(advised(passedOn, {}, { peers: [...well.peers, silent] }), 'vm start VM')
 })
 
 test('a host that does not get to sleep is woken for a copy', (t) => {
