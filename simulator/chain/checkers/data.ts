@@ -55,7 +55,7 @@ export class Data {
   readonly #tills = new Set<string>()
   /** By VM, its site and the epoch in which it came there. It has brought its disks along. */
   readonly #homes = new Map<string, { readonly epoch: Epoch; readonly site: string }>()
-  readonly #epochs = new Map<string, readonly { epoch: Epoch; sinceMs: number }[]>()
+  readonly #epochs = new Map<string, readonly { epoch: Epoch; host: SimHost; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
   /** By VM, the time of the oldest recovery point that it has ever had. */
   readonly #firstSavedMs = new Map<string, number>()
@@ -84,11 +84,16 @@ export class Data {
     }
     for (const guest of this.#shops.guests()) {
       const epochs = this.#epochs.get(guest.vm) ?? []
-      const order = compareEpochs(guest.epoch, epochs.at(-1)?.epoch ?? [0, 0, 0, 0])
+      const newest = epochs.at(-1)
+      // The newer epoch is void if its host has died, and a recovery of the log has lost it.
+      const isVoid =
+        newest !== undefined && this.#shops.dead.has(newest.host) && this.#isPlacedByRecoveredLog(guest)
+      const order = isVoid ? 1 : compareEpochs(guest.epoch, newest?.epoch ?? [0, 0, 0, 0])
       // What a guest writes after an operator has forced a newer one, or its deletion, is promised to nobody.
       if (order < 0 || isDrill(guest.spec)) continue
       if (!vms.has(guest.vm) && this.#orders.mayDestroy(guest.vm, 'disk 0')) continue
-      if (order > 0) this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, sinceMs: nowMs }])
+      if (order > 0)
+        this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, host: guest.host, sinceMs: nowMs }])
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
       if (guest.spec.tpm === true) this.#useTpm(guest)
@@ -133,6 +138,15 @@ export class Data {
         Math.max(disk.seenMs, disk.renamedMs ?? 0) < sinceMs &&
         disk.last !== undefined &&
         !this.#mayBeGone(disk),
+    )
+  }
+
+  #isPlacedByRecoveredLog({ epoch, host, vm }: Guest): boolean {
+    const { record, site = '' } = this.#shops.vms().get(vm) ?? {}
+    return (
+      this.#shops.recovered.has(site) &&
+      record?.host === host.terms.id &&
+      compareEpochs(record.epoch, epoch) === 0
     )
   }
 
@@ -191,9 +205,14 @@ export class Data {
     const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
     // A volume may come back under another name, when its own is taken. Its data is then accounted for.
     if (known !== undefined || found === undefined) return known
-    if (follows(found, found.disk.last)) found.disk.renamedMs = this.#shops.world.nowMs
-    // The recovery of a site takes it along as its replica has it.
     const { disk } = found
+    if (follows(found, disk.last)) disk.renamedMs = this.#shops.world.nowMs
+    // A guest that arrives has the old name until the log of its new site has seen that it is taken.
+    const isNamesake = (each: Disk): boolean =>
+      each !== disk && each.volume === disk.volume && each.site === disk.site
+    if (disk.vm === vm && follows(found, disk.last) && this.#disks.values().some(isNamesake))
+      this.#disks.delete(disk)
+    // The recovery of a site takes it along as its replica has it.
     const hasCome = disk.vm === vm || this.siteOf(disk.vm) === host.terms.site
     if (hasCome && disk.site !== host.terms.site && this.#mayGoBack(disk.vm, disk.seenMs))
       this.#disks.delete(disk)
