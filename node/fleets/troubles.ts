@@ -20,6 +20,6 @@ export const hasOutsider = ({ contact, state, why }: Site & { readonly why: stri
 /** In the report of a site, between the name of a VM and its revision. */
 export const UNPROVEN = 'has not passed its checks with revision'
 
-/** Its VM may not work, and nothing changes that by itself. */
+/** Whether a VM of the site has not passed its checks, while a hold or a waiting rollout keeps the fleet from replacing its system. */
 export const hasUnproven = ({ contact, state, why }: Site & { readonly why: string }): boolean =>
   contact === 'reachable' && state !== 'removed' && why.includes(UNPROVEN)

@@ -573,7 +573,7 @@ const rows = {
     isApart: true,
     title: (all) => `A VM of a fleet may not work at ${sitesOf(all)}`,
     text: ([{ id, state, why }]) =>
-      `${id} is ${state === 'held' ? 'held' : 'waiting for its rollout'}, and ${why}. Nothing changes that VM meanwhile.`,
+      `${id} is ${state === 'held' ? 'held' : 'waiting for its rollout'}, and ${why}. The VM keeps that revision until the fleet goes on.`,
     next: ([{ fleet, site, state }]) => [
       'godwit',
       'fleet',

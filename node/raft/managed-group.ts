@@ -205,7 +205,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     return this.#freshness(() => this.contact.missing().length > 0)
   }
 
-  /** Whether its state is stale, without regard to which voters are reachable. So that may depend on this. */
+  /** Like `freshness().stale`, but does not ask which voters are reachable. Liveness answers that question, and would call itself. */
   get isAdrift(): boolean {
     return this.#freshness(() => false).stale
   }

@@ -4,7 +4,7 @@
  *   it has made the disk of one that is attaching        commit that
  *   one is leaving a VM here, and no guest has it        capture ─▶ shelve ─▶ commit; only then may the disk go
  *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
- *   a recovered log lacks one of those in a kept point   shelve it as of the lost log, so that it is presented
+ *   a recovered log lacks one of those in a kept point   shelve it under the old generation; the last row adds it
  *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
  *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
  *
@@ -191,7 +191,10 @@ export class VolumeKeeper {
     return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
   }
 
-  /** A failover may recover a log that has never heard of a volume. Each point is searched once, or a deleted volume would come back. */
+  /**
+   * A forced failover may continue from a copy of the log that is older than a volume. The disks that this host has kept still have its
+   * data, so it is added as a free volume. This is done once for each kept point: otherwise the volume would come back after its deletion.
+   */
   #forKept(kept: Holding): Chore[] {
     const { agreement, caughtUp, holdings } = this.#ports
     const { point } = kept
