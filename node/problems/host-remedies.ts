@@ -24,15 +24,14 @@ export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
   return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
 }
 
-/** Before a VM is given up: a host that sleeps is not asked what it holds. */
-export function forSleepingHolder({ peers }: Known): Remedy | undefined {
+/** Advises to give a VM up only when no host sleeps, because such a host was not asked what it holds. */
+export function lastResort({ peers }: Known, giveUp: Remedy): Remedy {
   const asleep = peers.find(({ state }) => state === 'asleep')
-  return (
-    asleep && {
-      next: ['godwit', 'peer', 'wake', placeOf(asleep)],
-      does: `see whether ${asleep.name} has a replica`,
-    }
-  )
+  if (asleep === undefined) return giveUp
+  return {
+    next: ['godwit', 'peer', 'wake', placeOf(asleep)],
+    does: `see whether ${asleep.name} has a replica`,
+  }
 }
 
 export const undoDrain = (host: Place): Remedy => ({

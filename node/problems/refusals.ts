@@ -8,7 +8,7 @@ import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { otherName } from '../state/volumes.ts'
 import { LACKS_FOLDER } from '../vm/disks-folder.ts'
-import { forSleepingHolder, forUnknownFolder, makeRoom, undoDrain } from './host-remedies.ts'
+import { forUnknownFolder, lastResort, makeRoom, undoDrain } from './host-remedies.ts'
 import { isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 
 type Reason = { readonly host: PeerView; readonly why: string }
@@ -53,12 +53,10 @@ export function forRefusedFailover(vm: VmView, refusal: Failure, known: Known): 
 /** For a site whose last host was removed. */
 export function forAbandoned(site: string, known: Known): Remedy {
   if (known.unrecoverable?.has(site))
-    return (
-      forSleepingHolder(known) ?? {
-        next: ['godwit', 'site', 'remove', site, '--force'],
-        does: 'give up the VMs that are left, which have no replica or run elsewhere as forks',
-      }
-    )
+    return lastResort(known, {
+      next: ['godwit', 'site', 'remove', site, '--force'],
+      does: 'give up the VMs that are left, which have no replica or run elsewhere as forks',
+    })
   const { refusal, to = known.status.site } = known.recoveries?.get(site) ?? {}
   const next = ['godwit', 'site', 'recover', site, '--to', to, '--force']
   const does = 'start its protected VMs from their replicas'

@@ -5,7 +5,7 @@ import { copyFaultOf } from '../vm/copy-advice.ts'
 import { DELETION_LOST, PASSED_ON } from '../vm/disk-state.ts'
 import { hostPort } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
-import { forHosts, forSleepingHolder, forUnknownFolder, makeRoom } from './host-remedies.ts'
+import { forHosts, forUnknownFolder, lastResort, makeRoom } from './host-remedies.ts'
 import { forRefusedFailover } from './refusals.ts'
 import {
   hasFailed,
@@ -75,7 +75,8 @@ export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
   }
 }
 
-export function forStopped(vm: VmView, { peers, unrecoverable, vms }: Known): Remedy {
+export function forStopped(vm: VmView, known: Known): Remedy {
+  const { peers, unrecoverable, vms } = known
   // The host that has not reported was removed, and its disks with it.
   if (vm.why === PASSED_ON && peers.every(({ site, state }) => site !== vm.site || state === 'alive'))
     return !unrecoverable?.has(vm.id)
@@ -83,10 +84,10 @@ export function forStopped(vm: VmView, { peers, unrecoverable, vms }: Known): Re
           next: vmCommand('restore', [vm], '--at', '1s'),
           does: 'go back to its newest point, if the host that had it is gone',
         }
-      : {
+      : lastResort(known, {
           next: vmCommand('delete', [vm], '--force'),
           does: 'give it up, if the host that had it is gone; a backup can then be restored',
-        }
+        })
   if (vm.why === DELETION_LOST)
     return {
       next: vmCommand('delete', [vm], '--force'),
@@ -226,12 +227,12 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
   if (!hasNothing && !known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
-  const wake = forSleepingHolder(known)
-  if (wake !== undefined) return wake
   // A VM that its site still has would be restored on the host that is gone.
   const backup = fromBackup(vm, known)
-  if (backup === undefined) return { next, does: 'give it up, because no peer has a copy or a replica' }
-  return { next, does: `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}` }
+  const does = backup
+    ? `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}`
+    : 'give it up, because no peer has a copy or a replica'
+  return lastResort(known, { next, does })
 }
 
 /** A VM does not come back while a twin of it runs, such as a fork. */
