@@ -133,6 +133,20 @@ test('a bug in any phase of a download fails its job, and a later download succe
   t.like(pull(), { state: 'done' })
 })
 
+test('a bug in the search for sources ends only its download', (t) => {
+  const { cluster, pass, wait } = formed()
+  const kiosk = cluster.host('kiosk-1')
+  const { download, ports } = (kiosk.node as Node).context
+  kiosk.failsOnBug = false
+  plant(ports.directory, 'find')
+  // A download searches only for what the peers that it knows do not have.
+  const unknown = 'f'.repeat(64) as never
+  const outcome = wait((done) => download(unknown, { sources: [] }, { onProgress: () => {}, done }))
+  t.like(outcome, { failure: { code: 'INTERNAL', why: 'planted' } })
+  pass(10_000)
+  t.is(kiosk.bugs.length, 1)
+})
+
 test('a bug in serving a channel closes it', (t) => {
   const world = new World(1)
   const [near, far] = localChannels('peer', world.clock(0))
