@@ -40,6 +40,8 @@ export type Actual = {
   readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
   /** Compared with the disk state in the grant. */
   readonly disks: DiskMatch
+  /** The host's folder of disks is not the one that it had, as when a mount is missing. */
+  readonly isFolderUnknown?: boolean
   /** Every chunk of the images in the grant is here. */
   readonly images: boolean
   /** The grant has a renewal that its disks lack; `ready`: its images are here. */
@@ -100,6 +102,12 @@ const RULES: readonly Rule[] = [
     why: 'it is being deleted',
   },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
+  // Without the grant, disks that return with their mount would belong to nothing, and never become a recovery point.
+  {
+    when: (w, a) => isPlacedElsewhere(w) && a.disks === 'lost' && a.isFolderUnknown === true,
+    does: 'none',
+    why: lacksRight,
+  },
   {
     when: (w) => w.deleting && w.hasVolumes === true && isPlacedElsewhere(w),
     does: 'archive-and-release',

@@ -426,7 +426,8 @@ export class Vms {
       (!local.unfetched.isStartTried || local.operation === 'start')
     const open = startsFirst ? undefined : this.#openRenewal(local)
     const renewal = open && (open.id === local.fetchedRenewal ? 'ready' : 'unfetched')
-    return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
+    const isFolderUnknown = this.#ports.disks.unknownFolder?.() !== undefined
+    return plan(wanted, { machine, disks: this.#compareDisks(local), isFolderUnknown, images, renewal })
   }
 
   /** Of disks that are as a confirmed grant has them. */
