@@ -237,6 +237,8 @@ export const PEER_QUESTIONS = {
       /** For an id: the VMs of its machine (node/vm/twins.ts) that the site has, and those that it has deleted. */
       twins: z.array(foundVm.extend({ isActive: z.boolean() })).optional(),
       deleted: z.array(z.string().regex(VM_ID)).optional(),
+      /** For an id: a host that has not reported its VMs since the log was recovered, and may have one of that machine. */
+      unheard: z.string().max(128).optional(),
       /** No leader has confirmed that the log is current. */
       isStale: z.boolean().optional(),
     }),

@@ -46,7 +46,7 @@ function decide(
   context: Context,
   order: Order,
   chosen: Chosen,
-  { silent, vms }: Machine,
+  { silent, unheard: [unheard], vms }: Machine,
 ): Outcome<RestorePlan> {
   const first = vms.find((vm) => !isStranded(context, vm)) ?? vms[0]
   if (first !== undefined)
@@ -59,6 +59,12 @@ function decide(
     const copy = order.ifGone ? '' : `; ${AS_COPY}`
     const way = `the same command when that site is back, or with ${flags} once you know that the VM does not run there${copy}`
     return failed({ code: 'VM_UNKNOWN', vm: nameOf(chosen), sites: silent, next: way })
+  }
+  if (unheard !== undefined && !order.force) {
+    const why = `${nameOf(chosen)} may run on ${unheard}, which has not reported its VMs since its site's log was recovered`
+    const way =
+      'the same command when that host is back or removed, or with --force once you know that the VM does not run there'
+    return failed({ code: 'USAGE', why, next: way })
   }
   const site = sitesWithPeers(context).find(({ name }) => name === wanted)
   if (site !== undefined && (order.to !== undefined || !silent.includes(wanted)))

@@ -66,7 +66,7 @@ export function ofOneVm(
     near.filter((vm) => vm.id === name),
     saved.filter((vm) => own.includes(vm) || (vm.name === name && near.includes(vm))),
     // A former name counts only while no other VM has it.
-    present === undefined ? near.filter((vm) => wasNamed(vm, name)) : [],
+    present === undefined ? near.filter((vm) => wasNamedAtItsSite(vm, name)) : [],
   ]
   const vms = tries.find((each) => each.length > 0) ?? []
   // The whole id of a backup tells its VM, which may also be a twin of the one that is named.
@@ -158,6 +158,10 @@ function savedVms(context: Context, all: readonly Backup[]): Saved[] {
 
 const wasNamed = (vm: Saved, name: string): boolean =>
   vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
+
+/** A name that it had at another site may have been that of another VM at this one. */
+const wasNamedAtItsSite = (vm: Saved, name: string): boolean =>
+  vm.backups.some(({ point, site = vm.site }) => point.name === name && site === vm.site)
 
 /** Whether it has backups under this name from a site of none of those VMs. It may have got another name since, as in a recovery. */
 const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): boolean =>

@@ -18,9 +18,10 @@ import type { Answer } from '../../rpc/operations.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { homeOf } from '../../state/mesh.ts'
+import { generationOf, silentIn } from '../../state/recovery.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import type { Context, Handlers } from '../context.ts'
-import { find, findVm, fullNameOf, reportedVms, splitName } from '../lookup.ts'
+import { find, findVm, fullNameOf, nameOfPeer, reportedVms, splitName } from '../lookup.ts'
 import { caughtUp } from '../raft-handlers.ts'
 import { askSite, type Site, sitesWithPeers } from '../sites/ask-site.ts'
 import { movesHome } from './arriving-vms.ts'
@@ -115,8 +116,14 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
 
 /** `isActive`: it is to run, and its host answers. */
 type Twin = FoundVm & { readonly isActive: boolean }
-/** `silent`: names of the sites that may have a further one. The machine is gone only if both lists are empty. */
-export type Machine = { readonly vms: readonly Twin[]; readonly silent: string[] }
+/** The machine is gone only if all lists are empty. */
+export type Machine = {
+  readonly vms: readonly Twin[]
+  /** Names of the sites that may have a further one. */
+  readonly silent: string[]
+  /** Hosts of its last site, as `site/name`, that may have one of which a recovered log knows nothing. */
+  readonly unheard: string[]
+}
 
 /**
  * Asks every site for a VM and its twins (node/vm/twins.ts), before a command starts that machine again.
@@ -143,7 +150,13 @@ export function resolveMachine(
         if (!isInconclusive(reply)) return false
         return homes.has(site.id) || mayHave(context, site, ({ id }) => isSameMachine(id, vm))
       }
-      done({ vms: [...vms.values()], silent: namesOf(replies.filter(isInDoubt).map(({ site }) => site)) })
+      done({
+        vms: [...vms.values()],
+        silent: namesOf(replies.filter(isInDoubt).map(({ site }) => site)),
+        unheard: replies.flatMap(({ answer, site }) =>
+          answer?.unheard !== undefined && homes.has(site.id) ? `${site.name}/${answer.unheard}` : [],
+        ),
+      })
     }),
   )
 }
@@ -245,6 +258,16 @@ function readLog(context: Context, group: 'mesh' | 'site', done: (isCurrent: boo
   caughtUp(context, group, (read) => finish(read.ok))
 }
 
+/** A recovered log may lack a VM that was created last. An operator who has deleted the machine since has given that up too. */
+function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
+  const { mesh, site } = context.agreement
+  const host = silentIn(site.state).find((id) => mesh.state.peers[id] !== undefined)
+  const isGivenUp = site.state.tombstones?.some(
+    ({ epoch, vm: id }) => isSameMachine(id, vm) && epoch[2] === generationOf(site.state),
+  )
+  return host === undefined || isGivenUp === true ? undefined : { unheard: nameOfPeer(context, host) }
+}
+
 export const VM_SEARCH = {
   'vm.find'(context, { params: { name: typed }, done }) {
     const { siteName: site } = context.config.identity
@@ -261,6 +284,7 @@ export const VM_SEARCH = {
       const machine = VM_ID.test(typed) && {
         twins: vms.filter(({ id }) => isSameMachine(id, typed)),
         deleted: (state.tombstones ?? []).map(({ vm }) => vm).filter((id) => isSameMachine(id, typed)),
+        ...unheardHost(context, typed),
       }
       done(ok({ ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }))
     })

@@ -79,6 +79,35 @@ test.serial(
 )
 
 test.serial(
+  'the name that a VM had at another site does not mean it at its new one',
+  withTills(async (t, { restores, run, stage }) => {
+    await run('vm create db --image guest')
+    await run('vm backup db --to /nas')
+    await run('vm rename db books')
+    await run('vm move books --to hill --mode cold')
+    await stage.linger()
+    await run('backup restore /nas hill/db', 8)
+    t.is(await restores('hill/books'), 0)
+  }),
+)
+
+test.serial(
+  'a VM that a recovered log lacks comes back only by force while a host has not reported',
+  withTills(async (t, { run, running, stage }) => {
+    await run('vm delete hill/till --yes')
+    const [keeper, other] = [stage.cluster.host('hill-1'), stage.cluster.host('hill-2')]
+    await stage.linger()
+    other.cutPower()
+    keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
+    await stage.until('hill-1 leads', () => keeper.node?.context.agreement.site.role === 'leader')
+    await stage.linger()
+    t.regex(await run('backup restore /nas hill/till', 2), /may run on hill\/hill-2, which has not reported/)
+    await run('backup restore /nas hill/till --force')
+    t.deepEqual(running(), ['harbour/till', 'hill/till'])
+  }),
+)
+
+test.serial(
   'advice from another site names that site, in errors, jobs and views',
   withTills(async (t, { json, run, stage }) => {
     for (const { hypervisor } of stage.cluster.hostsOf('hill')) hypervisor.refuse = 'no room'

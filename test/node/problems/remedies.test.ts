@@ -94,7 +94,9 @@ test('a VM that was passed on to a removed host goes back or is given up, but no
   const passedOn = { state: 'stopped', why: PASSED_ON } as const
   t.is(advised(passedOn, {}), 'vm restore VM --at 1s')
   t.is(advised(passedOn, {}, { unrecoverable: new Set([till.id]) }), 'vm delete VM --force')
-  const peers = well.peers.map((peer) => (peer.site === till.site ? peer : { ...peer, state: 'asleep' }))
+  const peers = well.peers.map((peer) =>
+    peer.site === till.site ? peer : { ...peer, state: 'asleep' as const },
+  )
   t.regex(advised(passedOn, {}, { unrecoverable: new Set([till.id]), peers }), /^peer wake /)
   const silent = { ...well.peers.find(({ name }) => name === till.host)!, id: 'b', state: 'suspect' as const }
   t.is(advised(passedOn, {}, { peers: [...well.peers, silent] }), 'vm start VM')
