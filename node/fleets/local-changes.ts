@@ -86,7 +86,9 @@ export function merged(
   replace: readonly number[],
   drops: readonly string[],
 ): Outcome<Merged> {
-  const taken = slotted(own).find(({ slot }) => replace.includes(slot) && !isSystem(member, own, slot))
+  // The VM may have the new image already, if a recovery of the log has lost its update.
+  const known = { ...member, systems: [...member.systems, ...systemsIn(next, member.has.replace)] }
+  const taken = slotted(own).find(({ slot }) => replace.includes(slot) && !isSystem(known, own, slot))
   if (taken !== undefined)
     return failed({
       code: 'USAGE',

@@ -26,8 +26,13 @@ type Order = (site: SiteState, fleet: SiteFleet, newVm: string) => Outcome<Entry
 export const ORDERS = {
   hold: (_, { head }) => ok(head.isHeld ? undefined : { head: { ...head, isHeld: true } }),
 
-  resume(_, { head: { failed: last, ...head }, members }) {
-    const stuck = members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
+  resume(site, fleet) {
+    const { failed: last, ...head } = fleet.head
+    // Checks alone would fail again. Without a digest it gets the system of the target.
+    const { member } =
+      placedIn(site, fleet).find((each) => each.member.phase === 'stuck' && isRestored(each)) ?? {}
+    if (member !== undefined) return ok({ member: { ...member, has: { ...member.has, digest: '' } } })
+    const stuck = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
     if (stuck !== undefined) return ok({ member: { ...stuck, phase: 'checking' } })
     return ok(head.isHeld || last ? { head: { ...head, isHeld: false } } : undefined)
   },
