@@ -4,7 +4,7 @@ import type { Context } from '../context.ts'
 import { movesHome } from '../vms/arriving-vms.ts'
 
 export function recoveredVms({ agreement: { mesh } }: Context): RecoveredVm[] {
-  const nameOf = (site: string): string => mesh.state.sites[site]?.name ?? site
+  const nameOf = (site: string): string => mesh.state.sites[site]?.name ?? 'a removed site'
   return movesHome(mesh.state).flatMap(({ from, host, name, recovered, to, vm: id, wanted }) => {
     if (recovered === undefined) return []
     const { atMs, lostMs, was } = recovered
