@@ -196,7 +196,11 @@ async function readEverything(chain: Chain): Promise<void> {
       .filter(({ vm }) => chain.findings.every(({ subject }) => subject !== shops.vms().get(vm)?.address))
   await endDrains(chain)
   await chain.terminals.sleep(POLL_MS)
+  const sites = [...new Set(shops.up().map(({ terms }) => terms.site))]
+  let round = 0
   await until(chain, READ_MS, async () => {
+    // A site may refuse a fork by the VM's own rules of placement.
+    const forkSite = sites[round++ % sites.length]
     const lines = unseen().flatMap(({ vm, ...last }) => {
       const { site, volume } = placeOf(chain, vm, last)
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
@@ -215,7 +219,7 @@ async function readEverything(chain: Chain): Promise<void> {
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
       // The manual's way to a volume that only the standby of a dead host has.
       if (free?.lostWith !== undefined && shops.dead.has(shops.hostOf(free.host) as SimHost))
-        return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${OFFICE} --force --yes`
+        return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${forkSite} --force --yes`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]
       return free === undefined
         ? []

@@ -62,6 +62,8 @@ export class Changes {
 
   #checkSet(order: Order, vm: Vm, aspects: Aspects): void {
     if (order.end !== 'done' || order.isLasting === true || order.vms.size > 1) return
+    // A recovery of the log may lose what was set, and the VM may leave that site afterwards.
+    if (this.#shops.recovered.has(order.vms.get(vm.id)?.site ?? '')) return
     const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
     for (const [key, value] of Object.entries(order.sets ?? {})) {
       if (this.#takenOver.has(vm.id) && BY_TAKEOVER.test(key)) continue

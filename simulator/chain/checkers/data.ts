@@ -7,6 +7,7 @@ import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
 import { packState } from '../../../node/vm/firmware-state.ts'
 import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../../protocols/epoch.ts'
+import { isSameMachine } from '../../../node/vm/twins.ts'
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
@@ -212,10 +213,12 @@ export class Data {
       each !== disk && each.volume === disk.volume && each.site === disk.site
     if (disk.vm === vm && follows(found, disk.last) && this.#disks.values().some(isNamesake))
       this.#disks.delete(disk)
-    // The recovery of a site takes it along as its replica has it.
-    const hasCome = disk.vm === vm || this.siteOf(disk.vm) === host.terms.site
-    if (hasCome && disk.site !== host.terms.site && this.#mayGoBack(disk.vm, disk.seenMs))
-      this.#disks.delete(disk)
+    // The recovery of a site takes it along as its replica has it, and so does a fork of a dead host's VM.
+    const hasCome =
+      disk.vm === vm ||
+      (disk.site !== host.terms.site && this.siteOf(disk.vm) === host.terms.site) ||
+      (isSameMachine(disk.vm, vm) && this.#shops.dead.has(disk.host))
+    if (hasCome && this.#mayGoBack(disk.vm, disk.seenMs)) this.#disks.delete(disk)
     return undefined
   }
 

@@ -17,9 +17,7 @@ export function ailmentsOf({ orders, shops }: { readonly orders: Orders; readonl
 
 /** Whether its site has three hosts in service, and nothing in its spec keeps one of them from being its standby. */
 export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
-  const hosts = shops
-    .up(site)
-    .filter(({ node, terms }) => node?.context.agreement.mesh.state.peers[terms.id]?.draining !== true)
+  const hosts = shops.up(site).filter((host) => !isDrained(shops, host))
   const isChoosy =
     spec.placement !== undefined ||
     spec.devices !== undefined ||
@@ -32,7 +30,7 @@ function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   const guest = shops.guestOf(vm)
   if (isDrill(vm.spec)) return isInTrial(shops, vm) ? undefined : 'is left from a drill'
   if (deleting) return 'is not deleted'
-  if (move !== undefined) return 'is in a move'
+  if (move !== undefined && !isAwaited(shops, move.host)) return 'is in a move'
   // A drained host may be off for maintenance, and a stopped VM does not need it.
   if (shops.dead.has(vm.host))
     return wanted === 'stopped' && isDrained(shops, vm.host) ? undefined : 'is on a dead host'
@@ -52,6 +50,11 @@ const isInTrial = (shops: Shops, { host, id, record, site }: Vm): boolean =>
 
 const isDrained = (shops: Shops, { terms }: SimHost): boolean =>
   shops.up().some(({ node }) => node?.context.agreement.mesh.state.peers[terms.id]?.draining === true)
+
+/** A move waits half an hour for a silent destination, unless that is removed. Its guest still has to run. */
+const isAwaited = (shops: Shops, destination: string): boolean =>
+  shops.dead.has(shops.hostOf(destination) as SimHost) &&
+  shops.up().some(({ node }) => node?.context.agreement.mesh.state.peers[destination] !== undefined)
 
 /** A fleet takes its VM back from a broken revision, unless an operator has restored that. */
 function whyBroken(orders: Orders, { host, id, isOfFleet, record }: Vm): string | undefined {
