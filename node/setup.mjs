@@ -45,6 +45,7 @@ const TOOLS = [
         ['lzop', 'lzop'],
         ['swtpm', 'swtpm'],
         ['jq', 'jq'],
+        ...(process.env.CHROMIUM === undefined ? [['chromium', 'chromium']] : []),
         ['podman', 'podman'],
         ['runc', 'runc'],
         ['slirp4netns', 'slirp4netns'],
