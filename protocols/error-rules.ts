@@ -159,8 +159,8 @@ const volumeCause = ({
     lost: standby
       ? [`is free once ${standby} has stored it from its copy`, `godwit volume show ${inSite(site, volume)}`]
       : [
-          'is on a host that is gone',
-          `bring that host back, or give it up: godwit volume delete ${inSite(site, volume)}`,
+          'is on a host that is gone, or lacks its disks',
+          `bring that host back with its disks, or give it up: godwit volume delete ${inSite(site, volume)}`,
         ],
     project: [`belongs to project ${by}`, 'another name for the volume'],
     taken: [
@@ -266,7 +266,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) => `${f.vm} needs no failover: its host ${f.host} answers, or did until a moment ago`,
-    next: (f) => `godwit vm move ${f.vm} --to PEER, which loses nothing`,
+    next: (f) =>
+      `godwit vm move ${f.vm} --to PEER, which loses nothing; godwit status if that host lacks its disks`,
   },
   NO_COPY: {
     retry: true,
@@ -467,7 +468,9 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
         ? `the disk of ${f.path} is full${later(f.pending)}`
         : `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`,
     next: (f) =>
-      `godwit image prune --dry-run${f.vm === undefined ? '' : ` on ${f.host}, or free space there otherwise; then repeat the move`}`,
+      f.vm === undefined
+        ? 'godwit image prune --dry-run. If not even 16 MiB are free, delete other files on that disk first'
+        : `godwit image prune --dry-run on ${f.host}, or free space there otherwise; then repeat the move`,
   },
   IO: { retry: true, exit: 1, say: (f) => `${f.path}: ${f.why}${later(f.pending)}` },
   DAEMON_UNREACHABLE: {

@@ -42,7 +42,7 @@ export const undoDrain = (host: Place): Remedy => ({
 export const makeRoom = (on: Place): Remedy => ({
   on,
   next: ['godwit', 'image', 'prune'],
-  does: 'delete images that nothing needs',
+  does: 'delete images that nothing needs, for which 16 MiB have to be free',
 })
 
 export const forUnknownFolder = (on: PeerView): Remedy => ({

@@ -54,7 +54,7 @@ export const LOST_DATA = {
       lostVolumes.filter(({ holderId = '' }) => details?.get(holderId)?.lostDisk === undefined),
     title: (all) => `${all.length === 1 ? 'Volume' : 'Volumes'} ${namesOf(all)} cannot be attached`,
     text: ([{ isFinal, name, why }]) =>
-      `For ${name}, ${why}.${isFinal ? '' : ' It is free again when that host returns; godwit volume delete gives it up.'}`,
+      `For ${name}, ${why}.${isFinal ? '' : ' It is free again when that host returns with its disks; godwit volume delete gives it up.'}`,
     ...remedy((volume: Lost) =>
       volume.isFinal && volume.holderId === undefined
         ? { next: ['godwit', 'volume', 'delete', placeOf(volume)], does: 'give it up' }

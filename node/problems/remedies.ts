@@ -204,6 +204,9 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
       next: vmCommand('failover', [vm], '--force'),
       does: 'run it from its copy, if the disks are lost',
     }
+  // A host restores nothing into a folder that it does not know.
+  const host = known.peers.find(({ id }) => id === vm.hostId)
+  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
   if (vm.lacksDisks?.hasPoint || vm.safeAt)
     return {
       next: vmCommand('restore', [vm], '--at', '1s'),

@@ -7,6 +7,7 @@
 import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
+import { listed } from '../../base/text.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
@@ -85,7 +86,8 @@ export function ofOneVm(
       const check = `the same command with ${moved.exists ? fullNameOf(moved) : moved.id}: it has moved to ${moved.site}, and its backups go with it`
       return failed({ code: 'NOT_FOUND', what: 'vm', name: typed, check })
     }
-    const check = `godwit backup list ${path}${namesakes.length > 0 ? ` ${name}` : ''}`
+    const others = `; those named ${name} are of ${listed(namesakes.map(fullNameOf))}`
+    const check = `godwit backup list ${path}${namesakes.length > 0 ? others : ''}`
     return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }
   const renamed = site === undefined ? saved.filter((vm) => wasNamesakeElsewhere(vm, name, vms)) : []

@@ -86,7 +86,7 @@ test.serial(
     await run('vm rename db books')
     await run('vm move books --to hill --mode cold')
     await stage.linger()
-    await run('backup restore /nas hill/db', 8)
+    t.regex(await run('backup restore /nas hill/db', 8), /those named db are of hill\/books/)
     t.is(await restores('hill/books'), 0)
   }),
 )
@@ -99,7 +99,10 @@ test.serial(
     await stage.linger()
     other.cutPower()
     keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
-    await stage.until('hill-1 leads', () => keeper.node?.context.agreement.site.role === 'leader')
+    await stage.until(
+      'hill-1 has the new log',
+      () => (keeper.node?.context.agreement.site.generation ?? 0) > 0,
+    )
     await stage.linger()
     t.regex(await run('backup restore /nas hill/till', 2), /may run on hill\/hill-2, which has not reported/)
     await run('backup restore /nas hill/till --force')

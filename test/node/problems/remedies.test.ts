@@ -102,6 +102,15 @@ test('a VM that was passed on to a removed host goes back or is given up, but no
   t.is(advised(passedOn, {}, { peers: [...well.peers, silent] }), 'vm start VM')
 })
 
+test('a missing folder of disks comes before the restore that it would refuse', (t) => {
+  const vms = [
+    { ...till, hostId: well.peers[0]!.id, state: 'failed' as const, lacksDisks: { hasPoint: true } },
+  ]
+  const peers = well.peers.map((peer) => ({ ...peer, unknownDisksFolder: '/srv/disks' }))
+  const advice = (all: Known) => problemsOf(all).find(({ kind }) => kind === 'missing-disks')?.next[2]
+  t.deepEqual([advice({ ...well, vms }), advice({ ...well, vms, peers })], ['restore', 'restart'])
+})
+
 test('a host that does not get to sleep is woken for a copy', (t) => {
   const peers = [...well.peers, { ...well.peers.find(({ name }) => name === till.host)!, id: 'b', name: 'b' }]
   const why = 'no host can hold its copy: b is going to sleep'
