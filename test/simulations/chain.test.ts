@@ -29,8 +29,13 @@ longSerial('a seed repeats exactly', async (t) => {
 
 for (const file of readdirSync(SCRIPTS))
   longSerial(`a script that has found a fault holds: ${file}`, async (t) => {
-    const script = readScript(readFileSync(join(SCRIPTS, file), 'utf8'))
-    t.deepEqual((await runHere(CHAIN, { ...JOB, script }, 1)).findings.map(printFinding), [])
+    const text = readFileSync(join(SCRIPTS, file), 'utf8')
+    // Some faults need the delays of the seed that has found them.
+    const seed = Number(/^# seed (\d+)/m.exec(text)?.[1] ?? 1)
+    t.deepEqual(
+      (await runHere(CHAIN, { ...JOB, script: readScript(text) }, seed)).findings.map(printFinding),
+      [],
+    )
   })
 
 test('an operation or a key that takes no part is reported, and each exception names one that exists', (t) => {

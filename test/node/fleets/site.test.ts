@@ -1,7 +1,9 @@
 /** What a site does with its fleet, in a simulated mesh. A simulated guest counts on its first disk, so that is the data disk. */
 import test from 'ava'
 import { fleetAt } from '../../../node/state/site-fleets.ts'
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { merged } from '../../../node/fleets/local-changes.ts'
+import { ORDERS } from '../../../node/fleets/orders.ts'
+import { specOf, writeSpec } from '../../../node/vm/stored-spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 import { publish } from './publish.ts'
@@ -344,4 +346,17 @@ long('an armed VM is updated, is armed again, and fails over with its new disk',
   shop.host(shop.state.hosts[host]!.name).cutPower()
   shop.until('it runs at its standby', () => shop.whereRuns(id)[0] === shop.at, 90_000)
   t.is(shop.system(), 'next')
+})
+
+test('a system disk whose update a recovered log has lost is still replaced', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  const [vm, fleet] = [shop.named(), fleetAt(shop.state, 'till')]
+  const member = { ...fleet.members[0]!, phase: 'stuck' as const }
+  const own = specOf(vm)
+  const updated = { ...own, disks: own.disks.with(1, { ...own.disks[1]!, image: 'f'.repeat(64) }) }
+  t.true(merged(member, updated, updated, [1], []).ok)
+  t.false(merged(member, updated, own, [1], []).ok)
+  const site = { ...shop.state, vms: { [vm.id]: { ...vm, spec: writeSpec(updated) } } }
+  t.like(ORDERS.resume(site, { ...fleet, members: [member] }), { value: { member: { has: { digest: '' } } } })
 })
