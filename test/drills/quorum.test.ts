@@ -72,10 +72,14 @@ test.serial(
         .then((groups) => groups.every(({ voters }) => voters.length === count))
     await until('three voters', () => votes(dune, 3), 90_000)
 
-    const healthy = await mesh.godwit(dune, ['raft', 'health', '-o', 'json'])
-    t.is(healthy.code, 0, healthy.err)
-    const { items } = JSON.parse(healthy.out) as { items: HealthView[] }
-    t.is(items.filter(({ kind, verdict }) => kind === 'voter' && verdict === 'well').length, 3)
+    let items: HealthView[] = []
+    // A new voter is behind until it has answered the leader.
+    await until('three voters that are well', async () => {
+      const healthy = await mesh.godwit(dune, ['raft', 'health', '-o', 'json'])
+      t.is(healthy.code, 0, healthy.err)
+      items = JSON.parse(healthy.out).items
+      return items.filter(({ kind, verdict }) => kind === 'voter' && verdict === 'well').length === 3
+    })
 
     const heir = items.find(({ role }) => role !== 'leader')?.peer ?? ''
     const moved = await mesh.godwit(dune, ['raft', 'transfer', '--to', heir, '-o', 'json'])
