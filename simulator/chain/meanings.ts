@@ -35,6 +35,11 @@ const hostNamed =
   (name = '') =>
   (vm: Vm): boolean =>
     name.split('/').at(-1) === vm.host.terms.name
+/** Other sites do not learn of a move inside a site that is cut off. */
+const lastSeenOn =
+  (name = '') =>
+  ({ formerHost, host }: Vm): boolean =>
+    [host, formerHost].some((each) => each?.terms.name === name.split('/').at(-1))
 /** A host is named after its site. */
 const besideHost =
   (name = '') =>
@@ -138,7 +143,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'backup restore': (args) => restore(args.rest.slice(1), args),
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
-    about: rest.length > 0 ? rest : hostNamed(flag('host')),
+    about: rest.length > 0 ? rest : lastSeenOn(flag('host')),
     touches: new RegExp(`^host|${HARDWARE.source}`),
     goesBack: true,
     forces: true,

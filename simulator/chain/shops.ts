@@ -43,6 +43,7 @@ export type Vm = {
   readonly address: string
   readonly site: string
   readonly host: SimHost
+  readonly formerHost: SimHost | undefined
   readonly spec: VmSpec
   readonly record: SiteVm
   /** A fleet updates it, whatever it has been renamed to. */
@@ -188,11 +189,13 @@ export class Shops {
       if (!isNewer) continue
       const vms = Object.values(state.vms).map((record) => {
         const host = this.hostOf(record.host) as SimHost
+        const last = this.#vms.get(record.id)
         return {
           id: record.id,
           address: `${site}/${record.name}`,
           site,
           host,
+          formerHost: last?.host === host ? last.formerHost : last?.host,
           spec: specOf(record),
           isOfFleet: fleetOfVm(state, record.id) !== undefined,
           record: { ...record },
