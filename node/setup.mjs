@@ -44,6 +44,7 @@ const TOOLS = [
         ['psql', 'postgresql-client'],
         ['lzop', 'lzop'],
         ['swtpm', 'swtpm'],
+        ['swtpm_setup', 'swtpm-tools'],
         ['jq', 'jq'],
         ...(process.env.CHROMIUM === undefined ? [['chromium', 'chromium']] : []),
         ['podman', 'podman'],
