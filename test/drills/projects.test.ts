@@ -84,6 +84,12 @@ test('a project is held to its rights and its quota, and its usage is counted', 
   )
   await anna('fleet hold kiosk --site hill')
 
+  // A command can be queued only for a VM that a copy of its site's log has.
+  await until(
+    'a copy of the log of hill',
+    async () => / copy /.test(await type(mast, 'raft health --group site/hill')),
+    120_000,
+  )
   await lab.down('hill')
   await mesh.end(mast, 'SIGTERM')
   await mesh.up(mast)

@@ -40,19 +40,15 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
     await mesh.kill(host)
     await killGuests(host)
   }
-  const untilNamed = (at: Peer): Promise<unknown> =>
-    until(
-      'status to name the command',
-      async () => /vm\s+failover/.test((await run(at, 'status')).out),
-      120_000,
-    )
+  const untilNamed = (at: Peer, command: RegExp): Promise<unknown> =>
+    until('status to name the command', async () => command.test((await run(at, 'status')).out), 120_000)
 
   t.is((await run(crane, 'vm protect web --replica hil')).code, 8)
   t.regex(await typed(mast, 'vm protect web --replica hill --rpo 15s'), /hill\nrpo: +15s/)
   const least = await safeCount(heron)
   t.regex(await typed(heron, 'vm list'), /SAFE[^]*\ds ago/)
   await cutPower(heron)
-  await untilNamed(crane)
+  await untilNamed(crane, /vm\s+failover/)
   await typed(crane, 'status')
   t.regex(await typed(mast, 'vm failover web --dry-run'), /is lost: \d+s[^]*takeover/)
   t.is((await run(crane, 'vm failover web')).code, 4)
@@ -68,7 +64,7 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   const later = await safeCount(crane)
   await mesh.kill(heron)
   await cutPower(crane)
-  await untilNamed(mast)
+  await untilNamed(mast, /site\s+recover/)
   const forked = must(await run(mast, 'vm failover web --json'))
   t.log(forked.err)
   t.true((await firstCount(mast, itemOf<{ result: { id: string } }>(forked).result.id)) >= later)

@@ -71,5 +71,8 @@ long('labels, rules, explanations and the move of a group', async (t) => {
   t.regex(await type(quay, 'peer label heron'), /device\/dongle=yes/)
   const isLedAtHill = (await type(mast, 'status')).includes('mesh leader')
   await Promise.all((isLedAtHill ? [mast] : [quay, heron]).map((peer) => mesh.kill(peer)))
-  t.regex(await type(isLedAtHill ? quay : mast, create('c', '--apart ntp,by=site'), 4), /mesh/)
+  // A leader that has just restarted needs a moment to tell that the mesh has no majority.
+  await until('a refusal that names the mesh', async () =>
+    (await type(isLedAtHill ? quay : mast, create('c', '--apart ntp,by=site'), 4)).includes('group mesh'),
+  )
 })

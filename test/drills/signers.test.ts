@@ -64,7 +64,7 @@ test.serial('a guest is entered with a key of each kind, or from its own site', 
   t.is((await type('tower', 'vm console web', '', { input: '' })).code, 3)
   must(await type('tower', 'vm console web', 'own', { input: '' }))
   for (const host of ['quay', 'pier']) t.is((await type(host, line)).out, 'in\n')
-  t.regex((await type('tower', 'events')).out, /vm.exec signed by SHA256:/)
+  await shows('tower', 'events', /vm.exec signed by SHA256:/)
   t.regex((await type('tower', 'signer list')).out, /harbour +SHA256:/)
 })
 
@@ -96,6 +96,7 @@ test.serial('VMs move out and in, alone and together', async (t) => {
     if (line.includes('move')) t.regex((await type('tower', line)).err, /names signers/, line)
     must(await type('tower', line, 'own'))
   }
+  await shows('pier', 'vm list', /db +town[^]*web +town/)
   must(await type('pier', 'vm move web db --to harbour'))
   must(await type('tower', 'peer drain harbour/pier --move-vms', 'own'))
 })
