@@ -10,6 +10,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { exists, fileFailure, PARTIAL, syncFolder, writeWhole } from '../files/durable.ts'
 import {
   damaged,
+  DISK_IS_FULL,
   type Listed,
   MARKER,
   mapAtOnce,
@@ -26,7 +27,7 @@ export function folderObjects(root: string): Objects {
     work.catch((error: unknown) => {
       if (error instanceof GodwitError) throw error
       const failure = fileFailure(error, root)
-      throw unusable(root, failure.code === 'DISK_FULL' ? 'its disk is full' : (error as Error).message)
+      throw unusable(root, failure.code === 'DISK_FULL' ? DISK_IS_FULL : (error as Error).message)
     })
 
   async function checkMounted(): Promise<void> {

@@ -38,6 +38,8 @@ export const MARKER = 'godwit-backup.json'
 /** For objects that are read whole. An index, the largest, takes 10 MiB. */
 export const OBJECT_BYTES_MAX = 64 * 1024 ** 2
 
+export const DISK_IS_FULL = 'its disk is full'
+
 export const unusable = (place: string, why: string, next?: string): GodwitError =>
   new GodwitError({ code: 'BACKUP_PLACE', place, why, ...(next !== undefined && { next }) })
 

@@ -9,6 +9,7 @@ import { type Index, packName, type Reader, readIndex } from './packs.ts'
 import { Places } from './places.ts'
 import { nameOf, randomName, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
 import { save } from './save.ts'
+import { keepSpare, usingSpare } from './spare.ts'
 import { sweep } from './sweep.ts'
 import { verify } from './verify.ts'
 
@@ -56,9 +57,11 @@ export function openBackups(
     endpoint: (place, done) => answer(done, () => places.endpoint(place)),
     list: (place, vm, done) => at(place, {}, done, (repository) => readBackups(repository, vm)),
     save: (place, order, task, done) =>
-      at(place, { ...task, writes: true }, done, (repository) =>
-        save(repository, stores, order, owner, untilClosed(task)),
-      ),
+      at(place, { ...task, writes: true }, done, async (repository) => {
+        const backup = await save(repository, stores, order, owner, untilClosed(task))
+        await keepSpare(repository.objects)
+        return backup
+      }),
     load: (place, backup, task, done) =>
       at(place, task, done, (repository) =>
         unlocked(repository, (reader) => load(reader, stores, backup, untilClosed(task))),
@@ -79,7 +82,9 @@ export function openBackups(
         async ({ objects }) => void (await mapAtOnce(backups, (each) => objects.remove(nameOf(each)))),
       ),
     sweep: (place, task, done) =>
-      at(place, task, done, (repository) => sweep(repository, owner, untilClosed(task))),
+      at(place, task, done, (repository) =>
+        usingSpare(repository.objects, () => sweep(repository, owner, untilClosed(task))),
+      ),
     lastDrill: (place, vm, done) => at(place, {}, done, (repository) => readDrill(repository, vm)),
     noteDrill: (place, vm, drill, done) =>
       at(place, {}, done, (repository) => writeDrill(repository, vm, drill)),
