@@ -28,7 +28,7 @@ export const ORDERS = {
 
   resume(site, fleet) {
     const { failed: last, ...head } = fleet.head
-    // Checks alone would fail again. Without a digest it gets the system of the target.
+    // A stuck VM with other system disks would only fail its checks again. An empty digest makes the fleet update it.
     const { member } =
       placedIn(site, fleet).find((each) => each.member.phase === 'stuck' && isRestored(each)) ?? {}
     if (member !== undefined) return ok({ member: { ...member, has: { ...member.has, digest: '' } } })

@@ -193,7 +193,7 @@ export class VolumeKeeper {
 
   /**
    * A forced failover may continue from a copy of the log that is older than a volume. The disks that this host has kept still have its
-   * data, so it is added as a free volume. This is done once for each kept point: otherwise the volume would come back after its deletion.
+   * data, so it is added as a free volume. The point is then marked, so that a volume which an operator deletes later is not added again.
    */
   #forKept(kept: Holding): Chore[] {
     const { agreement, caughtUp, holdings } = this.#ports

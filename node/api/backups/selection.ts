@@ -161,7 +161,7 @@ function savedVms(context: Context, all: readonly Backup[]): Saved[] {
 const wasNamed = (vm: Saved, name: string): boolean =>
   vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
 
-/** A name that it had at another site may have been that of another VM at this one. */
+/** Only names from the VM's present site count: if harbour/db has moved to hill and is named books, hill/db does not mean it. */
 const wasNamedAtItsSite = (vm: Saved, name: string): boolean =>
   vm.backups.some(({ point, site = vm.site }) => point.name === name && site === vm.site)
 

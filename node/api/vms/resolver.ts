@@ -121,7 +121,7 @@ export type Machine = {
   readonly vms: readonly Twin[]
   /** Names of the sites that may have a further one. */
   readonly silent: string[]
-  /** Hosts of its last site, as `site/name`, that may have one of which a recovered log knows nothing. */
+  /** Hosts, as `site/name`, that may run it although their site's recovered log does not say so. */
   readonly unheard: string[]
 }
 
@@ -258,7 +258,10 @@ function readLog(context: Context, group: 'mesh' | 'site', done: (isCurrent: boo
   caughtUp(context, group, (read) => finish(read.ok))
 }
 
-/** A recovered log may lack a VM that was created last. An operator who has deleted the machine since has given that up too. */
+/**
+ * A recovered log may have lost the entry that restored this VM. So the VM may run on a host that has not reported its VMs since the
+ * recovery. No host is named if the VM was deleted after the recovery, because the operator has then said that it is gone.
+ */
 function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
   const { mesh, site } = context.agreement
   const host = silentIn(site.state).find((id) => mesh.state.peers[id] !== undefined)
