@@ -6,7 +6,7 @@
  * for its lock *after* it has written its record: if the lock is still there, every later sweep sees that record.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Listed, type Objects, unusable } from './objects.ts'
+import { isFolder, type Listed, type Objects, unusable } from './objects.ts'
 import { randomName } from './repository.ts'
 
 export type Lock = {
@@ -68,7 +68,7 @@ async function take(
   const write = async (): Promise<string> => {
     const name = `locks/${kind}-${peer}-${run}-${randomName()}`
     // An empty file needs no block, so a full disk can be swept. Not every bucket takes an empty object.
-    await objects.put(name, Buffer.from(objects.place.startsWith('/') ? '' : '\n'))
+    await objects.put(name, Buffer.from(isFolder(objects.place) ? '' : '\n'))
     return name
   }
   let own = await write()

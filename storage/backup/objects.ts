@@ -21,6 +21,8 @@ export type Objects = {
   remove(name: string): Promise<void>
 }
 
+export const isFolder = (place: string): boolean => place.startsWith('/')
+
 /** The same objects; `count` gets the size of each that is read or written. */
 export const counting = (objects: Objects, count: (bytes: number) => void): Objects => ({
   ...objects,

@@ -11,7 +11,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/durable.ts'
 import type { Login, Opened, Opening, Task } from './backups.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'
-import { counting, type Objects, unusable } from './objects.ts'
+import { counting, isFolder, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
 import { encrypting, keyIn, newKey } from './sealing.ts'
 
@@ -151,9 +151,9 @@ function keyFor(
 }
 
 async function refuseUnmounted({ isUsed, place }: Known): Promise<void> {
-  const isFolder = place.startsWith('/')
-  const next = `${isFolder ? 'mount the disk; ' : ''}to start new backups there, add --new`
-  const why = isUsed ? 'the backups that it had are gone' : isFolder ? await whyUnmounted(place) : undefined
+  const next = `${isFolder(place) ? 'mount the disk; ' : ''}to start new backups there, add --new`
+  if (isUsed) throw unusable(place, 'the backups that it had are gone', next)
+  const why = isFolder(place) ? await whyUnmounted(place) : undefined
   if (why !== undefined) throw unusable(place, why, next)
 }
 

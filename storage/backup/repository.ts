@@ -14,7 +14,16 @@ import {
   type Shape,
   text,
 } from '../../protocols/shape.ts'
-import { damaged, ifDamaged, isDamage, mapAtOnce, MARKER, type Objects, unusable } from './objects.ts'
+import {
+  damaged,
+  ifDamaged,
+  isDamage,
+  isFolder,
+  mapAtOnce,
+  MARKER,
+  type Objects,
+  unusable,
+} from './objects.ts'
 import { encrypting, PLAIN, type Sealer } from './sealing.ts'
 
 export type Repository = { readonly objects: Objects; readonly sealer: Sealer }
@@ -107,7 +116,7 @@ export async function openRepository(objects: Objects, key: string | undefined):
 }
 
 export const noRepository = (place: string, next?: string): GodwitError =>
-  unusable(place, `it has no backups${place.startsWith('/') ? '; is its disk mounted?' : ''}`, next)
+  unusable(place, `it has no backups${isFolder(place) ? '; is its disk mounted?' : ''}`, next)
 
 const sealerOf = (key: string | undefined): Sealer => (key === undefined ? PLAIN : encrypting(key))
 

@@ -28,6 +28,13 @@ test('work on a full disk gets the room of the spare file, and other work leaves
   t.deepEqual([...files.keys()], ['packs/1'])
 })
 
+test('what a killed peer has left of a spare file does not count as one', async (t) => {
+  const { files, objects } = placeOf('/usb', Infinity)
+  files.set('spare/room.partial', 1)
+  await keepSpare(objects)
+  t.is(files.get('spare/room'), 4 * 1024 ** 2)
+})
+
 test('a bucket gets no spare file', async (t) => {
   const { files, objects } = placeOf('s3://shop', Infinity)
   await keepSpare(objects)
