@@ -156,6 +156,8 @@ export class Hosts {
     // A new kernel knows none of the old connections.
     await host.machine.sh('ss --kill --tcp state connected')
     await this.cable(host, 'up')
+    // Nor does it wait for an ARP reply that was asked for without a cable, whose timeout would fail the first connection.
+    await host.machine.sh('ip neighbour flush all')
   }
 
   #namespace({ port, site }: Host): string {
