@@ -2,8 +2,8 @@
  * Shuts down the guests when this peer is stopped because its host goes down. When only the peer is stopped, its guests
  * run on. Systemd tells the two apart; on a host without it, guests are never shut down here.
  */
-import type { Config } from './config/config.ts'
-import type { Peer } from './control/peer.ts'
+import type { Config } from './base/config/config.ts'
+import type { Peer } from './endpoints/control/peer.ts'
 import type { Log } from './base/log.ts'
 import { extendTimeout, isHostGoingDown } from './base/systemd.ts'
 

@@ -1,5 +1,5 @@
 /**
- * Opens the real ports of a peer for compose.ts. Besides node/data-folder/init.ts, only this file imports adapters. They are closed in the
+ * Opens the real ports of a peer for compose.ts. Besides node/cluster/data-folder/init.ts, only this file imports adapters. They are closed in the
  * reverse order.
  */
 import { readFileSync } from 'node:fs'
@@ -28,34 +28,34 @@ import { type LevelHistory, openHistory } from '../storage/level/history-store.t
 import type { LevelStore } from '../storage/level/store.ts'
 import { type Identity, leftMesh, knownPeersIn } from '../storage/records.ts'
 import { type PlacementProgram, PROGRAM_BYTES_MAX, PROGRAM_MS } from './placement/policy/program.ts'
-import { checkStore } from './data-folder/binding-check.ts'
-import { type NetworkPorts, isolatedPorts } from './data-folder/isolated-ports.ts'
-import { openMark } from './data-folder/outside-mark.ts'
-import { targetsOf } from './alerts/targets.ts'
-import type { Config } from './config/config.ts'
+import { checkStore } from './cluster/data-folder/binding-check.ts'
+import { type NetworkPorts, isolatedPorts } from './cluster/data-folder/isolated-ports.ts'
+import { openMark } from './cluster/data-folder/outside-mark.ts'
+import { targetsOf } from './observation/alerts/targets.ts'
+import type { Config } from './base/config/config.ts'
 import type { Ports } from './ports.ts'
-import { nextBoot, privateKeyOf, withOwnFolder } from './data-folder/open.ts'
-import { dice, secrets } from './data-folder/dice.ts'
-import type { JoinListener } from './network/join-listener.ts'
+import { nextBoot, privateKeyOf, withOwnFolder } from './cluster/data-folder/open.ts'
+import { dice, secrets } from './cluster/data-folder/dice.ts'
+import type { JoinListener } from './drivers/network/join-listener.ts'
 import type { Vitals } from './observation/counters.ts'
-import { imageFiles } from './images/image-files.ts'
-import { eventLog } from './events/event-log.ts'
+import { imageFiles } from './drivers/image-files.ts'
+import { eventLog } from './base/events/event-log.ts'
 import type { Log } from './base/log.ts'
-import { allowBridges } from './network/bridges.ts'
-import { routersOnDemand } from './network/linux/routers-on-demand.ts'
-import { tunnelsOnDemand } from './network/linux/tunnels-on-demand.ts'
-import { GuestAccess } from './guest-access/guest-access.ts'
-import { carryLogs } from './guest-access/log-carrying.ts'
-import { MovedLogs } from './guest-access/moved-logs.ts'
+import { allowBridges } from './drivers/network/bridges.ts'
+import { routersOnDemand } from './drivers/network/linux/routers-on-demand.ts'
+import { tunnelsOnDemand } from './drivers/network/linux/tunnels-on-demand.ts'
+import { GuestAccess } from './drivers/guest-access/guest-access.ts'
+import { carryLogs } from './drivers/guest-access/log-carrying.ts'
+import { MovedLogs } from './drivers/guest-access/moved-logs.ts'
 import { type ContainerDriver, containerDriver } from './drivers/container/driver.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
-import { snapshotFiles } from './data-folder/snapshot-files.ts'
+import { snapshotFiles } from './cluster/data-folder/snapshot-files.ts'
 import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
 import type { Driver } from './drivers/driver.ts'
 import { Drivers } from './drivers/drivers.ts'
-import { hostSwitch } from './sleep/host-switch.ts'
+import { hostSwitch } from './drivers/power/host-switch.ts'
 import { answer } from '../storage/images/answer-promise.ts'
 
 export type OpenPorts = {
@@ -117,7 +117,7 @@ async function openAll(
   const traces =
     config.traces.endpoint === 'off'
       ? undefined
-      : (await import('./traces/collector.ts')).openTraces(config.traces, identity, note)
+      : (await import('./observation/traces/collector.ts')).openTraces(config.traces, identity, note)
   if (traces !== undefined) closers.push(traces.close)
   const history = await historyIn(folder('history'), note)
   if (history !== undefined) closers.push(() => history.close())

@@ -7,17 +7,17 @@ import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
 import { describeFailure, type Failure, failureOf } from '../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../protocols/outcome.ts'
-import type { Config } from './config/config.ts'
-import { isLoopback } from './config/loopback.ts'
-import { keepNames } from './control/names-file.ts'
-import type { Peer } from './control/peer.ts'
-import { endLostRestarts } from './control/restart-file.ts'
-import { type ControlServer, serveControl } from './control/server.ts'
+import type { Config } from './base/config/config.ts'
+import { isLoopback } from './base/config/loopback.ts'
+import { keepNames } from './endpoints/control/names-file.ts'
+import type { Peer } from './endpoints/control/peer.ts'
+import { endLostRestarts } from './endpoints/control/restart-file.ts'
+import { type ControlServer, serveControl } from './endpoints/control/server.ts'
 import { endGuestsWithHost } from './host-shutdown.ts'
-import { privateKeyOf } from './data-folder/open.ts'
+import { privateKeyOf } from './cluster/data-folder/open.ts'
 import { VERSION } from './base/version.ts'
 import type { Log } from './base/log.ts'
-import type { StatusServer } from './status/server.ts'
+import type { StatusServer } from './endpoints/status/server.ts'
 import { endUnit, notifyReady } from './base/systemd.ts'
 
 /** A peer whose data folder and ports are open. */
@@ -59,7 +59,7 @@ export async function up(
     opened.control = await serveControl({ ...serving, socket: config.socket, group: config.operatorGroup })
     if (config.viewerGroup !== '') opened.viewers = await serveViewers(serving, config)
     if (config.operatorListen[0] !== 'off') {
-      const { serveOperators } = await import('./control/operators.ts')
+      const { serveOperators } = await import('./endpoints/control/operators.ts')
       const privateKey = (): Uint8Array =>
         privateKeyOf(config.dataDir, () => assert.fail('the peer has a key'))
       opened.operators = serveOperators({
@@ -73,7 +73,7 @@ export async function up(
     await started
     if (config.http.listen !== 'off' && stopReason === undefined) {
       // Loaded only if needed, to save memory.
-      const { serveStatus } = await import('./status/server.ts')
+      const { serveStatus } = await import('./endpoints/status/server.ts')
       const { certFile, hosts, keyFile, listen, tokens } = config.http
       const tls = certFile === '' ? undefined : { certFile, keyFile }
       opened.status = await serveStatus({ address: listen, hosts, peer: opened.peer, log, tls })

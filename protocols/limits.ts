@@ -120,7 +120,7 @@ export const ATTEMPT_MS = 1_000
 assert(ATTEMPT_MS < PROPOSE_MS)
 /** Pause between attempts. */
 export const LEADER_AGAIN_MS = 100
-/** Raft's tick. node/raft/ticker.ts sleeps through ticks in which nothing is due. */
+/** Raft's tick. node/cluster/raft/ticker.ts sleeps through ticks in which nothing is due. */
 export const TICK_MS = 10
 /** Until the group commits its own timing. */
 export const HEARTBEAT_TICKS = 50

@@ -1,6 +1,6 @@
 /**
  * A recovery point: the disks, spec, UEFI variables and user data of a VM at one moment. It never changes. All of its data are images, so
- * the swarm carries it and retention keeps it like any other. No log has points: each peer records those that it holds (node/points/).
+ * the swarm carries it and retention keeps it like any other. No log has points: each peer records those that it holds (node/features/points/host/).
  *
  * The points of a VM are ordered by epoch, then by number. Their times are for people, because clocks jump.
  */
@@ -14,7 +14,7 @@ import { boolean, integer, list, matching, type Of, oneOf, optional, record, sin
 import { issuedAddresses } from './networks.ts'
 import { diskRevision } from './fleets.ts'
 
-/** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
+/** Each is stored as an image: small files of a VM (node/features/points/host/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
 const ATTACHMENTS = {
   variables: optional(diskImage),
   userData: optional(diskImage),

@@ -2,9 +2,9 @@
  * Publishes revisions of one fleet in a simulated mesh, with the requests of `godwit apply`. A simulated guest counts on its first disk,
  * so that is the data disk here, and the second is replaced.
  */
-import { writeRevision } from '../node/fleets/revision-file.ts'
-import type { Revision } from '../node/fleets/revision.ts'
-import { planRevision } from '../node/fleets/waves.ts'
+import { writeRevision } from '../node/features/fleets/rules/revision-file.ts'
+import type { Revision } from '../node/features/fleets/rules/revision.ts'
+import { planRevision } from '../node/features/fleets/rules/waves.ts'
 import type { Answer, Method } from '../node/rpc/operations.ts'
 import { fleetNamed, type MeshFleet } from '../node/state/mesh-fleets.ts'
 import { fleetAt } from '../node/state/site-fleets.ts'

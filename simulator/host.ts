@@ -2,16 +2,16 @@
  * A simulated host: the state on its disks, which outlives its peer, and the peer that runs on it, if any. The peer is
  * the product's own (`Node`), on twins of its ports.
  */
-import { wallTimeIn } from '../node/config/wall-time.ts'
-import type { MarkPort } from '../node/data-folder/binding.ts'
-import { confirmOps, vmsToConfirm } from '../node/data-folder/unconfirmed-vms.ts'
-import type { FoundMark } from '../node/data-folder/binding-check.ts'
-import { replacement } from '../node/data-folder/replace.ts'
+import { wallTimeIn } from '../node/base/config/wall-time.ts'
+import type { MarkPort } from '../node/cluster/data-folder/binding.ts'
+import { confirmOps, vmsToConfirm } from '../node/cluster/data-folder/unconfirmed-vms.ts'
+import type { FoundMark } from '../node/cluster/data-folder/binding-check.ts'
+import { replacement } from '../node/cluster/data-folder/replace.ts'
 import { Node } from '../node/compose.ts'
 import type { SealingKeys } from '../node/reconcile/host-secrets.ts'
 import type { Ports } from '../node/ports.ts'
-import { GuestAccess } from '../node/guest-access/guest-access.ts'
-import { MovedLogs } from '../node/guest-access/moved-logs.ts'
+import { GuestAccess } from '../node/drivers/guest-access/guest-access.ts'
+import { MovedLogs } from '../node/drivers/guest-access/moved-logs.ts'
 import {
   meshStateIn,
   newestLog,
@@ -19,8 +19,8 @@ import {
   survivingLog,
   logOfSnapshot,
   newGeneration,
-} from '../node/data-folder/recover.ts'
-import type { HostFacts } from '../node/history/host-facts.ts'
+} from '../node/cluster/data-folder/recover.ts'
+import type { HostFacts } from '../node/observation/history/host-facts.ts'
 import { forwardsOf, type Listener } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
@@ -28,7 +28,7 @@ import { ok } from '../protocols/outcome.ts'
 import type { Abilities } from '../protocols/telemetry/messages.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
-import { type Pair, withChanges } from '../storage/pairs.ts'
+import { type Pair, withChanges } from '../storage/sorted-records.ts'
 import { recoverOwner } from '../storage/raft-log.ts'
 import { bindingIn, type Facts, type Identity, knownPeer, type Position } from '../storage/records.ts'
 import { decodeSnapshotFile } from '../storage/snapshot-file.ts'
@@ -38,7 +38,7 @@ import { SimDisks } from './disks.ts'
 import { simContainers, simDriver } from './driver.ts'
 import type { SimGuestImage } from './guest.ts'
 import { SimHypervisor } from './hypervisor.ts'
-import { eventLog } from '../node/events/event-log.ts'
+import { eventLog } from '../node/base/events/event-log.ts'
 import { type Log, silentLog } from '../node/base/log.ts'
 import { SimJournal } from './journal.ts'
 import type { Life } from './peer-process.ts'
@@ -51,7 +51,7 @@ import { simSealingKeys, SimUserData } from './user-data.ts'
 import type { World } from './world.ts'
 import type { Driver } from '../node/drivers/driver.ts'
 import { Drivers } from '../node/drivers/drivers.ts'
-import { ifUndamaged } from '../node/raft/open-log.ts'
+import { ifUndamaged } from '../node/cluster/raft/open-log.ts'
 import { SimPairing } from './pairing.ts'
 import { SimPower } from './power-switch.ts'
 import { SimBackups } from './backups.ts'
@@ -121,7 +121,7 @@ export class SimHost {
   engine: Engine = { driver: 'sim', version: '10.0' }
   /** What its guests can have; by default what the first release knew. */
   abilities: Abilities | undefined
-  /** Checks (node/guest-access/checks.ts) that fail in guests on this host. */
+  /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
   /** Called at each start of the peer. A test may add drivers. */
   driversOf = (qemu: Driver): Drivers => new Drivers({ qemu, container: simContainers(qemu) })

@@ -1,5 +1,5 @@
 /** Twin of the image files that hosts import and export. All hosts see the same files. */
-import type { ImageFiles } from '../node/images/image-files.ts'
+import type { ImageFiles } from '../node/drivers/image-files.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import { inOrder } from '../protocols/tasks.ts'

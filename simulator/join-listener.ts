@@ -2,7 +2,7 @@
 import type { PeerId } from '../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../protocols/join/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
-import type { JoinListener } from '../node/network/join-listener.ts'
+import type { JoinListener } from '../node/drivers/network/join-listener.ts'
 import type { Life } from './peer-process.ts'
 import type { Port } from './links.ts'
 import type { SimNetwork } from './network.ts'

@@ -1,5 +1,5 @@
-/** The twin of node/sleep/power-switch.ts. A site is one LAN, and a magic packet starts a host of it whose card is armed. */
-import type { PowerSwitch } from '../node/sleep/power-switch.ts'
+/** The twin of node/drivers/power/power-switch.ts. A site is one LAN, and a magic packet starts a host of it whose card is armed. */
+import type { PowerSwitch } from '../node/drivers/power/power-switch.ts'
 import type { Life } from './peer-process.ts'
 import type { World } from './world.ts'
 

@@ -1,10 +1,10 @@
 /** The routers of a simulated host. They carry no packets: tests read their plans, which outlive the peer. */
 import { createHash } from 'node:crypto'
-import type { RouterFault, RouterPlan, Routers } from '../node/network/router.ts'
+import type { RouterFault, RouterPlan, Routers } from '../node/drivers/network/router.ts'
 import type { Clock } from '../protocols/clock.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import { ok } from '../protocols/outcome.ts'
-import { steered } from '../node/network/steering.ts'
+import { steered } from '../node/drivers/network/steering.ts'
 
 export class SimRouters {
   plans: readonly RouterPlan[] = []

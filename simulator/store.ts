@@ -4,7 +4,7 @@
  */
 import { failed, ok, type Done } from '../protocols/outcome.ts'
 import type { Failure } from '../protocols/errors.ts'
-import { byKey, type Pair, pairsBetween, pairsUnder, withChanges } from '../storage/pairs.ts'
+import { byKey, type Pair, pairsBetween, pairsUnder, withChanges } from '../storage/sorted-records.ts'
 import { checkRecord, type CheckedRecord, Seal } from '../storage/seal.ts'
 import type { Damage, Op, Store } from '../storage/store.ts'
 import type { Random } from './random.ts'

@@ -6,7 +6,7 @@ import type {
   TunnelDevices,
   TunnelPlan,
   TunnelWatcher,
-} from '../node/network/tunnel-devices.ts'
+} from '../node/drivers/network/tunnel-devices.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
 import type { TunnelPath } from '../protocols/tunnel/messages.ts'

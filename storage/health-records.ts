@@ -3,7 +3,7 @@ import { codec } from '../protocols/codec.ts'
 import { vmId } from '../protocols/ids.ts'
 import { integer, known, record } from '../protocols/shape.ts'
 
-/** `health/<vm>`; the fields are those of node/health/rules.ts. */
+/** `health/<vm>`; the fields are those of node/features/vms/health/rules.ts. */
 export const healthNote = codec(
   'health note',
   record({

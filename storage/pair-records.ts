@@ -5,7 +5,7 @@ import { peerId, ulid, vmId } from '../protocols/ids.ts'
 import { ARMING, PAIR_TERMS, siteGeneration } from '../protocols/pairs.ts'
 import { boolean, integer, type Of, optional, record } from '../protocols/shape.ts'
 
-/** Of the data folder (node/data-folder/binding.ts). In a folder that was restored since, a copy and the VM's disks no longer match. */
+/** Of the data folder (node/cluster/data-folder/binding.ts). In a folder that was restored since, a copy and the VM's disks no longer match. */
 const incarnation = integer(0, 2 ** 40)
 
 /** `pair/<vm>`: the newest terms that the VM's host has set. The site's log may not have them yet. */

@@ -4,7 +4,7 @@
  *   log sound ──────────────────────────────────────────────────────────────▶ continues
  *   damaged ─▶ quarantined ─┬─ no copy ──▶ new, empty member: never votes or campaigns until a leader has added it
  *                           └─ a copy ─┬─ no entry missing after it ─────────▶ the same member, rebuilt
- *                                      └─ entries missing: this host may know what they did (node/raft/open-log.ts)
+ *                                      └─ entries missing: this host may know what they did (node/cluster/raft/open-log.ts)
  *
  * **The copy** is a second snapshot of a group in which this peer is the single voter, stored apart from the log. A
  * group with several voters needs none, because the others have the same log. The copy states that no other peer ever

@@ -218,7 +218,7 @@ const FACTS = {
 const factsShape = record(FACTS)
 export type Facts = Of<typeof factsShape>
 
-/** `meta/binding`: compared with the mark outside the folder (node/data-folder/binding-check.ts). */
+/** `meta/binding`: compared with the mark outside the folder (node/cluster/data-folder/binding-check.ts). */
 const bindingShape = record({ ...POSITION, ...FACTS })
 export type Binding = Of<typeof bindingShape>
 const bindingRecord = codec('binding', bindingShape, 8_192)

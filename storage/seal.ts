@@ -6,7 +6,7 @@
  *
  * Invariants:
  *   - A record that changed on disk is never returned. A lost one is noticed, unless everything written later is lost
- *     too; the mark outside the folder detects that (node/data-folder/binding-check.ts).
+ *     too; the mark outside the folder detects that (node/cluster/data-folder/binding-check.ts).
  *   - A damaged store keeps its old seal, however often it is opened and written to, until `resealOp` accepts it as it
  *     is.
  *   - Versions that do not know seals can read the records, and their writes cause no false alarm.
@@ -23,7 +23,7 @@ import { hash } from 'node:crypto'
 import { codec } from '../protocols/codec.ts'
 import { bytes, dictionary, integer, list, type Of, optional, record, text } from '../protocols/shape.ts'
 import { key } from './keyspace.ts'
-import { type Pair, pairsBetween, valueAt, withChanges } from './pairs.ts'
+import { type Pair, pairsBetween, valueAt, withChanges } from './sorted-records.ts'
 import { isPlainRecord } from './records.ts'
 import type { Damage, Op } from './store.ts'
 import { hasSum, isDigits, withSum } from './checksums.ts'

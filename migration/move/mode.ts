@@ -1,6 +1,6 @@
 /**
  * Whether a guest keeps its memory during its move, and whether the move is refused instead. Decided before the move begins
- * (node/api/moves/move.ts), and again before the guest changes hosts.
+ * (node/features/moves/move.ts), and again before the guest changes hosts.
  *
  * Invariant: a guest is shut down only in mode cold, or in mode auto while it runs. It arrives in the state that it is in.
  */

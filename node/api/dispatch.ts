@@ -2,17 +2,17 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { answering, type Call } from '../rpc/call.ts'
-import type { Context } from './context.ts'
-import { withEffect } from './lost-answers.ts'
+import type { Context } from '../toolkit/context.ts'
+import { withEffect } from '../toolkit/lost-answers.ts'
 import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
 import { HANDLERS } from './handlers.ts'
-import { withHintSites } from './hints.ts'
-import { withCurrent } from './raft-handlers.ts'
-import { followVm } from './vms/search.ts'
+import { withHintSites } from '../toolkit/hints.ts'
+import { withCurrent } from '../features/mesh/raft-handlers.ts'
+import { followVm } from './follow-vm.ts'
 import { refusedForRuntime } from './program-refusals.ts'
-import { withVolumeHint } from './volumes/views.ts'
+import { withVolumeHint } from '../features/volumes/views.ts'
 
 type Run = (context: Context, call: Call<never>) => void
 

@@ -1,7 +1,7 @@
 /** The requests that are refused for the workload of a driver program, before a job begins or its host is asked. */
 import type { Failure } from '../../protocols/errors.ts'
-import type { Context } from './context.ts'
-import { findVm } from './lookup.ts'
+import type { Context } from '../toolkit/context.ts'
+import { findVm } from '../toolkit/lookup.ts'
 import { limitOf } from '../vm/runtime-limits.ts'
 import { specOf } from '../vm/stored-spec.ts'
 

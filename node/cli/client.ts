@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { homedir } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ErrorEnvelope } from '../control/envelope.ts'
+import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { Answer, Given, Method } from '../rpc/operations.ts'
 import { envelopeOf, usage } from './failures.ts'
 import type { Io } from './invocation.ts'

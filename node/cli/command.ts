@@ -1,5 +1,5 @@
 /** The form of a command. Parsing, help, completion and docs/CLI.md are made from it. */
-import type { Noun } from '../control/names-file.ts'
+import type { Noun } from '../endpoints/control/names-file.ts'
 import type { KindOf, Method } from '../rpc/operations.ts'
 import { FORMATS, type Values, type Words } from './invocation.ts'
 import type { Session } from './session.ts'

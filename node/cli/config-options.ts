@@ -1,5 +1,5 @@
 /** The configuration keys as flags of `init`, `join`, `up` and `config show`. */
-import { CONFIG_KEYS, type ConfigKey } from '../config/config-keys.ts'
+import { CONFIG_KEYS, type ConfigKey } from '../base/config/config-keys.ts'
 import type { OptionRow } from './command.ts'
 
 /** Flags of every command. */

@@ -3,7 +3,7 @@
  * of the peer where it was in each journal, so events that come late are printed as well, and none comes twice.
  */
 import type { EventView } from '../rpc/views.ts'
-import { SCHEMA } from '../control/envelope.ts'
+import { SCHEMA } from '../endpoints/control/envelope.ts'
 import { clean, jsonText } from '../base/text.ts'
 import { eventText } from './columns/events.ts'
 import { humanDuration } from './human.ts'

@@ -1,7 +1,7 @@
 /** Prints the failure of a command to stderr: for people with the next step, for programs as one line of JSON. */
 import { RULES } from '../../protocols/error-rules.ts'
 import { exitOf, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../control/envelope.ts'
+import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../endpoints/control/envelope.ts'
 import type { JobView } from '../rpc/views.ts'
 import { clean, jsonText } from '../base/text.ts'
 

@@ -1,6 +1,6 @@
 /** `fleet rollback`: withdraws the candidate, or publishes the content of an earlier stable revision under a new number. */
 import { listed } from '../base/text.ts'
-import { planRevision } from '../fleets/waves.ts'
+import { planRevision } from '../features/fleets/rules/waves.ts'
 import type { RevisionView } from '../rpc/operations/rollouts.ts'
 import { agreed } from './confirmation.ts'
 import { usage } from './failures.ts'

@@ -3,7 +3,7 @@
  * site has by the bare name, which at the operator's site would mean a namesake.
  */
 import { withSitesInCommands } from '../base/suggested-commands.ts'
-import type { ErrorEnvelope } from '../control/envelope.ts'
+import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { Words } from './invocation.ts'
 
 export const withTypedSites = (text: string, words: Words): string =>

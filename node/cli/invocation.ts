@@ -1,6 +1,6 @@
 /** What a command is called with: its arguments, its options, and the terminal. */
 import type { Outcome } from '../../protocols/outcome.ts'
-import type { ControlClient } from '../control/client.ts'
+import type { ControlClient } from '../endpoints/control/client.ts'
 import type { Terminal } from './guest/terminal.ts'
 
 export type Words = Readonly<Record<string, string | undefined>>

@@ -3,7 +3,7 @@
  * and goes on with the work, so the command asks again.
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
-import type { Answered } from '../control/client.ts'
+import type { Answered } from '../endpoints/control/client.ts'
 import type { Session } from './session.ts'
 import type { Method } from '../rpc/operations.ts'
 

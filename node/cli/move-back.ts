@@ -1,6 +1,6 @@
 /** `peer drain --undo --move-back`: ends the drain, and moves the VMs that it took away back as one plan. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { many } from '../status/page/phrases.ts'
+import { many } from '../endpoints/status/page/phrases.ts'
 import { START_MS } from './commands/job.ts'
 import { envelopeOf, PARTIAL, unlessOlder } from './failures.ts'
 import { followMoves } from './move-batch.ts'

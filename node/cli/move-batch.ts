@@ -1,10 +1,10 @@
 /**
  * Several moves of one command: `vm move web db`, `peer drain --move-vms`. They are the steps of a plan that the site's leader carries
- * out (node/jobs/plan-runner.ts). The command only follows it, and prints each move as if it had started that.
+ * out (node/features/moves/plans/plan-runner.ts). The command only follows it, and prints each move as if it had started that.
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { RULES } from '../../protocols/error-rules.ts'
-import type { Moves } from '../jobs/move-steps.ts'
+import type { Moves } from '../features/moves/plans/move-steps.ts'
 import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
 import { failureOfJob, INTERRUPTED, Refused, unlessOlder } from './failures.ts'

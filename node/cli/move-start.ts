@@ -5,7 +5,7 @@ import { start } from './commands/job.ts'
 import { agreed } from './confirmation.ts'
 import { humanBytes, humanRange, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
-import { many } from '../status/page/phrases.ts'
+import { many } from '../endpoints/status/page/phrases.ts'
 
 /** The move begins then, without a forecast. */
 const FORECAST_MS = 15_000

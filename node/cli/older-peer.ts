@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Failure } from '../../protocols/errors.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
-import type { Answered, ControlClient } from '../control/client.ts'
+import type { Answered, ControlClient } from '../endpoints/control/client.ts'
 
 /** As every version since the first release words it. */
 const UNKNOWN_OPTIONS = /unrecognized keys?: (.+)$/

@@ -1,7 +1,7 @@
 /** Runs a command line: parses it by the table of commands, and prints every failure in one place. */
 import { Command as Parser, CommanderError, Option } from 'commander'
 import { GodwitError } from '../../protocols/errors.ts'
-import { CONFIG_KEYS, type Flags } from '../config/config-keys.ts'
+import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
 import {

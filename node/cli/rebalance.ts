@@ -1,7 +1,7 @@
 /** What `plan` and `rebalance` do. */
 import { clean } from '../base/text.ts'
-import { parseBytes } from '../config/quota.ts'
-import type { Answered } from '../control/client.ts'
+import { parseBytes } from '../base/config/quota.ts'
+import type { Answered } from '../endpoints/control/client.ts'
 import type { AddedHost, BalanceView } from '../rpc/operations/balance.ts'
 import type { JobView } from '../rpc/views.ts'
 import { showStarted } from './commands/job.ts'

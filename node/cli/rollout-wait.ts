@@ -5,7 +5,7 @@ import { listed } from '../base/text.ts'
 import type { FleetSiteView } from '../rpc/operations/rollouts.ts'
 import { isPeerAway } from './job-poller.ts'
 import type { Session } from './session.ts'
-import { hasOutsider } from '../fleets/troubles.ts'
+import { hasOutsider } from '../state/fleet-troubles.ts'
 
 /** Without --timeout. Each wave may wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { RULES } from '../../protocols/error-rules.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { Flags } from '../config/config-keys.ts'
-import type { Answered, ControlClient } from '../control/client.ts'
-import { type Envelope, envelope, type ErrorEnvelope, errorEnvelope } from '../control/envelope.ts'
+import type { Flags } from '../base/config/config-keys.ts'
+import type { Answered, ControlClient } from '../endpoints/control/client.ts'
+import { type Envelope, envelope, type ErrorEnvelope, errorEnvelope } from '../endpoints/control/envelope.ts'
 import { must, type Outcome } from '../../protocols/outcome.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
@@ -16,7 +16,7 @@ import { parseDuration } from './human.ts'
 import { askOlder } from './older-peer.ts'
 import { locate } from './socket-path.ts'
 import { type Selection, select } from './selection.ts'
-import type { Read } from '../config/config.ts'
+import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
 
 /** The maximum of setTimeout. */
@@ -39,7 +39,7 @@ export type Typed = {
   /** Of an argument that takes several, or all words that follow. */
   readonly names: readonly string[]
   readonly values: Values
-  /** Configuration flags, for node/config/config.ts. */
+  /** Configuration flags, for node/base/config/config.ts. */
   readonly flags: Flags
 }
 
@@ -146,7 +146,7 @@ export class Session implements Typed {
 
   /** The configuration of this host. Its code is loaded only here. */
   async readConfig(flags: Flags = this.flags): Promise<Read> {
-    const { readConfig } = await import('../config/config.ts')
+    const { readConfig } = await import('../base/config/config.ts')
     return must(await readConfig(flags, this.io.env))
   }
 
@@ -292,7 +292,7 @@ export class Session implements Typed {
   }
 
   async #connect(): Promise<ControlClient> {
-    const { connectControl } = await import('../control/client.ts')
+    const { connectControl } = await import('../endpoints/control/client.ts')
     if (this.io.connect !== undefined) return must(this.io.connect())
     const { dataDir, socket, viewerSocket } = await locate(this.flags, this.io)
     const isNamed = this.flags['socket'] !== undefined || (this.io.env['GODWIT_SOCKET'] ?? '') !== ''

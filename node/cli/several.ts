@@ -2,8 +2,8 @@
  * Runs a command for each of several names: `vm stop web db`. The answers are printed as one list. A failure ends only the run for
  * its name; it is printed to stderr, and is part of the JSON on stdout.
  */
-import type { Answered } from '../control/client.ts'
-import type { ErrorEnvelope } from '../control/envelope.ts'
+import type { Answered } from '../endpoints/control/client.ts'
+import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
 import { failureWithTypedSites } from './hints.ts'

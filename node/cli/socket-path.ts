@@ -8,8 +8,8 @@ import {
   SOCKET_NAME,
   VIEWER_SOCKET,
   withHome,
-} from '../config/config-keys.ts'
-import type { Endpoint } from '../control/client.ts'
+} from '../base/config/config-keys.ts'
+import type { Endpoint } from '../endpoints/control/client.ts'
 import type { Io } from './invocation.ts'
 import type { Remote } from './remote.ts'
 import { must } from '../../protocols/outcome.ts'
@@ -53,7 +53,7 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<Place> {
   }
   const running = dataDir === undefined && runningPeerOf(named ?? defaultConfigFile(env, root))
   if (running) return running
-  const { readConfig } = await import('../config/config.ts')
+  const { readConfig } = await import('../base/config/config.ts')
   // Other flags do not matter: the running peer has its own configuration.
   const { config, 'data-dir': folder } = flags
   return must(await readConfig({ config, 'data-dir': folder }, env)).config
@@ -95,7 +95,7 @@ async function peerOfRoot(env: Io['env']): Promise<Place | undefined> {
   const dataDir = defaultDataDir(env, true)
   let found: Place = { socket: join(dataDir, SOCKET_NAME), dataDir, viewerSocket: VIEWER_SOCKET }
   if (existsSync(defaultConfigFile(env, true))) {
-    const { readConfig, thisMachine } = await import('../config/config.ts')
+    const { readConfig, thisMachine } = await import('../base/config/config.ts')
     const read = await readConfig({}, {}, { ...thisMachine(), root: true, diskGiB: () => 0 })
     if (read.ok) found = read.value.config
   }

@@ -2,7 +2,7 @@
  * Passes standard input to the peer, or what it sends to standard output, over a unix socket of this command
  * (storage/files/pipe-frames.ts). The peer opens it like a file, so it sees the same folders as this command.
  *
- * A peer at another machine names a socket of its own, and passes on what comes over a connection (node/control/operators.ts).
+ * A peer at another machine names a socket of its own, and passes on what comes over a connection (node/endpoints/control/operators.ts).
  */
 import { once } from 'node:events'
 import { fstatSync } from 'node:fs'

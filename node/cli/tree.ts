@@ -1,5 +1,5 @@
 /** `godwit help --json`: the table of commands as data. */
-import { SCHEMA } from '../control/envelope.ts'
+import { SCHEMA } from '../endpoints/control/envelope.ts'
 import {
   type Command,
   EXIT_CODES,

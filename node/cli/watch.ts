@@ -2,8 +2,8 @@
  * `--watch`: redraws a list on a terminal; elsewhere prints each change as one line of JSON.
  */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { Answered } from '../control/client.ts'
-import { SCHEMA } from '../control/envelope.ts'
+import type { Answered } from '../endpoints/control/client.ts'
+import { SCHEMA } from '../endpoints/control/envelope.ts'
 import { jsonText } from '../base/text.ts'
 import { identity, viewOf } from './columns/columns.ts'
 import { select } from './selection.ts'

@@ -47,7 +47,7 @@ export type Sent = {
   readonly isInFlight: boolean
 }
 type EstimateOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
-/** Factors on the time that work takes on the reference machine (node/moving/move-times.ts). */
+/** Factors on the time that work takes on the reference machine (node/features/moves/host/move-times.ts). */
 export type HostSpeed = {
   /** Of one CPU. */
   readonly slowness: number

@@ -1,5 +1,5 @@
 /**
- * The part of a driver (driver.ts) that keeps a synchronous copy of a guest's disks on another host. It decides nothing: node/pairing/
+ * The part of a driver (driver.ts) that keeps a synchronous copy of a guest's disks on another host. It decides nothing: node/features/failover/pairing/
  * does.
  *
  *   the VM's host   alone ──pair──▶ catching-up ──▶ paired ──the copy fails or hangs──▶ broken

@@ -2,9 +2,9 @@
 import type { PeerId } from '../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE } from '../../protocols/limits.ts'
 import type { Identity } from '../../storage/records.ts'
-import type { Events } from '../events/event-log.ts'
+import type { Events } from '../base/events/event-log.ts'
 import type { MeshState } from '../state/mesh.ts'
-import type { HostFacts } from '../history/host-facts.ts'
+import type { HostFacts } from './history/host-facts.ts'
 
 type Mesh = Pick<MeshState, 'peers' | 'sites'>
 type Own = Pick<Identity, 'peerName' | 'site'>

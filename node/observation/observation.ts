@@ -19,20 +19,20 @@ import {
 } from '../../protocols/telemetry/messages.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Agreement } from '../agreement/agreement.ts'
-import type { Jobs } from '../jobs/jobs.ts'
+import type { Agreement } from '../cluster/agreement/agreement.ts'
+import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { ReportedVm } from '../rpc/views.ts'
-import type { NodeConfig } from '../config/node-config.ts'
-import type { LoadHistory } from '../history/history.ts'
+import type { NodeConfig } from '../base/config/node-config.ts'
+import type { LoadHistory } from './history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { Tasks } from '../base/tasks.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
-import type { HostFacts } from '../history/host-facts.ts'
-import type { Routers } from '../network/router.ts'
+import type { HostFacts } from './history/host-facts.ts'
+import type { Routers } from '../drivers/network/router.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
@@ -70,7 +70,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import { countBy } from './vm-facts.ts'
 import { Liveness } from './liveness.ts'
 import { Comparisons } from './comparisons.ts'
-import type { Bugs } from '../events/bugs.ts'
+import type { Bugs } from '../base/events/bugs.ts'
 
 /** How soon a report that is due is published. */
 const TICK_MS = 250
@@ -108,7 +108,7 @@ export class Observation {
   readonly #self: PeerId
   readonly #comparisons: Comparisons
   readonly #reports: Reports = newReports()
-  /** VMs that gossip leaves out, by host of this site or by other site: the newest answer to a list (node/api/vms/all-vms.ts). */
+  /** VMs that gossip leaves out, by host of this site or by other site: the newest answer to a list (node/features/vms/all-vms.ts). */
   readonly #moreVms = new Map<
     string,
     { readonly vms: ReadonlyMap<VmId, ReportedVm>; readonly atMs: number }

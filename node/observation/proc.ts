@@ -5,7 +5,7 @@ import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } fr
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
 import { textOf } from '../base/files.ts'
-import type { Capacity, HostFacts } from '../history/host-facts.ts'
+import type { Capacity, HostFacts } from './history/host-facts.ts'
 import {
   type CpuTimes,
   loadBetween,

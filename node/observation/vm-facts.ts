@@ -2,7 +2,7 @@
 import { type PeerId, ulidOfVm, type VmId } from '../../protocols/ids.ts'
 import { timeOfUlid } from '../base/ulid.ts'
 import type { SiteState } from '../state/site.ts'
-import { reservedAt } from '../state/pairs.ts'
+import { reservedAt } from '../state/pair-status.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 
 type Stored = { readonly spec: string }

@@ -12,7 +12,7 @@ import { about, type Arch, PROJECT, run, toJson } from './project.ts'
 
 const FOLDERS = '{protocols,storage,migration,node,simulator}'
 /** What belongs to a checkout only, as the sources of page.html do. */
-const LEFT_OUT = /^node\/(packaging\/|setup\.mjs$|status\/page\/)/
+const LEFT_OUT = /^node\/(packaging\/|setup\.mjs$|endpoints\/status\/page\/)/
 const COMPILED = /\.(ts|js|mjs)$/
 
 /** @param archs Machines whose native libraries it contains. */

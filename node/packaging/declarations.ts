@@ -23,7 +23,7 @@ export function addDeclarations(application: string): void {
   // The client's code reaches most of the sources, and its types only these.
   for (const files of [
     ['--noResolve', `${CLIENT}.ts`],
-    ['node/rpc/operations.ts', 'node/control/envelope.ts'],
+    ['node/rpc/operations.ts', 'node/endpoints/control/envelope.ts'],
   ])
     run('tsc', [...OPTIONS, ...emit, '--rootDir', PROJECT, '--outDir', all, ...files])
   const needed = run('tsc', [...OPTIONS, '--listFilesOnly', join(all, `${CLIENT}.d.ts`)])

@@ -1,7 +1,7 @@
 /** Chooses the standby of a VM: a host that the rule names before another one, and one that can run the VM before one that can only store it. */
 import { spelled } from '../../protocols/phrases.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { standbyOf } from '../state/pairs.ts'
+import { standbyOf } from '../state/pair-status.ts'
 import type { SiteVm } from '../state/site.ts'
 import { tiesOf } from '../state/ties.ts'
 import type { Host, PlaceRequest } from './filters.ts'

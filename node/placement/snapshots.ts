@@ -2,7 +2,7 @@
 import type { Words } from '../../protocols/phrases.ts'
 import { compare, firstDefined } from '../base/collections.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
-import { reservedAt, standbyOf } from '../state/pairs.ts'
+import { reservedAt, standbyOf } from '../state/pair-status.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import { isBySite, tiesOf } from '../state/ties.ts'
 import type { Tie as WrittenTie } from '../vm/placement-rules.ts'

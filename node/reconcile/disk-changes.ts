@@ -13,7 +13,7 @@ import { changesFor, type DiskChange, diskIn, GAP, getsImage, isGap, leavingSlot
 import { specOf } from '../vm/stored-spec.ts'
 import type { Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
-import type { Events } from '../events/event-log.ts'
+import type { Events } from '../base/events/event-log.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 import type { Renewal } from '../../protocols/renewal.ts'

@@ -21,7 +21,7 @@ import {
   type MoveNote,
 } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
-import type { Events } from '../events/event-log.ts'
+import type { Events } from '../base/events/event-log.ts'
 import { areDisksOf } from '../vm/disk-state.ts'
 import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 

@@ -4,7 +4,7 @@ import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { backoffMs } from '../base/tasks.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
-import type { Events } from '../events/event-log.ts'
+import type { Events } from '../base/events/event-log.ts'
 import { type LocalVm, named, pauseOf } from './local-vm.ts'
 
 type Ports = { readonly clock: Clock; readonly events: Events }

@@ -17,7 +17,7 @@ export type Wanted = {
   /** The highest epoch in any replicated record, and whether that record names this host. */
   readonly agreed: { readonly epoch: Epoch; readonly here: boolean } | undefined
   readonly deleting: boolean
-  /** They outlive it, so its disks stay until they are stored (node/volumes/keeper.ts). */
+  /** They outlive it, so its disks stay until they are stored (node/features/volumes/host-volumes.ts). */
   readonly hasVolumes?: boolean
   /** A move controls the guest: from its stop until the VM is offered, or the move is cancelled. */
   readonly moving: boolean

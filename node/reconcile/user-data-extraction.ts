@@ -5,7 +5,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { USER_DATA } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Agreement } from '../agreement/agreement.ts'
+import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { SingleFlight } from '../base/single-flight.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'

@@ -9,7 +9,7 @@ import type { Done } from '../../protocols/outcome.ts'
 import { isIndexOf } from '../../protocols/raft/genesis.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import type { Grant } from '../../storage/records.ts'
-import type { LogPosition } from '../data-folder/unconfirmed-grants.ts'
+import type { LogPosition } from '../cluster/data-folder/unconfirmed-grants.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
@@ -60,7 +60,7 @@ export type Dependencies = {
   protectionOf(vm: VmId): VmMarks
   /** Whether this host holds a recovery point of the VM. */
   hasPoint(vm: VmId): boolean
-  /** Why no guest may start: it would write without its synchronous copy (node/pairing/). */
+  /** Why no guest may start: it would write without its synchronous copy (node/features/failover/pairing/). */
   whyPaired(grant: Grant): string | undefined
   /** For work that needs the guest without that copy. @returns What to call in place of `done`; undefined after `done` has got BUSY. */
   whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined
@@ -71,7 +71,7 @@ export type Dependencies = {
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
   /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
   keepSnapshot(grant: Grant, disks: DiskState, terms: SnapshotTerms, done: Done<string>): void
-  /** The guest has stopped for its move, or is to run here: its packets follow at once (node/routing/). */
+  /** The guest has stopped for its move, or is to run here: its packets follow at once (node/features/networks/routing/). */
   steer(vm: VmId, hasStopped: boolean): void
   /** `done` when this host can get the packets of a guest that is to come from that host. */
   readyCards(vm: VmId, from: PeerId, done: () => void): void

@@ -15,7 +15,7 @@ export type Call<P = object, A = unknown> = {
   done(this: void, outcome: Outcome<A>): void
   /** How often it was passed on already. */
   readonly hops: number
-  /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/vms/search.ts). */
+  /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/follow-vm.ts). */
   readonly found?: FoundVm
 }
 

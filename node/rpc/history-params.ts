@@ -1,6 +1,6 @@
 /** What operators and peers may ask of the history of load. */
 import { z } from 'zod'
-import { MEASURES, reachMs, TIERS } from '../history/tiers.ts'
+import { MEASURES, reachMs, TIERS } from './history-tiers.ts'
 
 const SPAN_MS_MAX = reachMs(TIERS[2])
 export const HOUR_MS = 3_600_000

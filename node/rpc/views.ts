@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { CONTAINER_ARCHS, DIGEST } from '../../storage/images/container-settings.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
-import { MEASURES } from '../history/tiers.ts'
+import { MEASURES } from './history-tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import { HEALTH_STATES } from '../../protocols/health.ts'

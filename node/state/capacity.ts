@@ -10,7 +10,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
-import { standbyOf } from './pairs.ts'
+import { standbyOf } from './pair-status.ts'
 import { deviceTaken } from './devices.ts'
 
 type Resources = { cpus: number; memoryMiB: number; diskBytes: number }

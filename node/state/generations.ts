@@ -8,7 +8,7 @@
  *                                                       └── any other: a rival, kept for people to see
  *
  *   members of a rival   quarantine their log when they hear the registered one, and present their grants to it
- *                        (to a lower number only while it has a leader: node/raft/lower-generation.ts)
+ *                        (to a lower number only while it has a leader: node/cluster/raft/lower-generation.ts)
  *   all other members    never replace their log by a rival's, whatever its number
  *
  * Where the mesh's log says nothing, as in a site that is cut off, the higher number wins. "With knowledge" means:

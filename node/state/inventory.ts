@@ -1,10 +1,10 @@
 /**
- * What each host holds according to its site's log. node/api/inventory/ adds what only the host knows, and
+ * What each host holds according to its site's log. node/features/hosts/ adds what only the host knows, and
  * node/placement/start-needs.ts has what a start needs. State machines read this file, so a change of a result needs a feature level.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { pairOf, standbyOf } from './pairs.ts'
+import { pairOf, standbyOf } from './pair-status.ts'
 import { generationOf } from './recovery.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { volumesOn } from './volumes.ts'

@@ -1,5 +1,5 @@
 /**
- * Plans in a site's log: steps that its leader carries out one after the other (node/jobs/plan-runner.ts). Each step is a job on some
+ * Plans in a site's log: steps that its leader carries out one after the other (node/features/moves/plans/plan-runner.ts). Each step is a job on some
  * peer. The log knows no kind of step, so a new kind changes nothing here. The commands are in site-commands/plans.ts.
  *
  *   pending ──▶ asked: id and peer fixed ──▶ running: that peer has the job ──▶ done, failed or cancelled

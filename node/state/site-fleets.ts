@@ -1,5 +1,5 @@
 /**
- * What a site's log keeps of a fleet: all that its leader needs while the site is cut off. The leader decides (node/fleets/site-steps.ts);
+ * What a site's log keeps of a fleet: all that its leader needs while the site is cut off. The leader decides (node/features/fleets/rules/site-steps.ts);
  * the state machine only checks that nothing has changed since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
@@ -55,7 +55,7 @@ export const member = record({
   before: optional(record({ had: edition, spec: json, disks: diskState, renewal: text(26, 0) })),
   /** Slot and image of its system disks, present and past. No disk of another image is replaced. */
   systems: list(text(64, 0), SYSTEM_IMAGES_KEPT),
-  /** The changes of the site that updates have met (node/fleets/local-changes.ts). */
+  /** The changes of the site that updates have met (node/features/fleets/rules/local-changes.ts). */
   noted: json,
   /** Whether it was to run when the fleet last touched it, and the VM's `askedMs` then. What an operator has asked since wins. */
   power: record({ runs: boolean, askedMs: timeMs }),

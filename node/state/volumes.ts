@@ -1,6 +1,6 @@
 /**
  * The volumes of a site. An attached volume is a disk with `volume` in its holder's spec, and nothing else. A free one is a record in
- * the site's log, and an image in the store of one host (node/volumes/keeper.ts). State machines read this file, so it is frozen.
+ * the site's log, and an image in the store of one host (node/features/volumes/host-volumes.ts). State machines read this file, so it is frozen.
  *
  *   state       record   a spec has it                       it ends when
  *   free        yes      no                                  a spec takes it, with its image as `source`

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { parseYaml } from '../config/yaml.ts'
+import { parseYaml } from '../base/config/yaml.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { SPEC_ALIASES } from './spec-size.ts'
 import { vmSpec } from './spec-checks.ts'

@@ -45,7 +45,7 @@ export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number => parseSpan(rpo)?.
 
 /**
  * The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. A synchronous rule goes
- * through `pointRuleOf` (node/points/replica-targets.ts) first.
+ * through `pointRuleOf` (node/state/replica-targets.ts) first.
  */
 export function captureMsOf(rule: Rule): number | undefined {
   const everyMs = parseSpan(rule.every ?? '')?.ms

@@ -7,7 +7,7 @@ import {
   NAME_LENGTH_MAX,
   NAME_SERVERS_MAX,
 } from '../../protocols/limits.ts'
-import { interfaceName } from '../config/interface-name.ts'
+import { interfaceName } from '../base/config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { pathInside } from './spec-container.ts'

@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
-import { parseYaml } from '../config/yaml.ts'
+import { parseYaml } from '../base/config/yaml.ts'
 import { decodeText } from '../base/text.ts'
 import { cloudConfigFault } from './cloud-config.ts'
 import { foreignFile } from './foreign-files.ts'

@@ -3,7 +3,7 @@ import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { PeerId } from '../ids.ts'
 import { isRelayed } from './relay.ts'
 
-/** As many as a peer may publish (node/peers/self-report.ts). The last begins after 4 s of DIAL_MS_MAX. */
+/** As many as a peer may publish (node/cluster/peers/self-report.ts). The last begins after 4 s of DIAL_MS_MAX. */
 const DIRECT_DIALS_MAX = 16
 /** A peer has two relays, and may have changed them recently. */
 const RELAYED_DIALS_MAX = 4

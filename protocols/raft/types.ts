@@ -1,7 +1,7 @@
 /**
  * Events and effects of the Raft core: `step(raft, event) -> effects` (raft.ts). Names are etcd's.
  *
- * The host (node/raft/core-driver.ts) performs effects in order. A `send` with `after` leaves only when the write of
+ * The host (node/cluster/raft/core-driver.ts) performs effects in order. A `send` with `after` leaves only when the write of
  * that token is durable; the completion of the write comes back as `stored`. Messages and writes are otherwise
  * independent, so the simulator may delay, reorder or lose them.
  */

@@ -2,7 +2,7 @@
  * No chunk of a promised point is gone. A peer promises a point by listing it. The promise ends when an operator deletes the point or its
  * kept copy, when its lifetime is over and it is neither the holder's newest point nor its newest replica, or when another peer has taken it over.
  */
-import { type Holding, imagesIn } from '../../node/points/holdings.ts'
+import { type Holding, imagesIn } from '../../node/features/points/host/holdings.ts'
 import { comparePoints } from '../../protocols/points.ts'
 import { chunkAt, chunkCount } from '../../storage/images/manifest.ts'
 import type { Cluster } from '../cluster.ts'

@@ -112,7 +112,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     return () => end?.({ ok: true, value: undefined })
   },
   'VM restored'({ id, peer, promised }, { dice }) {
-    // As node/api/points/restore.ts.
+    // As node/features/points/restore.ts.
     if (peer === undefined || peer.isStalled || peer.record.host !== id) return
     const isGivenUp = promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0
     if (isGivenUp && silentIn(peer.view.state).length > 0) return

@@ -1,5 +1,5 @@
 /** One machine of the model: what outlives its peer, and how it fails. */
-import { disarm } from '../../node/pairing/pairs.ts'
+import { disarm } from '../../node/features/failover/pairing/both-roles.ts'
 import type { SiteCommand } from '../../node/state/site-machine.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { Grant } from '../../storage/records.ts'
@@ -42,7 +42,7 @@ export class Machine {
   isReplaced = false
   /** Its grant came with a replaced folder, and no log has proved it yet. */
   isUnconfirmed = false
-  /** The index that it had then. It acts on no older state of the log (node/data-folder/unconfirmed-grants.ts). */
+  /** The index that it had then. It acts on no older state of the log (node/cluster/data-folder/unconfirmed-grants.ts). */
   floor = 0
   grant: Grant | undefined
   promised: Epoch | undefined

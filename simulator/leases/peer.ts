@@ -1,8 +1,8 @@
-/** One life of a peer of the model: the real `PairHost` and `Standby`, and their ports (node/pairing/ports.ts). */
-import { PairHost } from '../../node/pairing/host.ts'
-import type { NoteStore } from '../../node/pairing/notes.ts'
-import type { HostPorts, StandbyPorts } from '../../node/pairing/ports.ts'
-import { Standby } from '../../node/pairing/standby.ts'
+/** One life of a peer of the model: the real `PairHost` and `Standby`, and their ports (node/features/failover/pairing/ports.ts). */
+import { PairHost } from '../../node/features/failover/pairing/host.ts'
+import type { NoteStore } from '../../node/features/failover/pairing/notes.ts'
+import type { HostPorts, StandbyPorts } from '../../node/features/failover/pairing/ports.ts'
+import { Standby } from '../../node/features/failover/pairing/standby.ts'
 import type { Params } from '../../node/rpc/operations.ts'
 import type { SiteCommand } from '../../node/state/site-machine.ts'
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
@@ -142,7 +142,7 @@ export class Peer {
     from.site.send(from, to, () => to.peer && serve(to.peer, answer))
   }
 
-  /** As node/api/pairs/standby.ts. */
+  /** As node/features/failover/standby.ts. */
   #serve(method: string, params: unknown, done: Done<unknown>): void {
     const { life, standby } = this
     if (method === 'pair.renew') return done(ok(standby.renew((params as Params<'pair.renew'>).leases)))

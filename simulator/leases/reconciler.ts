@@ -37,7 +37,7 @@ export class Reconciler {
     const { isReady, record } = this.#peer
     if (!isReady || this.isWriting || this.#isBusy) return
     this.#present()
-    // As node/data-folder/grant-proof.ts.
+    // As node/cluster/data-folder/grant-proof.ts.
     machine.isUnconfirmed &&= silentIn(this.#peer.view.state).some((host) => host !== machine.id)
     const isNewer = isAfter(record.epoch, grant?.epoch) && isAfter(record.epoch, promised)
     if (driver.guest !== undefined && isNewer) driver.end()

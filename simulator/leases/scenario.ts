@@ -1,5 +1,5 @@
 /**
- * The rules of node/pairing/ alone, under faults (faults.ts) and checked after every event (truth.ts). Each seed draws a few kinds of fault,
+ * The rules of node/features/failover/pairing/ alone, under faults (faults.ts) and checked after every event (truth.ts). Each seed draws a few kinds of fault,
  * so that they meet often. After the faults the VM must run and be armed again, or wait for an operator for a stated reason.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'

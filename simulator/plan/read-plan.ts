@@ -2,7 +2,7 @@
 import { basename, dirname, extname, resolve } from 'node:path'
 import { z } from 'zod'
 import { readBytes } from '../../node/cli/text-input.ts'
-import { parseYaml } from '../../node/config/yaml.ts'
+import { parseYaml } from '../../node/base/config/yaml.ts'
 import { decodeText } from '../../node/base/text.ts'
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'

@@ -1,5 +1,5 @@
 /** The sites of a plan, from the rows of mesh.yaml and of tables; and what a name in the rest of the file refers to. */
-import { nearest } from '../../node/config/yaml.ts'
+import { nearest } from '../../node/base/config/yaml.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { several, type Path, type Table, type Telling } from './faults.ts'
 import { type MeshFile, PEERS_MAX, SITES_MAX, type SiteRow, type SiteValues } from './mesh-file.ts'

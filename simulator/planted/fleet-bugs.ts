@@ -10,7 +10,9 @@ export const FLEET_BUGS: readonly Bug[] = [
     by: 'fleets',
     rule: 'local change',
     edits: {
-      'node/fleets/local-changes.ts': [[`isUnder($drops, $key) && !isLasting($key)`, `!isLasting($key)`]],
+      'node/features/fleets/rules/local-changes.ts': [
+        [`isUnder($drops, $key) && !isLasting($key)`, `!isLasting($key)`],
+      ],
     },
   },
   {
@@ -21,7 +23,9 @@ export const FLEET_BUGS: readonly Bug[] = [
     by: 'fleets',
     rule: 'data disk',
     edits: {
-      'node/fleets/members.ts': [[`$replace.includes(slot) ? { slot, ...$disk } : []`, `{ slot, ...$disk }`]],
+      'node/features/fleets/rules/members.ts': [
+        [`$replace.includes(slot) ? { slot, ...$disk } : []`, `{ slot, ...$disk }`],
+      ],
     },
   },
   {
@@ -33,7 +37,7 @@ export const FLEET_BUGS: readonly Bug[] = [
     rule: 'quota',
     edits: {
       'node/state/site-commands/fleets.ts': [[`overQuota($state, $vm, $level)`, `undefined`]],
-      'node/api/vms/changes.ts': [[`overQuota($state, { ...$vm, spec: $text }, $level) ??`, ``]],
+      'node/features/vms/changes.ts': [[`overQuota($state, { ...$vm, spec: $text }, $level) ??`, ``]],
     },
   },
   {
@@ -52,6 +56,6 @@ export const FLEET_BUGS: readonly Bug[] = [
     what: 'a broken revision reaches the second wave',
     by: 'fleets',
     rule: 'first wave',
-    edits: { 'node/fleets/judge.ts': [[`failed: 'failed',`, `failed: 'passed',`]] },
+    edits: { 'node/state/fleet-judge.ts': [[`failed: 'failed',`, `failed: 'passed',`]] },
   },
 ]

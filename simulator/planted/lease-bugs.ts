@@ -1,8 +1,8 @@
-/** Bugs in the rules of leases and takeovers (node/pairing/). */
+/** Bugs in the rules of leases and takeovers (node/features/failover/pairing/). */
 import type { Bug } from './planted.ts'
 
 const RELEASED: Bug['edits'] = {
-  'node/pairing/host-rules.ts': [
+  'node/features/failover/pairing/host-rules.ts': [
     [`isFree($note) && isLinked($s) &&`, `$note.state === 'behind' && isLinked($s) &&`],
   ],
 }
@@ -15,7 +15,11 @@ export const LEASE_BUGS: readonly Bug[] = [
     what: 'a late confirmation lets the guest run beyond the take',
     by: 'leases',
     rule: 'one owner',
-    edits: { 'node/pairing/leases.ts': [[`$sent + LEASE_MS`, `this.#ports.clock.nowMs() + LEASE_MS`]] },
+    edits: {
+      'node/features/failover/pairing/leases.ts': [
+        [`$sent + LEASE_MS`, `this.#ports.clock.nowMs() + LEASE_MS`],
+      ],
+    },
   },
   {
     id: 'L2',
@@ -25,7 +29,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     by: 'leases',
     rule: 'one owner',
     edits: {
-      'node/pairing/host.ts': [
+      'node/features/failover/pairing/host.ts': [
         [
           `if (isFree($note) && !isForgotten(`,
           `if (($note?.lease !== undefined || isFree($note)) && !isForgotten(`,
@@ -41,7 +45,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     by: 'leases',
     rule: 'one owner',
     edits: {
-      'node/pairing/leases.ts': [
+      'node/features/failover/pairing/leases.ts': [
         [
           `const sentMs = clock.nowMs()`,
           `const sentMs = clock.nowMs()
@@ -77,7 +81,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     by: 'leases',
     rule: 'no lost write',
     edits: {
-      'node/state/site-commands/pairs.ts': [[`$terms.n <= (pairOf($vm)?.n ?? -1)`, `false`]],
+      'node/state/site-commands/failover.ts': [[`$terms.n <= (pairOf($vm)?.n ?? -1)`, `false`]],
     },
   },
   {
@@ -87,7 +91,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     what: 'the standby takes a VM in a recovered log, which has lost the entry that disarmed it',
     by: 'leases',
     rule: 'one owner',
-    edits: { 'node/state/pairs.ts': [[`&& $pair.generation === generationOf($state)`, ``]] },
+    edits: { 'node/state/pair-status.ts': [[`&& $pair.generation === generationOf($state)`, ``]] },
   },
   {
     id: 'L7',
@@ -96,6 +100,6 @@ export const LEASE_BUGS: readonly Bug[] = [
     what: "the standby's peer stops while VMs are armed, and the witness is cut off",
     by: 'leases-month',
     rule: 'no freeze',
-    edits: { 'node/pairing/pairs.ts': [[`[host, standby]`, `[host]`]] },
+    edits: { 'node/features/failover/pairing/both-roles.ts': [[`[host, standby]`, `[host]`]] },
   },
 ]

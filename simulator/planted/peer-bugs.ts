@@ -77,7 +77,7 @@ export const PEER_BUGS: readonly Bug[] = [
     what: 'a write that failed on a full disk is not repeated when the disk has space',
     by: 'disk-full',
     edits: {
-      'node/raft/log-writer.ts': [
+      'node/cluster/raft/log-writer.ts': [
         [`return void $tasks.after(WRITE_AGAIN_MS, () => $try($token, $ops))`, `return`],
       ],
     },
@@ -89,7 +89,7 @@ export const PEER_BUGS: readonly Bug[] = [
     what: 'the mark outside a data folder is ignored',
     by: 'restore',
     edits: {
-      'node/data-folder/binding-check.ts': [
+      'node/cluster/data-folder/binding-check.ts': [
         [
           `if ($why !== undefined) return { kind: 'mismatch',`,
           `if ($why !== undefined && found.kind !== 'mark') return { kind: 'mismatch',`,
@@ -103,7 +103,9 @@ export const PEER_BUGS: readonly Bug[] = [
     seenIn: 'Godwit, before decision 11',
     what: 'a replaced peer starts a VM that it had offered to another host',
     by: 'restore',
-    edits: { 'node/data-folder/grant-proof.ts': [['return $agreed.move && `', 'return undefined && `']] },
+    edits: {
+      'node/cluster/data-folder/grant-proof.ts': [['return $agreed.move && `', 'return undefined && `']],
+    },
   },
   {
     id: 'B3',
@@ -128,7 +130,9 @@ export const PEER_BUGS: readonly Bug[] = [
     what: 'raft recover applies entries that other members may have replaced',
     by: 'split',
     edits: {
-      'node/raft/open-log.ts': [[`if ($entry.index > $hardState.commit &&`, `if ($entry.index < 0 &&`]],
+      'node/cluster/raft/open-log.ts': [
+        [`if ($entry.index > $hardState.commit &&`, `if ($entry.index < 0 &&`],
+      ],
     },
   },
   {
@@ -206,7 +210,7 @@ export const PEER_BUGS: readonly Bug[] = [
     what: 'an image is deleted with one point, although a snapshot has it too',
     by: 'points',
     edits: {
-      'node/points/holdings.ts': [
+      'node/features/points/host/holdings.ts': [
         [
           `if ($copy === undefined) return [{`,
           `if (each.snapshot !== undefined) return []\nif ($copy === undefined) return [{`,
@@ -221,7 +225,7 @@ export const PEER_BUGS: readonly Bug[] = [
     what: "a snapshot is deleted at an earlier host before the VM's host has its record on disk",
     by: 'points',
     edits: {
-      'node/points/following.ts': [
+      'node/features/points/host/following.ts': [
         [
           `read(() => this.#holdings.add({ point, role: 'own' }, done), done)`,
           `rpc.call(holder, 'point.delete', named, () => this.#holdings.add({ point, role: 'own' }, answer))`,
@@ -236,7 +240,7 @@ export const PEER_BUGS: readonly Bug[] = [
     what: "a holder's newest point is deleted when its lifetime is over",
     by: 'points',
     edits: {
-      'node/points/expiry.ts': [
+      'node/features/points/host/expiry.ts': [
         [`holdings.slice(0, -1)`, `holdings.slice(0)`],
         [`!$newest.includes($point)`, `true`],
       ],

@@ -1,6 +1,6 @@
 /**
  * A member of a simulated group: the real core, with the smallest host that performs its effects on virtual disk,
- * network and time. The host keeps the promises of node/raft/group.ts: a `send` with `after` leaves when that write is
+ * network and time. The host keeps the promises of node/cluster/raft/group.ts: a `send` with `after` leaves when that write is
  * durable, a failed write is tried again, and committed entries are applied in order, each once in a life.
  *
  * Long: a twin of the whole shell.
@@ -26,8 +26,8 @@ import type {
   Recovered,
   Snapshot,
 } from '../../protocols/raft/types.ts'
-import type { GroupTiming } from '../../node/raft/timing.ts'
-import { GroupFeatureLevel } from '../../node/raft/feature-level.ts'
+import type { GroupTiming } from '../../node/cluster/raft/timing.ts'
+import { GroupFeatureLevel } from '../../node/cluster/raft/feature-level.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { random } from '../random.ts'
@@ -237,7 +237,7 @@ export class Member {
     const data = envelopeCommand.encode({ ...asked, nowMs: this.host.wallMs })
     this.#gathered.push({ data, done })
     if (this.raft.role !== 'leader') this.#proposeGathered()
-    // Proposals of one turn of the event loop go out together, as in node/raft/core-driver.ts.
+    // Proposals of one turn of the event loop go out together, as in node/cluster/raft/core-driver.ts.
     else if (this.#gathered.length === 1) this.group.after(this, TURN_US, () => this.#proposeGathered())
   }
 
@@ -337,7 +337,7 @@ export class Member {
     })
   }
 
-  /** As in node/raft/group.ts. */
+  /** As in node/cluster/raft/group.ts. */
   #handOver(): void {
     const to = this.raft.role === 'leader' ? successorOf(status(this.raft)) : undefined
     if (to !== undefined) this.feed({ kind: 'transfer', to })
@@ -408,7 +408,7 @@ function answerOf(applied: Applied<unknown> | undefined, index: number): Answer 
   return { kind: 'done', value: Number(applied.outcome.value), index }
 }
 
-/** The product's rule for raising the feature level (node/raft/feature-level.ts), on a simulated member. */
+/** The product's rule for raising the feature level (node/cluster/raft/feature-level.ts), on a simulated member. */
 const raisedOf = (member: Member): ConstructorParameters<typeof GroupFeatureLevel>[0] => ({
   get role() {
     return member.raft.role

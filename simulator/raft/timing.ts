@@ -1,5 +1,5 @@
-/** The product's measurement of links and its proposals for timing (node/raft/timing.ts), on a simulated member. */
-import { GroupTiming } from '../../node/raft/timing.ts'
+/** The product's measurement of links and its proposals for timing (node/cluster/raft/timing.ts), on a simulated member. */
+import { GroupTiming } from '../../node/cluster/raft/timing.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { status } from '../../protocols/raft/raft.ts'
 import type { Member } from './member.ts'

@@ -1,7 +1,7 @@
 /**
  * The product's rules for voters and leaders (protocols/roles/) on a simulated group. Members measure round trips on
  * the simulated network, the leader evaluates them, and the resulting change or transfer is performed. Asking
- * candidates (node/agreement/voter-selection.ts) is left out: the leader reads the measurements of the other members
+ * candidates (node/cluster/agreement/voter-selection.ts) is left out: the leader reads the measurements of the other members
  * directly.
  */
 import { isVoter, membersOf } from '../../protocols/raft/configuration.ts'

@@ -1,6 +1,6 @@
 /**
  * The writes of a simulated member in one life, and the messages that wait for them, with the promises of
- * node/raft/log-writer.ts. A failed write is tried again until it succeeds, and a leader that cannot write is told so.
+ * node/cluster/raft/log-writer.ts. A failed write is tried again until it succeeds, and a leader that cannot write is told so.
  */
 import type { Message } from '../../protocols/raft/messages.ts'
 import { isStuck, newWatch, STUCK_LOOK_MS } from '../../protocols/raft/stuck-leader.ts'

@@ -1,6 +1,6 @@
 /** The answer in sentences, and the words that the report on a page and that in a terminal share. */
-import { shellWords } from '../../node/status/page/markup.ts'
-import { many } from '../../node/status/page/phrases.ts'
+import { shellWords } from '../../node/endpoints/status/page/markup.ts'
+import { many } from '../../node/endpoints/status/page/phrases.ts'
 import { type Measure, medianOf, type StudyResult, worstOf } from '../study/result.ts'
 import { upper } from './curves.ts'
 import { figure, type Scale, scaleOf, withUnit } from './figures.ts'

@@ -1,5 +1,5 @@
 /** Two simulations side by side, as a page of the same kind as their reports. */
-import { html, type Hole, type Markup, name } from '../../node/status/page/markup.ts'
+import { html, type Hole, type Markup, name } from '../../node/endpoints/status/page/markup.ts'
 import { networkOf, runsOf, versionOf } from './answer.ts'
 import type { Compared, Comparison, Side, Verdict } from './comparison.ts'
 import { linesOf, page, section } from './page.ts'

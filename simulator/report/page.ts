@@ -1,5 +1,5 @@
 /** What the pages of all reports have in common. */
-import { html, type Hole, Markup, put } from '../../node/status/page/markup.ts'
+import { html, type Hole, Markup, put } from '../../node/endpoints/status/page/markup.ts'
 
 /** @param style The text of look.css and report.css. Nothing in the page may load or run anything, whatever a site is called. */
 export function page(title: string, style: string, body: Markup): string {

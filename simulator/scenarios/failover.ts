@@ -6,7 +6,7 @@
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { siteGroupOf } from '../../node/state/genesis.ts'
-import { isArmed } from '../../node/state/pairs.ts'
+import { isArmed } from '../../node/state/pair-status.ts'
 import { silentIn } from '../../node/state/recovery.ts'
 import type { SiteVm } from '../../node/state/site.ts'
 import { Guests } from '../checkers/guests.ts'

@@ -3,7 +3,7 @@
  *
  *   the first revision is stable ─▶ revisions and faults ─▶ a last good revision, which every shop must reach
  */
-import type { Revision } from '../../node/fleets/revision.ts'
+import type { Revision } from '../../node/features/fleets/rules/revision.ts'
 import { projectNamed } from '../../node/state/projects.ts'
 import { stableOf } from '../../node/state/mesh-fleets.ts'
 import { DataDisks } from '../checkers/data-disks.ts'

@@ -3,7 +3,7 @@
  * jump, and the link between the sites flaps. After every event no VM runs twice, and no chunk of a promised point is gone. A guest that
  * goes back to a point has all that it had counted before that point was made.
  */
-import type { Holding } from '../../node/points/holdings.ts'
+import type { Holding } from '../../node/features/points/host/holdings.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { JobView } from '../../node/rpc/views.ts'

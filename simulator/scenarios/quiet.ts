@@ -3,7 +3,7 @@
  * all peers in time, and no peer may ever show one as gone that it reaches. Commands go to sites without a connection, and their
  * effects must show everywhere. In the end the mesh must be as quiet as before.
  */
-import { showVms } from '../../node/api/vms/list.ts'
+import { showVms } from '../../node/features/vms/list.ts'
 import { KEEP_ALIVE_MS, MEETING_MS, UNUSED_MS } from '../../protocols/limits.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { totalOf } from '../../protocols/traffic.ts'

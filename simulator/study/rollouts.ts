@@ -1,5 +1,5 @@
 /** Rollouts of a fleet with a VM at every site of a scene, and what is measured of them. A time is undefined if it did not happen. */
-import type { Revision } from '../../node/fleets/revision.ts'
+import type { Revision } from '../../node/features/fleets/rules/revision.ts'
 import { type Release, reportAt, runsBroken, SimFleet } from '../fleet.ts'
 import type { SimHost } from '../host.ts'
 import type { Scene } from './scene.ts'

@@ -1,5 +1,5 @@
 /** How a fault divides a mesh: which sites still reach each other, and which side keeps the majority of the voters. */
-import { cutsOfMesh } from '../../node/api/cuts.ts'
+import { cutsOfMesh } from '../../node/features/mesh/cuts.ts'
 import type { Cut } from '../../protocols/roles/cuts.ts'
 import { several } from '../plan/faults.ts'
 import type { SimHost } from '../host.ts'

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import type { Lab } from '../lab/lab.ts'
 import { type Bench, type Row, row } from './bench.ts'
 import { type Cost, download, openWan } from './bytes/ours.ts'
-import { makePairs, type Pair } from './bytes/pairs.ts'
+import { makePairs, type Pair } from './bytes/image-versions.ts'
 import { type Answer, casync, fixed4m, rsync, zsync } from './bytes/peers.ts'
 
 const MIB = 1024 ** 2

@@ -80,18 +80,18 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
       )),
   },
   'godwit vm restore web --at 10:42': {
-    lacks: 'an hour of history; test/node/points/history.test.ts goes back by time',
+    lacks: 'an hour of history; test/node/features/points/history.test.ts goes back by time',
   },
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit vm failover --host heron --force': {
-    lacks: 'a lost host; test/node/pairing/survivor-commands.test.ts runs it',
+    lacks: 'a lost host; test/node/features/failover/survivor-commands.test.ts runs it',
   },
   'godwit vm failover web --force': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit site recover harbour --to hill --drill': withLostSite,
   'godwit site recover harbour --to hill --dry-run': withLostSite,
   'godwit site recover harbour --to hill --force --map-bridge br1=lan': withLostSite,
   'godwit vm start web --force': {
-    lacks: 'an armed VM that waits; test/node/pairing/survivor.test.ts has one',
+    lacks: 'an armed VM that waits; test/node/features/failover/survivor.test.ts has one',
   },
   'godwit site overdraw hill --for 2h': { lacks: 'a site with a budget; test/drills/budget.test.ts runs it' },
   'godwit policy test policy.yaml': {

@@ -1,5 +1,5 @@
 /** The page of events: what a peer writes into its log, and into its journal. */
-import { EVENTS, type Row } from '../../node/events/events.ts'
+import { EVENTS, type Row } from '../../node/base/events/events.ts'
 import { inline } from './source.ts'
 
 type Params = Readonly<Record<string, string>>
@@ -12,7 +12,7 @@ export function eventsPage(): string {
     const journal = typeof kind === 'string' ? kind : kind(params)
     return `| \`${code}\` | ${level} | ${inline(sentence)} | ${inline(journal)} |`
   })
-  return `<!-- Printed from node/events/events.ts by \`npm run docs\`. Change it there. -->
+  return `<!-- Printed from node/base/events/events.ts by \`npm run docs\`. Change it there. -->
 
 # Events
 

@@ -22,7 +22,7 @@ const ELSEWHERE: Partial<Record<KindName, readonly [text: string, has: (key: str
 }
 
 export const filesPage =
-  (): string => `<!-- Printed from node/cli/files/ and node/fleets/template.ts by \`npm run docs\`. Change it there. -->
+  (): string => `<!-- Printed from node/cli/files/ and node/features/fleets/rules/template.ts by \`npm run docs\`. Change it there. -->
 
 # The keys of files
 

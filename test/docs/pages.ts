@@ -2,10 +2,10 @@
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { COMMANDS } from '../../node/cli/commands.ts'
-import { CONFIG_KEYS } from '../../node/config/config-keys.ts'
+import { CONFIG_KEYS } from '../../node/base/config/config-keys.ts'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { closedToViewers } from '../../node/rpc/roles.ts'
-import { CHECKS } from '../../node/doctor/checks.ts'
+import { CHECKS } from '../../node/cli/doctor/checks.ts'
 import { METRICS } from '../../node/observation/metrics.ts'
 import { RULES } from '../../protocols/error-rules.ts'
 import { type Failure } from '../../protocols/errors.ts'
@@ -43,7 +43,7 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/STORAGE.md': storagePage,
   'docs/VM-SPEC.md': specPage,
   'docs/decisions/README.md': decisionsPage,
-  'node/status/page.html': statusPage,
+  'node/endpoints/status/page.html': statusPage,
 }
 
 const printed = (source: string): string =>
@@ -164,7 +164,7 @@ function configPage(): string {
     ({ key, env, flag, kind, summary, otherwise }) =>
       `| \`${key}\` | ${kind} | ${inline(summary)} | ${inline(otherwise)} | \`${env}\` | \`--${flag}\` |`,
   )
-  return `${printed('node/config/config-keys.ts')}
+  return `${printed('node/base/config/config-keys.ts')}
 # Configuration
 
 The configuration is a YAML file: \`--config FILE\`, else \`GODWIT_CONFIG\`, else \`/etc/godwit/config.yaml\` for root and

@@ -2,7 +2,7 @@ import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { readConfigFile } from '../../node/config/config.ts'
+import { readConfigFile } from '../../node/base/config/config.ts'
 import { CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { parseSpec } from '../../node/vm/spec-text.ts'
 import { CONFIG_EXAMPLE, PAGES } from './pages.ts'

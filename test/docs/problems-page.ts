@@ -1,7 +1,7 @@
 /** The page of problems: what a peer tells its operators to look at. */
-import { problemsOf } from '../../node/problems/problems.ts'
-import { shellWords } from '../../node/status/page/markup.ts'
-import { EXAMPLES } from '../node/problems/examples.ts'
+import { problemsOf } from '../../node/features/monitoring/problems/problems.ts'
+import { shellWords } from '../../node/endpoints/status/page/markup.ts'
+import { EXAMPLES } from '../node/features/monitoring/examples.ts'
 import { inline } from './source.ts'
 
 export function problemsPage(): string {
@@ -11,7 +11,7 @@ export function problemsPage(): string {
         `| \`${kind}\` | ${level} | **${inline(title)}.** ${inline(text)} | \`${shellWords(next)}\` to ${inline(does)} |`,
     ),
   )
-  return `<!-- Printed from node/problems/problems.ts by \`npm run docs\`. Change it there. -->
+  return `<!-- Printed from node/features/monitoring/problems/problems.ts by \`npm run docs\`. Change it there. -->
 
 # Problems
 

@@ -1,5 +1,5 @@
 /**
- * Prints node/status/page.html from node/status/look.css and the files of node/status/page/: one file, which loads nothing. Its script is
+ * Prints node/endpoints/status/page.html from node/endpoints/status/look.css and the files of node/endpoints/status/page/: one file, which loads nothing. Its script is
  * client.ts with all that it imports, without types and comments.
  */
 import { readFileSync } from 'node:fs'

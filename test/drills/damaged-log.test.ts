@@ -1,7 +1,7 @@
 /** A record of a group's log is damaged on disk: the peer comes back all the same, says what happened, and no guest runs twice. */
 import { readFileSync } from 'node:fs'
 import test from 'ava'
-import { openFolder } from '../../node/data-folder/open.ts'
+import { openFolder } from '../../node/cluster/data-folder/open.ts'
 import type { GroupView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'

@@ -18,7 +18,7 @@ import {
   PROXMOX_VM,
   UUID,
   vmaParts,
-} from '../node/imports/samples.ts'
+} from '../node/vm/imports/samples.ts'
 import { noise } from '../noise.ts'
 
 const [MIB, SLOW_MS] = [1024 ** 2, 600_000]

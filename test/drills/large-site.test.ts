@@ -1,7 +1,7 @@
 /** Planning holds the event loop for 50 ms at most, with 256 hosts and 4,000 VMs that have five rules each. */
 import test from 'ava'
-import { findRooms } from '../../node/api/balance/status.ts'
-import { findBreaches } from '../../node/api/placement/rule-checks.ts'
+import { findRooms } from '../../node/features/monitoring/balance-status.ts'
+import { findBreaches } from '../../node/features/placement/rule-checks.ts'
 import type { SiteVm } from '../../node/state/site.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { specNamed } from '../../simulator/operators.ts'

@@ -2,7 +2,7 @@
 import { connect, createServer } from 'node:net'
 import test from 'ava'
 import type { TokenView } from '../../node/rpc/views.ts'
-import { openFolder } from '../../node/data-folder/open.ts'
+import { openFolder } from '../../node/cluster/data-folder/open.ts'
 import { decodeToken, encodeToken } from '../../protocols/join/token.ts'
 import { key } from '../../storage/keyspace.ts'
 import { Mesh, must, type Peer, type Ran, until } from '../e2e/support.ts'

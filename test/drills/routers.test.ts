@@ -1,11 +1,11 @@
 /** Real routers on two hosts of one LAN. Every address that a test names is one of the lab, from which no device leads out. */
 import test from 'ava'
-import type { RouterPlan } from '../../node/network/router.ts'
-import { verdict } from '../../node/network/verdict.ts'
+import type { RouterPlan } from '../../node/drivers/network/router.ts'
+import { verdict } from '../../node/drivers/network/verdict.ts'
 import { until } from '../e2e/support.ts'
 import { SERVER } from '../lab/internet.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
-import { cardOf, Guest, GUEST, Host, Place, planOf } from '../node/network/router-lab.ts'
+import { cardOf, Guest, GUEST, Host, Place, planOf } from '../node/drivers/network/router-lab.ts'
 
 const [WEB, DB, APP, ENTRY] = ['10.77.0.2', '10.77.0.3', '10.77.0.4', '10.77.0.9']
 const cards = { web: cardOf('web', WEB), db: cardOf('db', DB), app: cardOf('app', APP) }

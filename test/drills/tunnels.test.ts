@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { TunnelView } from '../../node/rpc/operations/tunnels.ts'
 import type { GroupView, StatusView } from '../../node/rpc/views.ts'
-import { IDLE_MS } from '../../node/tunnels/path-rules.ts'
+import { IDLE_MS } from '../../node/features/networks/tunnels/path-rules.ts'
 import { itemOf, must, until } from '../e2e/support.ts'
 import { openSites, type SitesOptions } from '../lab/sites.ts'
 

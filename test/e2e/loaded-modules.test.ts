@@ -20,7 +20,7 @@ const VM_LIST: Uses = {
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'storage/{pipe-path,images/image-reader,files/{byte-stream,durable,holes,pipe-frames}}.ts':
     'commands that name files',
-  '{node/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
+  '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
   'node/reconcile': 'the row of vm failover',
   'migration/move/not-begun.ts': 'commands that wait for a job',
 }
@@ -43,25 +43,28 @@ const IDLE_PEER: Uses = {
     'another peer may begin these at any time',
   'node/{tunnels,network/linux/tunnels-on-demand.ts}':
     'any peer may be asked to relay; the adapter is loaded then',
-  '{node/routing,protocols/cards}': 'any peer passes on where the addresses of networks are',
+  '{node/features/networks/routing,protocols/cards}':
+    'any peer passes on where the addresses of networks are',
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
   'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',
-  'node/volumes': 'any host may be handed the volumes of one that drains',
+  'node/features/volumes': 'any host may be handed the volumes of one that drains',
   'node/placement/*': 'any peer may lead its site, and its status tries the loss of each host',
-  'node/sleep/{host-switch,needs}.ts': 'any peer may have to wake another; Wake-on-LAN is loaded then',
+  'node/drivers/power/{host-switch,needs}.ts':
+    'any peer may have to wake another; Wake-on-LAN is loaded then',
   'node/{events,history,observation,problems}': 'what it measures and reports',
   'node/{api,api/*,rpc,rpc/operations,status}': 'any peer accepts any command',
-  'node/alerts/{alerts,conditions,schedule,services,target,targets}.ts':
+  'node/observation/alerts/{alerts,conditions,schedule,services,target,targets}.ts':
     'the rules of alerts, without their adapters',
   'node/{drivers,drivers/common,drivers/qemu,drivers/qemu/*,guest-access,health,network}':
     'finds its guests at the start, and watches them',
   'node/drivers/container/{driver,needs}.ts': 'what it has for containers, and the port without its adapter',
-  'node/network/linux/{needs,programs,routers-on-demand}.ts':
+  'node/drivers/network/linux/{needs,programs,routers-on-demand}.ts':
     'what it has for networks, and the port without its adapter',
   'node/{fleets,images,jobs,moving,pairing,points}':
     'resume their work at the start; as cores they cannot await a module',
-  'migration/{availability,block-dedup,move,swarm,torrent}': 'the rules of node/images and node/moving',
+  'migration/{availability,block-dedup,move,swarm,torrent}':
+    'the rules of node/features/images/store and node/features/moves/host',
   '{migration/{gateway,live,ram},storage/nbd}':
     'ports that are opened at the start; their threads load the rest',
 }

@@ -1,11 +1,11 @@
 /**
  * What a data folder or a machine that cannot be used gets at the start: exit 2, the reason, what next. Of a configuration
- * test/node/config/ tells it, and test/node/cli/launcher.test.ts.
+ * test/node/base/config/ tells it, and test/node/cli/launcher.test.ts.
  */
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import test from 'ava'
-import { writeIdentity, FORMAT, openFolder } from '../../node/data-folder/open.ts'
+import { writeIdentity, FORMAT, openFolder } from '../../node/cluster/data-folder/open.ts'
 import type { TokenView } from '../../node/rpc/views.ts'
 import { Mesh, must, type Peer } from './support.ts'
 

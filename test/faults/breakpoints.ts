@@ -7,10 +7,10 @@ import type { Bug } from '../../simulator/planted/planted.ts'
 export const BREAKPOINTS: Pick<Bug, 'id' | 'edits'> = {
   id: 'breakpoints',
   edits: {
-    'node/moving/outbound.ts': [
+    'node/features/moves/host/outbound.ts': [
       [`#perform(effect: SourceEffect): void {`, `#perform(effect: SourceEffect): void {\natStep(effect)\n`],
     ],
-    'node/moving/inbound.ts': [
+    'node/features/moves/host/inbound.ts': [
       [
         `#perform(effect: DestinationEffect): void {`,
         `#perform(effect: DestinationEffect): void {\natStep(effect)\n`,

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import type { AddressInfo, Server } from 'node:net'
 import { buffer } from 'node:stream/consumers'
-import type { Span } from '../../node/traces/spans.ts'
+import type { Span } from '../../node/observation/traces/spans.ts'
 
 export const urlOf = (server: Server): string => `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { defaultDataDir, defaultMarkDir } from '../../node/config/config-keys.ts'
+import { defaultDataDir, defaultMarkDir } from '../../node/base/config/config-keys.ts'
 import { DROP_IN } from './systemd-machine.ts'
 
 const PROJECT = join(import.meta.dirname, '../..')

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { MeshMove } from '../../node/state/mesh.ts'
 import type { SiteVm } from '../../node/state/site.ts'
-import type { Context } from '../../node/api/context.ts'
+import type { Context } from '../../node/toolkit/context.ts'
 import type { JobView } from '../../node/rpc/views.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { Cluster } from '../../simulator/cluster.ts'

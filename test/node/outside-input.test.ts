@@ -1,7 +1,7 @@
 /** Text from outside that is far past a bound is refused with the reason, and costs about as much as reading it. */
 import test, { type ExecutionContext } from 'ava'
 import { checkQuestion } from '../../node/rpc/request-permissions.ts'
-import { tokenOf } from '../../node/status/bearer.ts'
+import { tokenOf } from '../../node/endpoints/status/bearer.ts'
 import { parseSpec } from '../../node/vm/spec-text.ts'
 import { decodeAnswer, parseJson } from '../../protocols/ask/answers.ts'
 import { answer } from '../../protocols/ask/messages.ts'

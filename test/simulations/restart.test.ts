@@ -1,7 +1,7 @@
 /** `godwit peer restart`, typed on several hosts at the same moment: whole peers on virtual time. */
 import test from 'ava'
-import type { End } from '../../node/peers/restart-turn.ts'
-import { Restart } from '../../node/peers/restart.ts'
+import type { End } from '../../node/cluster/peers/restart-turn.ts'
+import { Restart } from '../../node/cluster/peers/restart.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { isQuorum } from '../../protocols/raft/quorum.ts'
 import type { SimHost } from '../../simulator/host.ts'

@@ -1,13 +1,13 @@
 import test from 'ava'
 import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
-import { siteSnapshot } from '../../node/api/placement/site-snapshot.ts'
+import { siteSnapshot } from '../../node/features/placement/site-snapshot.ts'
 import type { JobView } from '../../node/rpc/views.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { Mesh } from '../node/mesh.ts'
 import { long } from '../tier.ts'
 import { seedsReachAll } from './seeds.ts'
-import { Restart } from '../../node/peers/restart.ts'
+import { Restart } from '../../node/cluster/peers/restart.ts'
 
 class Site extends Mesh {
   constructor(peers: number, others = 1) {

@@ -11,7 +11,7 @@ import { answering, type Call } from '../../rpc/call.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { closedToViewers } from '../../rpc/roles.ts'
 import { covers, type Rights } from '../../state/rights.ts'
-import type { Context } from '../context.ts'
+import type { Context } from '../../toolkit/context.ts'
 import { deny, inTurn, type Request } from './request.ts'
 import { RULES } from './table.ts'
 

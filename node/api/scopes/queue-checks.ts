@@ -3,7 +3,7 @@ import { must } from '../../../protocols/outcome.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { changeSpec } from '../../vm/changed-spec.ts'
 import { vmSpec } from '../../vm/spec-checks.ts'
-import { commandOf } from '../queue/orders.ts'
+import { commandOf } from '../../features/queue/orders.ts'
 import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
 import { checkSpec, ownJob } from './vm-checks.ts'
 

@@ -3,8 +3,8 @@ import type { Done } from '../../../protocols/outcome.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
-import type { Context } from '../context.ts'
-import { refuse } from '../forwarding.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
 
 export type Request<P = unknown> = {
   readonly context: Context

@@ -13,11 +13,11 @@ import { changeSpec } from '../../vm/changed-spec.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { refuse } from '../forwarding.ts'
-import { find, findTarget } from '../lookup.ts'
-import { choose, findPoints, readPoint } from '../points/catalog.ts'
-import { siteAsked } from '../sites/create-away.ts'
-import { showVms } from '../vms/list.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
+import { find, findTarget } from '../../toolkit/lookup.ts'
+import { choose, findPoints, readPoint } from '../../features/points/catalog.ts'
+import { siteAsked } from '../../features/vms/create-away.ts'
+import { showVms } from '../../features/vms/list.ts'
 import {
   type Check,
   demand,

@@ -6,8 +6,8 @@ import { compareHomes } from '../../../protocols/epoch.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
 import { homeOf, type MeshState, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
-import type { Context } from '../context.ts'
-import { findTarget } from '../lookup.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { findTarget } from '../../toolkit/lookup.ts'
 import { type Covers, meansPeer, type Typed } from './requests.ts'
 
 type Row<Command> = {

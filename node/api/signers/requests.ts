@@ -8,10 +8,10 @@ import { digestOf } from '../../../protocols/signatures.ts'
 import { isMethod, type Method, type Params, type RequestName } from '../../rpc/operations.ts'
 import { mayAsk } from '../../rpc/roles.ts'
 import { homeOf } from '../../state/mesh.ts'
-import type { Context } from '../context.ts'
-import { jobsNamed } from '../jobs/show-and-cancel.ts'
-import { find, findInMesh, findPeer, findVm } from '../lookup.ts'
-import { invitationOf, isHere, isInvited } from './invitations.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { jobsNamed } from '../../features/jobs/show-and-cancel.ts'
+import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
+import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
 
 /** What a signer has asked for. */
 export type Typed = { [M in Method]: { readonly method: M; readonly params: Params<M> } }[Method]

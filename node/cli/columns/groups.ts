@@ -1,6 +1,6 @@
 /** Columns of `status` and of the `raft` commands. */
 import { printGeneration } from '../../../protocols/epoch.ts'
-import type { Begun } from '../../data-folder/offline.ts'
+import type { Begun } from '../../cluster/data-folder/offline.ts'
 import type {
   CutView,
   GroupView,

@@ -17,7 +17,7 @@ import {
   yesNo,
 } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { many } from '../../status/page/phrases.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 /** By the `kind` of an envelope. */
 export const IMAGES: Readonly<Record<string, View>> = {

@@ -2,7 +2,7 @@
 import type { NetworkView } from '../../rpc/operations/networks.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { sizeOf } from '../../rpc/budget-text.ts'
-import { printRule, trafficOf } from '../../network/rule-text.ts'
+import { printRule, trafficOf } from '../../drivers/network/rule-text.ts'
 import type {
   NetworkChange,
   NetworkCheck,

@@ -1,11 +1,11 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
 import type { Verdict } from '../../drivers/program/check.ts'
-import type { DeliveryView } from '../../api/test-alert.ts'
-import type { Replacement } from '../../data-folder/replace.ts'
+import type { DeliveryView } from '../../features/monitoring/test-alert.ts'
+import type { Replacement } from '../../cluster/data-folder/replace.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { budgetText } from '../../rpc/budget-text.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
-import type { Finding } from '../../doctor/checks.ts'
+import type { Finding } from '../doctor/checks.ts'
 import { humanBytes, humanTime } from '../human.ts'
 import {
   bytes,

@@ -1,6 +1,6 @@
 /** Columns of `capacity` and `site prices`. */
 import type { CapacityView } from '../../rpc/operations/sites.ts'
-import { many } from '../../status/page/phrases.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 import { humanBytes } from '../human.ts'
 import { count, MIB, time, type View, view, WIDE } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'

@@ -1,7 +1,7 @@
 /** Columns of the `vm` commands. */
-import type { LeftBehind } from '../../imports/foreign-vm.ts'
+import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
-import type { GuestAddresses } from '../../guest-access/addresses.ts'
+import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { describeCopy } from '../../vm/copy-advice.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'

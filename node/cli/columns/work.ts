@@ -1,6 +1,6 @@
 /** Columns of the `job`, `diff`, `config` and `version` commands. */
 import type { JobView } from '../../rpc/views.ts'
-import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
+import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-steps.ts'
 import type { Entry } from '../files/entry.ts'
 import { humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { amountOf, windowOf } from '../progress.ts'

@@ -3,12 +3,12 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
-import type { DeliveryView } from '../../api/test-alert.ts'
+import type { DeliveryView } from '../../features/monitoring/test-alert.ts'
 import type { Command } from '../command.ts'
 import { remoteOf } from '../socket-path.ts'
 import type { Session } from '../session.ts'
-import type { Answered } from '../../control/client.ts'
-import { within } from '../../control/deadline.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
+import { within } from '../../endpoints/control/deadline.ts'
 import { PARTIAL } from '../failures.ts'
 
 export const ALERT_TEST: Command = {
@@ -40,8 +40,8 @@ async function test(session: Session): Promise<number> {
 
 async function sendHere(session: Session): Promise<Answered<DeliveryView[]>> {
   const [{ targetsOf }, { sendTest }] = await Promise.all([
-    import('../../alerts/targets.ts'),
-    import('../../api/test-alert.ts'),
+    import('../../observation/alerts/targets.ts'),
+    import('../../features/monitoring/test-alert.ts'),
   ])
   const { alerts, dataDir, name } = (await session.readConfig()).config
   const sender = (await senderIn(dataDir)) ?? { peer: name, site: '' }
@@ -57,7 +57,7 @@ async function senderIn(dataDir: string): Promise<{ peer: string; site: string }
   // Opening writes: it would create a store, or leave files of root in that of another user.
   const found = await stat(join(dataDir, 'store')).catch(() => undefined)
   if (found === undefined || found.uid !== process.getuid?.()) return undefined
-  const opened = await (await import('../../data-folder/open.ts')).openFolder(dataDir)
+  const opened = await (await import('../../cluster/data-folder/open.ts')).openFolder(dataDir)
   if (!opened.ok) return undefined
   const { identity, store } = opened.value
   await store.close()

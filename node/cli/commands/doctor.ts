@@ -1,5 +1,5 @@
 /** `doctor`: what is wrong with this host, and what to do about it. */
-import type { Facts, Finding } from '../../doctor/checks.ts'
+import type { Facts, Finding } from '../doctor/checks.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import type { Session } from '../session.ts'
@@ -34,8 +34,8 @@ export const DOCTOR: Command = {
 async function diagnose(session: Session): Promise<number> {
   const { config } = await session.readConfig()
   const [{ findingsOf }, { factsOf }] = await Promise.all([
-    import('../../doctor/checks.ts'),
-    import('../doctor-facts.ts'),
+    import('../doctor/checks.ts'),
+    import('../doctor/facts.ts'),
   ])
   const facts = await factsOf(session, config)
   const moved = await moveTo(session, facts.peer)
@@ -55,7 +55,7 @@ async function moveTo(
 ): Promise<{ findings: Finding[]; isInterrupted?: boolean }> {
   const to = session.text('move')
   if (to === undefined) return { findings: [] }
-  if (typeof own === 'object') return (await import('../doctor-move.ts')).tryMove(session, to)
+  if (typeof own === 'object') return (await import('../doctor/move.ts')).tryMove(session, to)
   const next = own === 'new' ? 'godwit init, or godwit join' : 'systemctl start godwit'
   return {
     findings: [{ check: 'move', state: 'problem', found: 'a move needs a running peer on this host', next }],

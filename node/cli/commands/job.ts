@@ -1,6 +1,6 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Answered } from '../../control/client.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'

@@ -1,16 +1,16 @@
 /** `init` and `join`: make the data folder of a new peer, and keep its options for `up`. */
 import { describeFailure, type Failure, GodwitError } from '../../../protocols/errors.ts'
 import type { Token } from '../../../protocols/join/token.ts'
-import type { Read } from '../../config/config.ts'
-import type { Flags } from '../../config/config-keys.ts'
-import type { Join } from '../../data-folder/init.ts'
+import type { Read } from '../../base/config/config.ts'
+import type { Flags } from '../../base/config/config-keys.ts'
+import type { Join } from '../../cluster/data-folder/init.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { isAtTerminal, isYes } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { shellWords } from '../../status/page/markup.ts'
+import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 
 const KEEPS =
@@ -38,7 +38,7 @@ export const INIT: Command = {
       usage('--site is missing: the name of the site of this peer', 'godwit init --site NAME')
     checkName('--site', site)
     const read = await session.readConfig()
-    const { initialise } = await import('../../data-folder/init.ts')
+    const { initialise } = await import('../../cluster/data-folder/init.ts')
     const { name } = read.config
     await session.showItem('joined', must(await initialise(read.config, { site, name })))
     const isClosed = read.file === undefined && !read.typed.has('http.tokens')
@@ -101,7 +101,7 @@ async function join(
   site: string,
 ): Promise<Join | undefined> {
   const [{ joinMesh }, { encodeToken }] = await Promise.all([
-    import('../../data-folder/init.ts'),
+    import('../../cluster/data-folder/init.ts'),
     import('../../../protocols/join/token.ts'),
   ])
   const options = { token: encodeToken({ site: undefined, ...token }), site, name: config.name }

@@ -1,5 +1,5 @@
 /** Commands for the ways into a network and its rules, `network show` and `network check`. */
-import { ICMP_TYPES } from '../../network/rule-text.ts'
+import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'

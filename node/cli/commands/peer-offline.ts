@@ -1,5 +1,5 @@
 /** `peer replace`, on the data folder of a stopped peer. */
-import type { Replacement } from '../../data-folder/replace.ts'
+import type { Replacement } from '../../cluster/data-folder/replace.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'
@@ -23,7 +23,7 @@ export const REPLACE: Command = {
 }
 
 async function replace(session: Session): Promise<number> {
-  const { prepareReplacement } = await import('../../data-folder/offline.ts')
+  const { prepareReplacement } = await import('../../cluster/data-folder/offline.ts')
   const prepared = must(await prepareReplacement((await session.readConfig()).config))
   const { replacement } = prepared
   try {

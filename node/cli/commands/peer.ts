@@ -10,7 +10,7 @@ import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
-import { many } from '../../status/page/phrases.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 import { SLEEP_COMMANDS } from './peer-sleep.ts'
 
 const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' } as const

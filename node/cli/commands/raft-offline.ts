@@ -6,11 +6,11 @@ import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { confirmed, isYes } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import type { Begun, Place, Prepared } from '../../data-folder/offline.ts'
+import type { Begun, Place, Prepared } from '../../cluster/data-folder/offline.ts'
 
 export async function recoverGroup(session: Session): Promise<number> {
   const group = session.text('group') ?? 'mesh'
-  const { prepareRecovery } = await import('../../data-folder/offline.ts')
+  const { prepareRecovery } = await import('../../cluster/data-folder/offline.ts')
   return perform(session, `raft recover --group ${group}`, (config) => prepareRecovery(config, group))
 }
 
@@ -23,7 +23,7 @@ export async function restoreGroup(session: Session): Promise<number> {
   } catch (error) {
     throw new GodwitError(failureOf(error), { cause: error })
   }
-  const { prepareRestore } = await import('../../data-folder/offline.ts')
+  const { prepareRestore } = await import('../../cluster/data-folder/offline.ts')
   return perform(session, `raft snapshot restore ${typed}`, (config) => prepareRestore(config, bytes, path))
 }
 

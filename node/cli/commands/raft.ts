@@ -25,7 +25,7 @@ const SECRET_MODE = 0o600
 
 const STOPPED = 'the data folder of a stopped peer'
 
-/** After `peer replace` (node/data-folder/unconfirmed-vms.ts). */
+/** After `peer replace` (node/cluster/data-folder/unconfirmed-vms.ts). */
 const HERE = {
   flags: '--here <vm>',
   summary: 'after peer replace: a VM that runs on no other host, so that it may start here',

@@ -107,7 +107,7 @@ function caveats({ heardAt, isListed, missing, site }: RecoveryPlan, drill: bool
   ]
 }
 
-/** The keys are those of node/api/lost-site/report.ts. */
+/** The keys are those of node/features/failover/lost-site/report.ts. */
 function resultsOf({ result }: JobView): RecoveryResult[] {
   const names = Object.keys(result).flatMap((key) => /^(.+)\.outcome$/.exec(key)?.[1] ?? [])
   return names.map((name) => {

@@ -1,5 +1,5 @@
 /** Commands on tokens: for peers, for operators at other machines, and for the status endpoints. */
-import type { Answered } from '../../control/client.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'

@@ -1,5 +1,5 @@
 /** `up`, configuration, completion and help. */
-import { CONFIG_KEYS } from '../../config/config-keys.ts'
+import { CONFIG_KEYS } from '../../base/config/config-keys.ts'
 import { redacted } from '../../base/secrets.ts'
 import { VERSION } from '../../base/version.ts'
 import type { Command } from '../command.ts'
@@ -103,7 +103,7 @@ async function runPeer(session: Session): Promise<number> {
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])
   const log = openLog(config.log.level)
-  const { noteCrash } = await import('../../data-folder/crash-file.ts')
+  const { noteCrash } = await import('../../cluster/data-folder/crash-file.ts')
   logBugs(log, (error) => noteCrash(config.dataDir, error))
   const { startPeer } = await import('../../start.ts')
   must(await up(config, log, startPeer, session.io.stopped()))
@@ -125,7 +125,7 @@ function logBugs(log: Log, noteCrash: (error: unknown) => void): void {
 }
 
 async function showConfig(session: Session): Promise<number> {
-  const { pick } = await import('../../config/config.ts')
+  const { pick } = await import('../../base/config/config.ts')
   const { config, origins } = await session.readConfig()
   const origin = session.has('origin')
   const rows = CONFIG_KEYS.map(({ key }) => ({

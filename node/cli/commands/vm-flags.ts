@@ -9,7 +9,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readBytes, textOf } from '../text-input.ts'
 import { type Nic, nicOf } from './nic-flag.ts'
-import { flagOf } from '../../config/config-keys.ts'
+import { flagOf } from '../../base/config/config-keys.ts'
 
 /** Flags that both commands have. */
 export const MACHINE_FLAGS = {

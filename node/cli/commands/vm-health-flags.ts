@@ -1,6 +1,6 @@
 /** Flags of `vm create` and `vm set` that become `health` of a spec. They are checked here, so that an error names the flag. */
 import { CHECK_LENGTH_MAX, CHECKS_MAX } from '../../../protocols/limits.ts'
-import { flagOf } from '../../config/config-keys.ts'
+import { flagOf } from '../../base/config/config-keys.ts'
 import { HOW_TO_CHECK, isCheck, nameOfCheck } from '../../vm/check-text.ts'
 import { HEALTH_SETTINGS, type HealthKey, howToWrite, isAllowed, whyUnreachable } from '../../vm/health.ts'
 import type { OptionRow } from '../command.ts'

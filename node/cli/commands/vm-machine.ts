@@ -21,7 +21,7 @@ import {
 } from './vm-flags.ts'
 import { withImages } from '../missing-images.ts'
 import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
-import type { Answered } from '../../control/client.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'

@@ -1,5 +1,5 @@
 /** Completion candidates: commands and options from their tables, names from names.json. The shell completes file names. */
-import type { Names } from '../../control/names-file.ts'
+import type { Names } from '../../endpoints/control/names-file.ts'
 import { type ArgumentRow, type Command, GLOBAL_OPTIONS, type OptionRow, optionsOf } from '../command.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from '../commands.ts'
 

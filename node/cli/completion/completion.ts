@@ -4,7 +4,7 @@
  */
 import { readdirSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { type Names, readNames } from '../../control/names-file.ts'
+import { type Names, readNames } from '../../endpoints/control/names-file.ts'
 import type { Io } from '../invocation.ts'
 import { SHELLS } from './shells.ts'
 import { locate } from '../socket-path.ts'

@@ -1,5 +1,5 @@
 /** The items of `diff -o json` and `apply -o json`. */
-import type { ErrorEnvelope } from '../../control/envelope.ts'
+import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 
 /** Of one document. */
 export type Entry = {

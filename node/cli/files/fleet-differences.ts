@@ -1,13 +1,13 @@
 /** How a fleet's files differ from a revision, and from what its sites have. */
 import { failureOf } from '../../../protocols/errors.ts'
 import { listed } from '../../base/text.ts'
-import type { Draft } from '../../fleets/waves.ts'
+import type { Draft } from '../../features/fleets/rules/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import type { Session } from '../session.ts'
 import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
-import { hasOutsider } from '../../fleets/troubles.ts'
+import { hasOutsider } from '../../state/fleet-troubles.ts'
 
 /** Envelopes and waves do not count: they differ each time. */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {

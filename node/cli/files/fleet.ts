@@ -3,11 +3,17 @@ import { resolve } from 'node:path'
 import { failureOf } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
-import { nearest, valueAt } from '../../config/yaml.ts'
-import { harmToDisks } from '../../fleets/kept-disks.ts'
-import { lockedKeys, type Rendered, systemSlots, termsOf, withDefaults } from '../../fleets/render.ts'
-import type { FleetImage, Revision, SiteRow } from '../../fleets/revision.ts'
-import { type Draft, mistakeIn, planRevision } from '../../fleets/waves.ts'
+import { nearest, valueAt } from '../../base/config/yaml.ts'
+import { harmToDisks } from '../../features/fleets/rules/kept-disks.ts'
+import {
+  lockedKeys,
+  type Rendered,
+  systemSlots,
+  termsOf,
+  withDefaults,
+} from '../../features/fleets/rules/render.ts'
+import type { FleetImage, Revision, SiteRow } from '../../features/fleets/rules/revision.ts'
+import { type Draft, mistakeIn, planRevision } from '../../features/fleets/rules/waves.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet } from '../fleet-publish.ts'
 import { awaitRollout } from '../rollout-wait.ts'
@@ -29,7 +35,7 @@ import {
 } from './kind.ts'
 import { signed } from '../signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
-import { isLasting, isUnder } from '../../fleets/local-changes.ts'
+import { isLasting, isUnder } from '../../features/fleets/rules/local-changes.ts'
 
 type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
 type Written = {

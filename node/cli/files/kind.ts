@@ -1,8 +1,8 @@
 /** What a kind of document gives to `diff` and `apply`, and what the kinds share. */
 import { isDeepStrictEqual } from 'node:util'
 import type { z } from 'zod'
-import { nearest, type Path } from '../../config/yaml.ts'
-import { SCHEMA } from '../../control/envelope.ts'
+import { nearest, type Path } from '../../base/config/yaml.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteView } from '../../rpc/views.ts'
 import { isMap } from '../../vm/changed-spec.ts'

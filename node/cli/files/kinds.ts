@@ -1,5 +1,5 @@
 /** The kinds of documents, in the order in which `apply` makes them. */
-import { nearest } from '../../config/yaml.ts'
+import { nearest } from '../../base/config/yaml.ts'
 import { isMap } from '../../vm/changed-spec.ts'
 import { mistake, type Source } from './documents.ts'
 import { FLEET } from './fleet.ts'

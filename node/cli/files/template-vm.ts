@@ -1,8 +1,8 @@
 /** `vm create --template`: the spec of one VM from a fleet's document. The VM does not belong to the fleet. */
 import { resolve } from 'node:path'
-import { valueAt } from '../../config/yaml.ts'
-import { sealedSpec } from '../../fleets/render.ts'
-import { columnKey } from '../../fleets/template.ts'
+import { valueAt } from '../../base/config/yaml.ts'
+import { sealedSpec } from '../../features/fleets/rules/render.ts'
+import { columnKey } from '../../features/fleets/rules/template.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { usage } from '../failures.ts'
 import { secretSealer } from '../secrets.ts'

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { checkValue } from '../../config/yaml.ts'
+import { checkValue } from '../../base/config/yaml.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { appliedOf, compareSpecs, isAppliedFor, leavesOutDisk, markOf } from '../../vm/applied-spec.ts'
 import { patchOf } from '../commands/vm-edit.ts'

@@ -2,7 +2,7 @@
  * `godwit vm logs -f`: what a guest writes on its serial console, until Ctrl-C. It asks again and again, so it goes on over a restart of a
  * peer, a cut link and a move of the VM.
  */
-import { SCHEMA } from '../../control/envelope.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import { clean, jsonText } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { mayReturn, PASSING } from './visit.ts'

@@ -54,7 +54,7 @@ export async function visit(
   { peer, ticket }: Ticket,
   events: Events,
 ): Promise<GuestStream> {
-  const { openGuestStream } = await import('../../control/stream-client.ts')
+  const { openGuestStream } = await import('../../endpoints/control/stream-client.ts')
   const { socket } = await locate(session.flags, session.io)
   let failure: GodwitError | undefined
   return openGuestStream(

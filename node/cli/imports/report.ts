@@ -1,5 +1,5 @@
 /** What imports say: their notes as comments of YAML, and their refusals. */
-import type { LeftBehind } from '../../imports/foreign-vm.ts'
+import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import { envelopeOf, Refused } from '../failures.ts'
 
 /** Keys and reasons quote a stranger's file, and must not end their comment. */

@@ -2,7 +2,7 @@
 import { lstat, open, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decodeText } from '../../base/text.ts'
-import { type ForeignVm, MIB, refuse } from '../../imports/foreign-vm.ts'
+import { type ForeignVm, MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 
 /** Paths by the names that a ForeignVm has for its files. */
 export type Paths = ReadonlyMap<string, string>

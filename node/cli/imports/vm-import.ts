@@ -12,7 +12,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { ByteStream } from '../../../storage/files/byte-stream.ts'
 import { HEAD_BYTES, inspect, tooLarge } from '../../../storage/images/file-kinds.ts'
-import { STATE_BYTES_MAX, tpmIn, uefiIn, WITHOUT_STATE } from '../../imports/foreign-state.ts'
+import { STATE_BYTES_MAX, tpmIn, uefiIn, WITHOUT_STATE } from '../../vm/imports/foreign-state.ts'
 import {
   type Choices,
   type ForeignDisk,
@@ -23,7 +23,7 @@ import {
   specFor,
   type Translated,
   withoutUndefined,
-} from '../../imports/foreign-vm.ts'
+} from '../../vm/imports/foreign-vm.ts'
 import { packState } from '../../vm/firmware-state.ts'
 import { START_MS } from '../commands/job.ts'
 import { nicOf } from '../commands/nic-flag.ts'

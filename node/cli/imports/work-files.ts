@@ -5,8 +5,8 @@ import { DISK_RESERVE_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.t
 import { ByteStream, type Parts } from '../../../storage/files/byte-stream.ts'
 import type { Packing } from '../../../storage/images/file-kinds.ts'
 import { unpack } from '../../../storage/files/unpacker.ts'
-import { errorEnvelope } from '../../control/envelope.ts'
-import { MIB, refuse } from '../../imports/foreign-vm.ts'
+import { errorEnvelope } from '../../endpoints/control/envelope.ts'
+import { MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 import { Refused } from '../failures.ts'
 
 const ZEROS = Buffer.alloc(MIB)

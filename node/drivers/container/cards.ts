@@ -1,6 +1,6 @@
 /** The network cards of a container, as steps of its plan (plan.ts). Card N is its ethN, with the addresses that a VM would get. Pure. */
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
-import { namespaceDescriptor, tapDescriptor, type Veth } from '../../network/taps.ts'
+import { namespaceDescriptor, tapDescriptor, type Veth } from '../network/taps.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { isIpv6 } from '../../vm/spec-devices.ts'
 import type { VmSpec } from '../../vm/spec.ts'

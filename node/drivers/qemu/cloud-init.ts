@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import type { VmId } from '../../../protocols/ids.ts'
 import { metaDataOf } from '../../vm/meta-data.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { networkConfig } from '../../network/network-config.ts'
+import { networkConfig } from '../network/network-config.ts'
 
 const SECTOR = 2048
 /** Some readers reject discs shorter than 24 sectors, so the length is a multiple of this. */

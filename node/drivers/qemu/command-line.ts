@@ -25,7 +25,7 @@ const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
 
 /**
  * At an address that no layout uses. QEMU only stops the guest, and stays in its state `watchdog`: so a peer that was away still learns of
- * it, and node/health/ decides when the guest is restarted.
+ * it, and node/features/vms/health/ decides when the guest is restarted.
  */
 const WATCHDOG = ['-device', 'i6300esb,id=watchdog,bus=pcie.0,addr=1e', '-action', 'watchdog=pause']
 

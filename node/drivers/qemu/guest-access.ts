@@ -15,7 +15,7 @@ import type {
   GuestVm,
   Wire,
 } from '../guest-port.ts'
-import type { Taps } from '../../network/taps.ts'
+import type { Taps } from '../network/taps.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from '../common/guest-server.ts'
 import { hasEarlierLog, readLog, writeEarlierLog } from '../common/guest-log.ts'

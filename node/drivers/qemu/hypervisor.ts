@@ -31,7 +31,7 @@ import {
   type MachineUsage,
   PROBING,
 } from '../guests.ts'
-import type { Taps } from '../../network/taps.ts'
+import type { Taps } from '../network/taps.ts'
 import { removeGroup } from '../common/control-group.ts'
 import { withReachableBits } from './engine.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
@@ -60,7 +60,7 @@ import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
 import { devicesOnDemand, type Devices } from './devices/on-demand.ts'
-import type { NamedDevices } from '../../config/device-address.ts'
+import type { NamedDevices } from '../../base/config/device-address.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000

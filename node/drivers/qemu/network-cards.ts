@@ -1,6 +1,6 @@
 /** Gives QEMU the taps of its cards on networks. QEMU itself stays in the host's namespace, for its other cards and its copies. */
 import { join } from 'node:path'
-import { namespaceDescriptor, tapDescriptor, type Taps } from '../../network/taps.ts'
+import { namespaceDescriptor, tapDescriptor, type Taps } from '../network/taps.ts'
 import { qemuFailure } from '../common/failures.ts'
 import type { QemuMachine } from './machine.ts'
 import { programsOf } from '../common/tools.ts'

@@ -4,7 +4,7 @@
  */
 import type { Arch } from '../../vm/hardware.ts'
 
-/** Beside those of node/network/taps.ts. */
+/** Beside those of node/drivers/network/taps.ts. */
 const DESCRIPTOR = 19
 
 /** FOLDER PROGRAM ARGUMENT... Not a file, because the guest's user may not see the files of Godwit. */

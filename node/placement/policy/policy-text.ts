@@ -1,7 +1,7 @@
 /** Reads the file of a policy, also as `policy show -o yaml` prints it. A fault is returned with its line, column and key. */
 import { z } from 'zod'
 import type { Outcome } from '../../../protocols/outcome.ts'
-import { parseYaml } from '../../config/yaml.ts'
+import { parseYaml } from '../../base/config/yaml.ts'
 import { type WrittenPolicy, writtenPolicy } from './schema.ts'
 
 /** A week of prices with a comment for each hour fits. */

@@ -22,7 +22,7 @@ export type SitePolicy = {
 
 /** A busy site of 40 VMs needs about one a day; emptying a host for its sleep needs a dozen. */
 const MOVES_PER_DAY = 24
-/** The steps of the two finer tiers of the history (node/history/tiers.ts). */
+/** The steps of the two finer tiers of the history (node/rpc/history-tiers.ts). */
 const [STEP_MS_MIN, STEP_MS_MAX] = [10_000, 300_000]
 /** Of one series: the planner's work grows with it. */
 const VALUES_MAX = 288

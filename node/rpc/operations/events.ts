@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
 import { timeOfEvent } from '../../../storage/journal.ts'
-import { parsePositions } from '../../events/positions.ts'
+import { parsePositions } from '../../base/events/positions.ts'
 import { EVENT_LEVELS, eventView, journalCheckView, journalView, newsView } from '../views.ts'
 import { flag, listOf, type Rows, typedName } from './row.ts'
 
@@ -47,7 +47,7 @@ export const EVENTS = {
     path: '/v1/events',
     takesQuery: true,
   },
-  /** The events after the given positions in the journals, for a client that follows events (node/api/events/since.ts). */
+  /** The events after the given positions in the journals, for a client that follows events (node/features/monitoring/events/since.ts). */
   'events.news': {
     params: z.strictObject({
       ...filters,

@@ -1,7 +1,7 @@
 /** Operations on projects. */
 import { z } from 'zod'
 import { NAME_LENGTH_MAX, QUOTA_MAX } from '../../../protocols/limits.ts'
-import { USAGE_ROWS_MAX } from '../../history/usage.ts'
+import { USAGE_ROWS_MAX } from '../../observation/history/usage.ts'
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, listOf, named, type Rows } from './row.ts'
 

@@ -89,7 +89,7 @@ export const VM_ACCESS = {
     changes: false,
     ...onVm,
   },
-  /** For the control socket only (CONNECT in node/control/protocol.ts). */
+  /** For the control socket only (CONNECT in node/endpoints/control/protocol.ts). */
   'guest.connect': {
     params: nothing.extend({ peer: z.string().max(64), ticket: z.string().length(32) }),
     answer: z.custom<Channel>(),

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
-import { interfaceName } from '../../config/interface-name.ts'
+import { interfaceName } from '../../base/config/interface-name.ts'
 import {
   bwlimit,
   changesVm,

@@ -1,6 +1,6 @@
 /**
  * Tokens for the status endpoints of all peers, in the state of the mesh's group. Once a mesh has had one, its endpoints answer no
- * request without (node/api/peers/viewer-tokens.ts), so revoking the last one does not open them: `viewerTokens` stays, if empty.
+ * request without (node/features/mesh/viewer-tokens.ts), so revoking the last one does not open them: `viewerTokens` stays, if empty.
  */
 import { VIEWER_TOKENS } from '../../../protocols/features.ts'
 import { ulid } from '../../../protocols/ids.ts'

@@ -23,7 +23,7 @@ import { loseVolumes } from '../volumes.ts'
 import { ARRIVALS } from './arrivals.ts'
 import { hasEpoch } from './checks.ts'
 import { MOVES } from './moves.ts'
-import { PAIR_COMMANDS } from './pairs.ts'
+import { PAIR_COMMANDS } from './failover.ts'
 import { POINT_COMMANDS } from './points.ts'
 import { bringingVolumes, withFreeVolumeNames } from './volumes.ts'
 
@@ -106,7 +106,7 @@ export function transition(
 
 const versionOf = ({ epoch, renewal, spec }: SiteVm): unknown => [epoch, spec, renewal?.id ?? '']
 
-/** The leader continues from here (node/fleets/replaced-disks.ts). The new version voids what it has decided for the earlier disks. */
+/** The leader continues from here (node/features/fleets/rules/replaced-disks.ts). The new version voids what it has decided for the earlier disks. */
 function settleTrial(
   state: SiteState,
   kind: Step['kind'],

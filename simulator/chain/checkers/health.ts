@@ -1,5 +1,5 @@
 /** What is wrong with each VM in truth: it does not run as wanted, or is not protected as asked. */
-import { drillName } from '../../../node/api/backups/drill.ts'
+import { drillName } from '../../../node/features/backups/drill.ts'
 import { parseSpan } from '../../../node/vm/protection.ts'
 import type { SimHost } from '../../host.ts'
 import type { Orders } from '../orders.ts'

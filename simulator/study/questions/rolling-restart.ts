@@ -1,5 +1,5 @@
 /** `godwit peer restart` is typed at every host in the same moment, as after an upgrade. */
-import { Restart } from '../../../node/peers/restart.ts'
+import { Restart } from '../../../node/cluster/peers/restart.ts'
 import { random } from '../../random.ts'
 import { hasLeader, longestWithout } from '../course.ts'
 import type { MeasureKey } from '../measures.ts'

@@ -5,7 +5,7 @@ import type { CostEstimate } from '../../../migration/availability/cost-estimate
 import { newPrivateKey } from '../../../protocols/libp2p/identity.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
 import { Child } from '../child.ts'
-import type { Pair } from './pairs.ts'
+import type { Pair } from './image-versions.ts'
 import type { Orders } from './peer.ts'
 
 export type Cost = {

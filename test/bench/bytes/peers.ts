@@ -10,7 +10,7 @@ import type { AddressInfo } from 'node:net'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
 import { constants, zstdCompressSync } from 'node:zlib'
-import type { Pair } from './pairs.ts'
+import type { Pair } from './image-versions.ts'
 
 const run = promisify(execFile)
 const MIB = 1024 ** 2

@@ -1,7 +1,7 @@
 /** The process of the ingest benchmark: imports one image into new stores, and prints the cost. */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { imageFiles } from '../../../node/images/image-files.ts'
+import { imageFiles } from '../../../node/drivers/image-files.ts'
 import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { openBlockLists } from '../../../storage/files/block-list-store.ts'

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
 import { type Row, row } from '../bench.ts'
 import { download, openWan } from '../bytes/ours.ts'
-import type { Pair } from '../bytes/pairs.ts'
+import type { Pair } from '../bytes/image-versions.ts'
 
 const MIB = 1024 ** 2
 const LINK = { rateMbit: 20, rttMs: 80 }

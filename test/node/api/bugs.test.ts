@@ -1,12 +1,12 @@
 /** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
 import test from 'ava'
-import { scopedContext } from '../../../node/api/scoped-context.ts'
-import { proposeSpec } from '../../../node/api/vms/changes.ts'
+import { scopedContext } from '../../../node/toolkit/scoped-context.ts'
+import { proposeSpec } from '../../../node/features/vms/changes.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
-import { formed } from '../problems/shops.ts'
-import { guardChannel } from '../../../node/events/stream-guards.ts'
-import { localChannels } from '../../../node/guest-access/local-channel.ts'
+import { formed } from '../features/monitoring/shops.ts'
+import { guardChannel } from '../../../node/base/events/stream-guards.ts'
+import { localChannels } from '../../../node/drivers/guest-access/local-channel.ts'
 import { World } from '../../../simulator/world.ts'
 
 /** Makes the next call of a method throw. */

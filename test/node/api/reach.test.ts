@@ -1,9 +1,9 @@
 /** What requests reach: nothing of a viewer enters a guest, a site can keep others out, and no text for people has the command of a check. */
 import test from 'ava'
-import { refusesOperator } from '../../../node/api/closed-guests.ts'
+import { refusesOperator } from '../../../node/toolkit/closed-guests.ts'
 import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { mayAsk, operationOf } from '../../../node/rpc/roles.ts'
-import { withoutCheck } from '../../../node/guest-access/checks.ts'
+import { withoutCheck } from '../../../node/drivers/guest-access/checks.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'

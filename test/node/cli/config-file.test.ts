@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { keepOptions } from '../../../node/cli/config-file.ts'
-import { readConfig } from '../../../node/config/config.ts'
-import type { Flags } from '../../../node/config/config-keys.ts'
+import { readConfig } from '../../../node/base/config/config.ts'
+import type { Flags } from '../../../node/base/config/config-keys.ts'
 import { valueOf } from '../../migration/gateway/support.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'godwit-options-'))

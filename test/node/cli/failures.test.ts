@@ -1,6 +1,6 @@
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
-import { errorEnvelope } from '../../../node/control/envelope.ts'
+import { errorEnvelope } from '../../../node/endpoints/control/envelope.ts'
 import { failureOfJob } from '../../../node/cli/failures.ts'
 import { RULES } from '../../../protocols/error-rules.ts'
 import { exitOf, type Failure } from '../../../protocols/errors.ts'
@@ -193,7 +193,7 @@ test('vm delete asks for confirmation on a terminal', async (t) => {
 })
 
 test('a different version of the peer causes one warning', async (t) => {
-  const { serveControl } = await import('../../../node/control/server.ts')
+  const { serveControl } = await import('../../../node/endpoints/control/server.ts')
   const { silentLog } = await import('../../../node/base/log.ts')
   const socket = `${peer.dir}/old.sock`
   const old = await serveControl({ socket, peer: peer.peer, name: 'crane', version: '0.0.9', log: silentLog })

@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { namesFile } from '../../../node/control/names-file.ts'
+import { namesFile } from '../../../node/endpoints/control/names-file.ts'
 
 const LAUNCHER = join(import.meta.dirname, '../../../node/godwit.js')
 const folder = mkdtempSync(join(tmpdir(), 'godwit-launcher-'))

@@ -1,7 +1,7 @@
 /** Several VMs move in the order of their dependencies, and each gets its result. */
 import test from 'ava'
 import { ok } from '../../../protocols/outcome.ts'
-import { inMoveOrder } from '../../../node/jobs/move-steps.ts'
+import { inMoveOrder } from '../../../node/features/moves/plans/move-steps.ts'
 import { jobView, peerView, refusing, served, spec, type, vmView } from './support.ts'
 
 const vms = [

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { askOlder } from '../../../node/cli/older-peer.ts'
-import type { ControlClient } from '../../../node/control/client.ts'
+import type { ControlClient } from '../../../node/endpoints/control/client.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { failed } from '../../../protocols/outcome.ts'
 

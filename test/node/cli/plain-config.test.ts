@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import type { Io } from '../../../node/cli/invocation.ts'
 import { locate } from '../../../node/cli/socket-path.ts'
-import { SOCKET_NAME } from '../../../node/config/config-keys.ts'
+import { SOCKET_NAME } from '../../../node/base/config/config-keys.ts'
 
 test('a command finds the same peer whether or not it reads the whole file, and checks a file that has changed', async (t) => {
   const cwd = mkdtempSync(join(tmpdir(), 'godwit-'))

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { namesFile } from '../../../node/control/names-file.ts'
+import { namesFile } from '../../../node/endpoints/control/names-file.ts'
 import { SHELLS } from '../../../node/cli/completion/shells.ts'
 
 const LAUNCHER = join(import.meta.dirname, '../../../node/godwit.js')

@@ -1,5 +1,5 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
-import type { Context } from '../../../node/api/context.ts'
+import type { Context } from '../../../node/toolkit/context.ts'
 import { HANDLERS } from '../../../node/api/handlers.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
 import type { SiteVm } from '../../../node/state/site.ts'

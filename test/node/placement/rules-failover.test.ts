@@ -2,7 +2,7 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { long } from '../../tier.ts'
-import { PairMesh } from '../pairing/support.ts'
+import { PairMesh } from '../features/failover/support.ts'
 
 const ARMED = { failover: 'automatic', protect: { rpo: '0' } }
 const apart = [{ group: 'db' }]

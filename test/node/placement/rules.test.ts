@@ -1,6 +1,6 @@
 /** Rules in a simulated mesh: no command breaks one, wherever it is typed. */
 import test from 'ava'
-import { siteSnapshot } from '../../../node/api/placement/site-snapshot.ts'
+import { siteSnapshot } from '../../../node/features/placement/site-snapshot.ts'
 import { plan } from '../../../node/placement/planner/plan.ts'
 import { DEFAULT_POLICY } from '../../../node/placement/planner/policy.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'

@@ -21,7 +21,7 @@ import { outcomeOf, realUntil as until } from '../../contracts/until.ts'
 import { blackHole } from './black-hole.ts'
 import { openOne } from './mesh.ts'
 
-/** As in node/data-folder/init.ts. */
+/** As in node/cluster/data-folder/init.ts. */
 const JOIN_MS = 20_000
 const PROTOCOL = '/godwit/test/1'
 const TIMEOUT_MS = 30_000

@@ -3,7 +3,7 @@
  * streams: in order, late by what their packets' losses cost (a lost packet is sent again after a timeout that doubles, and
  * everything behind it waits). Disks take a few ms.
  */
-import { GroupTiming } from '../../../node/raft/timing.ts'
+import { GroupTiming } from '../../../node/cluster/raft/timing.ts'
 import { TICK_MS } from '../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Asked } from '../../../protocols/raft/envelope.ts'

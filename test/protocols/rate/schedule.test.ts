@@ -1,5 +1,5 @@
 import test from 'ava'
-import { wallTimeIn } from '../../../node/config/wall-time.ts'
+import { wallTimeIn } from '../../../node/base/config/wall-time.ts'
 import {
   isActive,
   matches,

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { failureOf, resultOf } from '../../../node/api/cuts.ts'
+import { failureOf, resultOf } from '../../../node/features/mesh/cuts.ts'
 import { cutsOf } from '../../../protocols/roles/cuts.ts'
 
 /** A letter for each voter: its site. `behind`: sites that share the line `mast`. */

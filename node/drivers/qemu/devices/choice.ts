@@ -4,7 +4,7 @@ import {
   parseDevice,
   pciAddress,
   type UsbAddress,
-} from '../../../config/device-address.ts'
+} from '../../../base/config/device-address.ts'
 
 /** `node` is another one each time that the device is plugged in. */
 export type UsbDevice = {

@@ -1,6 +1,6 @@
 /** The devices of this host as `device scan` and `doctor` show them. Needs no peer. */
 import { runProgram } from '../../../base/program.ts'
-import { type NamedDevices, overlap, pciAddress } from '../../../config/device-address.ts'
+import { type NamedDevices, overlap, pciAddress } from '../../../base/config/device-address.ts'
 import { choose, namesOfUsb, NO_IOMMU, UNPLUGGED } from './choice.ts'
 import { driverOf, PCI, readPci, readUsb, textOf, USB, whyNeeded } from './sysfs.ts'
 

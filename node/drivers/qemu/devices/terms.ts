@@ -1,5 +1,5 @@
 /** What the hypervisor and the host's devices (host-devices.ts) give each other. */
-import type { NamedDevices } from '../../../config/device-address.ts'
+import type { NamedDevices } from '../../../base/config/device-address.ts'
 import type { MachineFolder, MachineRecord } from '../../common/machine-folder.ts'
 import type { Qmp } from '../qmp.ts'
 

@@ -1,7 +1,7 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
 import { join } from 'node:path'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
-import { tapDescriptor } from '../../../network/taps.ts'
+import { tapDescriptor } from '../../network/taps.ts'
 import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 

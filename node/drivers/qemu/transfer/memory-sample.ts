@@ -12,7 +12,7 @@ import type { Arch } from '../../../vm/hardware.ts'
 /** For a Debian server the prediction is then off by some 5 %. */
 const SAMPLE_PAGES = 2_048
 /**
- * The reference machine (node/moving/move-times.ts): what the sample takes there, and the CPUs that a nearly idle server leaves. The sample
+ * The reference machine (node/features/moves/host/move-times.ts): what the sample takes there, and the CPUs that a nearly idle server leaves. The sample
  * is work of QEMU and the peer, as a move is, but they take turns, so it keeps one CPU busy.
  */
 const REFERENCE = { sampleMs: 2_000, freeCpus: 1.65 }

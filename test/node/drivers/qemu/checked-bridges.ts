@@ -3,7 +3,7 @@
  *
  *   node checked-bridges.ts BRIDGE_CONF
  */
-import { checkBridges } from '../../../../node/network/bridges.ts'
+import { checkBridges } from '../../../../node/drivers/network/bridges.ts'
 import { machineConfig } from './machines.ts'
 
 const { spec } = machineConfig({ spec: { nics: [{ kind: 'bridge', bridge: 'br0', vlan: 10 }] } })

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { whyCold } from '../../../../node/moving/live-checks.ts'
+import { whyCold } from '../../../../node/features/moves/host/live-checks.ts'
 import {
   type HypervisorOptions,
   openHypervisor,

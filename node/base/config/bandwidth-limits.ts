@@ -1,0 +1,35 @@
+/** Applies `transfer.limits`: which limits hold depends on the time, and on the sites of the other peers. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { Cap } from '../../../protocols/rate/caps.ts'
+import { isActive, matches, type Place, type Rule, type WallTime } from '../../../protocols/rate/schedule.ts'
+
+export type Limits = { readonly rules: readonly Rule[]; readonly wallTime: (ms: number) => WallTime }
+
+export class Limiting {
+  readonly #limits: Limits
+  readonly #shape: (caps: readonly Cap[]) => void
+  /** The limits that were applied last, as JSON. */
+  #applied = ''
+
+  constructor(limits: Limits, shape: (caps: readonly Cap[]) => void) {
+    this.#limits = limits
+    this.#shape = shape
+  }
+
+  /** Called every few seconds, and when peers join or move. `site`: the name of this peer's site. */
+  look(nowMs: number, site: string, others: ReadonlyMap<PeerId, Place>): void {
+    const { rules, wallTime } = this.#limits
+    if (rules.length === 0) return
+    const time = wallTime(nowMs)
+    const caps = rules.flatMap((rule, at): Cap[] => {
+      const peers = [...others].flatMap(([peer, place]) => (matches(rule, site, place) ? [peer] : [])).sort()
+      const isOpen = isActive(rule, time) && peers.length > 0
+      const rates = { upBytesPerS: rule.up, downBytesPerS: rule.down }
+      return isOpen ? [{ name: `${at} ${rule.to}`, peers: new Set(peers), ...rates }] : []
+    })
+    const text = JSON.stringify(caps.map((cap) => ({ ...cap, peers: [...cap.peers] })))
+    if (text === this.#applied) return
+    this.#applied = text
+    this.#shape(caps)
+  }
+}

@@ -1,0 +1,331 @@
+/**
+ * Reads the configuration of a peer: a flag comes before a GODWIT_* variable, that before the file, and that before the default.
+ * Each value has its origin. An invalid value or an unknown key is refused.
+ */
+import { existsSync, readFileSync, statfsSync } from 'node:fs'
+import { availableParallelism, hostname, totalmem } from 'node:os'
+import { dirname, join, resolve } from 'node:path'
+import type { z } from 'zod'
+import { failureOf } from '../../../protocols/errors.ts'
+import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { LEVEL } from '../../../storage/images/chunk-content.ts'
+import {
+  CONFIG_KEYS,
+  type ConfigKey,
+  defaultConfigFile,
+  defaultDataDir,
+  defaultMarkDir,
+  type Environment,
+  type Flags,
+  type Key,
+  nested,
+  OPERATOR_PORT_ABOVE,
+  SOCKET_NAME,
+  VIEWER_SOCKET,
+  withHome,
+} from './config-keys.ts'
+import { fileSchema, SCHEMAS } from './config-schema.ts'
+import { lowerFirst } from '../text.ts'
+
+/** By key. A text that names nothing is empty; an address or a target that is not used is `off`, in a list alone. */
+type Values = { readonly [K in Key]: Readonly<z.output<(typeof SCHEMAS)[K]>> }
+type Outer<K> = K extends `${infer Section}.${string}` ? Section : K
+type Section<S extends string> = {
+  readonly [K in Key as K extends `${S}.${infer Inner}` ? Inner : never]: Values[K]
+}
+/** All values, nested as in the file. */
+export type Config = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
+
+/** The origin of each value: `flag --name`, `env GODWIT_NAME`, `file /etc/godwit/config.yaml`, `default`. */
+type Origins = Readonly<Record<Key, string>>
+/** `typed`: the values of flags and variables, as the file would have them. */
+export type Read = {
+  readonly config: Config
+  readonly origins: Origins
+  readonly file: string | undefined
+  readonly typed: Typed
+}
+export type Typed = ReadonlyMap<Key, unknown>
+
+/** The facts that defaults depend on; tests replace them. */
+export type Machine = {
+  readonly root: boolean
+  readonly hostname: string
+  readonly cpus: number
+  readonly memoryMiB: number
+  readonly cwd: string
+  /** Whether its kernel has IPv6, with or without an address. */
+  readonly hasIpv6: boolean
+  diskGiB(folder: string): number
+}
+
+/** A configuration of a few hundred labels is 20 KiB. */
+const FILE_BYTES_MAX = 64 * 1024
+/** `sun_path` has 108 bytes with the closing zero. A longer path would be truncated. */
+const SOCKET_PATH_BYTES_MAX = 107
+
+export async function readConfig(
+  flags: Flags,
+  env: Environment,
+  machine: Machine = thisMachine(),
+): Promise<Outcome<Read>> {
+  const file = configFile(flags, env, machine)
+  const written = file === undefined ? ok({}) : await readConfigFile(file)
+  if (!written.ok) return written
+  const values = new Map<Key, unknown>()
+  const asTyped = new Map<Key, unknown>()
+  const origins = {} as Record<Key, string>
+  for (const row of CONFIG_KEYS) {
+    const typed = typedValue(row, flags, env, machine)
+    if (!typed.ok) return typed
+    if (typed.value !== undefined) {
+      values.set(row.key, typed.value.value)
+      asTyped.set(row.key, typed.value.written)
+      origins[row.key] = typed.value.origin
+      continue
+    }
+    const inFile = pick(written.value, row.key)
+    if (inFile !== undefined && file !== undefined) {
+      const text = row.kind === 'path' ? resolve(dirname(file), withHome(inFile as string, env)) : inFile
+      values.set(row.key, text)
+      origins[row.key] = `file ${file}`
+    } else {
+      origins[row.key] = 'default'
+    }
+  }
+  const config = complete(Object.fromEntries(values), env, machine)
+  const longest =
+    Buffer.byteLength(config.socket) < Buffer.byteLength(config.viewerSocket)
+      ? config.viewerSocket
+      : config.socket
+  const bytes = Buffer.byteLength(longest)
+  if (bytes > SOCKET_PATH_BYTES_MAX) {
+    const why = `the path of socket ${longest} has ${bytes} bytes; up to ${SOCKET_PATH_BYTES_MAX} are possible`
+    return failed({ code: 'USAGE', why, next: 'a shorter path: --socket PATH' })
+  }
+  return ok({ config, origins, file, typed: asTyped })
+}
+
+export async function readConfigFile(file: string): Promise<Outcome<object>> {
+  let text: Uint8Array
+  try {
+    text = readFileSync(file)
+  } catch (error) {
+    const missing = (error as NodeJS.ErrnoException).code === 'ENOENT'
+    return failed(missing ? { code: 'USAGE', why: `${file}: no such file` } : failureOf(error))
+  }
+  // Loaded only for a file: it takes 4 MiB and 20 ms.
+  const { parseYaml } = await import('./yaml.ts')
+  return parseYaml({
+    code: 'CONFIG_INVALID',
+    file,
+    text,
+    bytesMax: FILE_BYTES_MAX,
+    schema: fileSchema,
+    hasDottedKeys: true,
+  })
+}
+
+/** The value of one key, for `config show`. */
+export const pick = (from: object, key: Key): unknown =>
+  key
+    .split('.')
+    .reduce<unknown>((at, step) => (at as Readonly<Record<string, unknown>> | undefined)?.[step], from)
+
+export function thisMachine(): Machine {
+  return {
+    root: process.getuid?.() === 0,
+    hostname: hostname(),
+    cpus: availableParallelism(),
+    memoryMiB: Math.floor(totalmem() / 1024 ** 2),
+    cwd: process.cwd(),
+    hasIpv6: existsSync('/proc/net/if_inet6'),
+    diskGiB: diskOf,
+  }
+}
+
+/** The first part of a host name, as a DNS label. */
+export function labelOf(host: string): string {
+  const short = host.split('.')[0] ?? ''
+  const label = short
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9]+/g, '-')
+    .slice(0, NAME_LENGTH_MAX)
+  return label.replaceAll(/^-+|-+$/g, '') || 'peer'
+}
+
+function configFile(flags: Flags, env: Environment, machine: Machine): string | undefined {
+  const named = flags['config'] ?? env['GODWIT_CONFIG']
+  if (typeof named === 'string' && named !== '') return resolve(machine.cwd, withHome(named, env))
+  const usual = defaultConfigFile(env, machine.root)
+  return existsSync(usual) ? usual : undefined
+}
+
+/** The value of the flag, else of the variable. */
+function typedValue(
+  row: ConfigKey,
+  flags: Flags,
+  env: Environment,
+  machine: Machine,
+): Outcome<{ value: unknown; written: unknown; origin: string } | undefined> {
+  const typed = flags[row.flag]
+  const said = typed ?? env[row.env]
+  if (said === undefined || said === '') return ok(undefined)
+  const name = typed === undefined ? row.env : `--${row.flag}`
+  const refuse = (why: string): Outcome<never> => failed({ code: 'USAGE', why: `${name}: ${why}` })
+  const twice = row.kind === 'labels' && typeof said !== 'boolean' ? keyGivenTwice(said) : undefined
+  if (twice !== undefined) return refuse(`${twice} is given twice: a ${row.flag} has one value`)
+  const value = fromText(row.kind, said, machine, env)
+  const checked = SCHEMAS[row.key].safeParse(value)
+  if (!checked.success) return refuse(lowerFirst(checked.error.issues[0]?.message ?? 'is refused'))
+  return ok({
+    value: checked.data,
+    written: value,
+    origin: `${typed === undefined ? 'env' : 'flag'} ${name}`,
+  })
+}
+
+function fromText(
+  kind: ConfigKey['kind'],
+  said: string | readonly string[] | boolean,
+  machine: Machine,
+  env: Environment,
+): unknown {
+  if (typeof said === 'boolean') return said
+  const texts = typeof said === 'string' ? [said] : said
+  const words = wordsOf(said)
+  const last = texts.at(-1) ?? ''
+  switch (kind) {
+    case 'text':
+    case 'boolean':
+      return last
+    case 'path':
+      return resolve(machine.cwd, withHome(last, env))
+    case 'list':
+      return words.filter((text) => text !== '')
+    case 'number':
+      return /^\d{1,15}$/.test(last) ? Number(last) : last
+    case 'limits':
+      return words.filter((text) => text !== '').map((rate) => ({ rate }))
+    case 'labels':
+      return Object.fromEntries(words.map((text) => split(text)))
+    default:
+      return kind satisfies never
+  }
+}
+
+const wordsOf = (said: string | readonly string[]): string[] =>
+  [said].flat().flatMap((text) => text.split(',').map((word) => word.trim()))
+
+/** The key of a label that has two values. */
+function keyGivenTwice(said: string | readonly string[]): string | undefined {
+  const keys = [...new Set(wordsOf(said))].map((word) => split(word)[0])
+  return keys.find((key, at) => keys.indexOf(key) < at)
+}
+
+/** Without `=` the value is undefined, which the schema refuses with the name of the label. */
+function split(word: string): [string, unknown] {
+  const at = word.indexOf('=')
+  return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)]
+}
+
+/** Adds the defaults. */
+function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
+  const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
+  // Both families, whatever addresses the host has: they may come after the peer has started.
+  const listen = given.listen ?? ['/ip4/0.0.0.0/tcp/4710', ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : [])]
+  const values: Values = {
+    dataDir,
+    markDir: defaultMarkDir(env, machine.root),
+    socket: join(dataDir, SOCKET_NAME),
+    operatorGroup: '',
+    viewerGroup: '',
+    viewerSocket: VIEWER_SOCKET,
+    name: labelOf(machine.hostname),
+    listen,
+    announce: [],
+    joinListen: listen.map((address) => higher(address, 1)),
+    bulkListen: listen.map((address) => higher(address, 2)),
+    operatorListen: listen.map((address) => higher(address, OPERATOR_PORT_ABOVE)),
+    copyPorts: '4800-4999',
+    tunnelPort: 4714,
+    mdns: true,
+    'http.listen': '127.0.0.1:4780',
+    'http.tokens': 'auto',
+    'http.hosts': [],
+    'http.certFile': '',
+    'http.keyFile': given['http.certFile'] ?? '',
+    'capacity.cpus': machine.cpus,
+    'capacity.memoryMiB': machine.memoryMiB,
+    'capacity.diskGiB': given['capacity.diskGiB'] ?? machine.diskGiB(dataDir),
+    'store.quota': '80%',
+    'store.keyFiles': [],
+    'store.level': LEVEL,
+    labels: {},
+    'raft.vote': true,
+    'raft.uplink': '',
+    'torrent.listen': 'off',
+    'transfer.limits': [],
+    'transfer.timeZone': '',
+    'transfer.yield': true,
+    metered: false,
+    monthlyBudget: 'off',
+    billingDay: 1,
+    bridges: [],
+    devices: {},
+    guestAccess: 'mesh',
+    signers: [],
+    driver: 'auto',
+    runtimes: {},
+    witness: false,
+    'hostShutdown.seconds': 180,
+    'hostShutdown.kill': false,
+    'placement.command': [],
+    'alerts.webhook': 'off',
+    'alerts.slack': 'off',
+    'alerts.discord': 'off',
+    'alerts.ntfy': 'off',
+    'alerts.gotify': 'off',
+    'alerts.mailTo': [],
+    'alerts.mailServer': 'smtp://localhost',
+    'alerts.mailFrom': '',
+    'alerts.syslog': 'off',
+    'alerts.command': [],
+    'alerts.diskFullDays': 3,
+    'alerts.vmStarts': 3,
+    'alerts.lostMinutes': 5,
+    'alerts.clockMinutes': 2,
+    'sleep.command': [],
+    'sleep.interface': 'auto',
+    'sleep.wakeCommand': [],
+    'sleep.timeoutSeconds': 300,
+    'traces.endpoint': 'off',
+    'traces.headers': [],
+    'log.level': 'info',
+    ...given,
+    ...((given.monthlyBudget ?? 'off') !== 'off' && { metered: true }),
+    ...(given.witness === true && { driver: 'none' }),
+  }
+  const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))
+  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config
+}
+
+/** Port 0 means any free port. It stays 0, and follows the last port. */
+const higher = (address: string, by: number): string =>
+  address.replace(/\/tcp\/(\d+)/, (_, port: string) => {
+    const next = port === '0' ? 0 : Number(port) + by
+    return `/tcp/${next > 65_535 ? 0 : next}`
+  })
+
+/** The size of the file system, by the nearest existing folder; 0 if it is not known. */
+function diskOf(folder: string): number {
+  for (let at = folder; ; at = dirname(at)) {
+    try {
+      const { bsize, blocks } = statfsSync(at)
+      return Math.floor((bsize * blocks) / 1024 ** 3)
+    } catch {
+      if (at === dirname(at)) return 0
+    }
+  }
+}

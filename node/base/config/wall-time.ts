@@ -1,0 +1,33 @@
+/** Local time in a time zone. */
+import { DAYS, type WallTime } from '../../../protocols/rate/schedule.ts'
+
+/** `zone`: an IANA name; empty: the zone of this host. Loading it takes 10 ms, so that waits for the first use. */
+export function wallTimeIn(zone: string): (ms: number) => WallTime {
+  let format: Intl.DateTimeFormat | undefined
+  return (ms) => {
+    format ??= formatIn(zone)
+    const parts = new Map(format.formatToParts(ms).map(({ type, value }) => [type, value]))
+    const day = DAYS.findIndex((name) => name === parts.get('weekday')?.toLowerCase())
+    return { day, minute: Number(parts.get('hour')) * 60 + Number(parts.get('minute')) }
+  }
+}
+
+export function isTimeZone(zone: string): boolean {
+  if (zone === '') return true
+  try {
+    formatIn(zone)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** @throws RangeError if the zone does not exist. */
+const formatIn = (zone: string): Intl.DateTimeFormat =>
+  new Intl.DateTimeFormat('en-US', {
+    ...(zone !== '' && { timeZone: zone }),
+    weekday: 'short',
+    hour: 'numeric',
+    minute: 'numeric',
+    hourCycle: 'h23',
+  })

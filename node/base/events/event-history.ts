@@ -1,0 +1,313 @@
+/**
+ * The events that this peer can tell of: from its journal, and from its copies of other peers' journals. The newest are in memory, from the
+ * first question on. Until then it keeps nothing, and does not load the journal's libraries.
+ */
+import type { Clock } from '../../../protocols/clock.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { JournalPosition } from '../../../protocols/journal/messages.ts'
+import { NEWS_ENTRIES_MAX } from '../../../protocols/limits.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Journal, JournalCopies, JournalEntry, JournalQuery } from '../../../storage/journal.ts'
+import { setNewest } from '../collections.ts'
+import { oneByOne } from '../tasks.ts'
+import type { EventLog } from './event-log.ts'
+import {
+  afterTime,
+  isEnd,
+  isSame,
+  journalKey,
+  OTHERS,
+  type Position,
+  positionIn,
+  positionOf,
+  type Positions,
+} from './positions.ts'
+import { eventOf, inOrder, merged, type PeerEvent, RecentEvents } from './recent-events.ts'
+
+export type EventQuery = {
+  /** Names what is wanted: the same key means the same events. */
+  readonly key: string
+  readonly limit: number
+  readonly sinceMs: number
+  readonly wanted: (event: PeerEvent) => boolean
+}
+
+type NewsQuery = {
+  readonly limit: number
+  readonly wanted: (event: PeerEvent) => boolean
+  /** Keys of the journals that are asked for; absent: all. */
+  readonly only?: ReadonlySet<string> | undefined
+}
+export type News = {
+  readonly events: readonly PeerEvent[]
+  readonly positions: Positions
+  /** False: there is more. */
+  readonly isWhole: boolean
+}
+
+type CopyPosition = Pick<JournalPosition, 'boot' | 'next'>
+
+type Ports = {
+  readonly clock: Pick<Clock, 'wallMs'>
+  readonly transport: Pick<Transport, 'self' | 'connected' | 'watch'>
+  readonly journal: Pick<Journal, 'tail'>
+  readonly copies?: Pick<JournalCopies, 'list' | 'tail'>
+  readonly events: Pick<EventLog, 'watch'>
+}
+
+/** While the journals are read: what happens, and what waits for them. */
+type Loading = { readonly fresh: PeerEvent[]; readonly waiting: ((recent: RecentEvents) => void)[] }
+
+/** Read from each journal at the first question. Each start of a peer has some, in a folder of its own that takes 30 ms to open. */
+const FIRST_ENTRIES = 256
+const timeOf = ({ entry }: PeerEvent): number => entry.atMs
+/** Lists whose older part is remembered: programs ask for the same one again and again. */
+const OLDER_KEPT = 4
+
+export class EventHistory {
+  readonly #ports: Ports
+  /** Up to when the copy of another peer's journal goes, as far as this peer knows. */
+  readonly #copied = new Map<PeerId, number>()
+  /** Of lists that begin before the recent events, what was read from the journals. */
+  readonly #older = new Map<string, readonly PeerEvent[]>()
+  #olderUntilMs = 0
+  /** The last event of each journal here. */
+  readonly #newest = new Map<PeerId, PeerEvent>()
+  readonly #learned = new Map<PeerId, CopyPosition>()
+  /** What was known of a journal before it was replaced. */
+  readonly #knownMs = new Map<PeerId, number>()
+  /** Questions for which a journal was read in vain: followers repeat them. */
+  readonly #nothingAfter = new Map<PeerId, string>()
+  #recent: RecentEvents | undefined
+  #loading: Loading | undefined
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    const { clock, events, transport } = ports
+    events.watch((entry) => this.#add(eventOf(transport.self, entry)))
+    // Until then its events came within seconds.
+    transport.watch((peer, up) => {
+      if (!up && this.#copied.has(peer)) this.#copied.set(peer, clock.wallMs())
+    })
+  }
+
+  /** Entries of another peer's journal have arrived, after which the copy is at `position`. A copy that was damaged is sent again. */
+  learn(peer: PeerId, entries: readonly JournalEntry[], { boot, next }: CopyPosition): void {
+    this.#copied.set(peer, this.#ports.clock.wallMs())
+    const before = this.#learned.get(peer) ?? { boot: -1, next: 0 }
+    const isSameBoot = boot === before.boot
+    if (boot < before.boot || (isSameBoot && next <= before.next)) return
+    this.#learned.set(peer, { boot, next })
+    const fresh = isSameBoot ? entries.slice(before.next - next) : entries
+    const knownMs = this.#knownMs.get(peer) ?? -1
+    for (const entry of fresh) if (entry.atMs > knownMs) this.#add(eventOf(peer, entry))
+  }
+
+  /** A peer comes with another journal, which begins with what was copied from the last one. */
+  forget(peer: PeerId): void {
+    this.#learned.delete(peer)
+    const newest = this.#newest.get(peer)
+    if (newest !== undefined) this.#knownMs.set(peer, newest.entry.atMs)
+  }
+
+  /** Up to when the copy of a journal goes. Undefined for this peer, for one that is connected, and without a copy. */
+  copiedMs(peer: PeerId): number | undefined {
+    return this.#ports.transport.connected().includes(peer) ? undefined : this.#copied.get(peer)
+  }
+
+  /** Calls `done` once `copied` is complete. */
+  load(done: () => void): void {
+    this.#withRecent(done)
+  }
+
+  /** Peers of whose journals this one has copies. */
+  copied(): PeerId[] {
+    return [...this.#copied.keys()]
+  }
+
+  /** The newest events that match, in the order in which they happened. */
+  find(query: EventQuery, done: Done<PeerEvent[]>): void {
+    const { limit, sinceMs, wanted } = query
+    this.#withRecent((recent) => {
+      const found = inOrder(recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)))
+      const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
+      if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return done(ok(found.slice(-limit)))
+      this.#withOlder(query, recent.wholeSinceMs, (older) => {
+        const once = new Map([...older, ...found].map((event) => [event.id, event]))
+        done(ok(inOrder([...once.values()]).slice(-limit)))
+      })
+    })
+  }
+
+  #withOlder(
+    { key, limit, sinceMs, wanted }: EventQuery,
+    untilMs: number,
+    run: (events: readonly PeerEvent[]) => void,
+  ): void {
+    if (untilMs !== this.#olderUntilMs) this.#older.clear()
+    this.#olderUntilMs = untilMs
+    const name = `${sinceMs} ${limit} ${key}`
+    const known = this.#older.get(name)
+    if (known !== undefined) return run(known)
+    this.#read(limit, { sinceMs, wanted }, (journals) => {
+      const older = inOrder(journals.flat()).slice(-limit)
+      if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
+      run(older)
+    })
+  }
+
+  /**
+   * What the journals here have after these positions, each in its order; not always all of it. Journals that end there, and those that have
+   * less than the follower knows, cost nothing.
+   */
+  news(positions: Positions, { limit, only, wanted }: NewsQuery, done: (news: News) => void): void {
+    this.#withRecent((recent) => {
+      const peers = [this.#ports.transport.self, ...this.#copied.keys()]
+      const lists: PeerEvent[][] = []
+      const next = new Map(positions)
+      let left = limit
+      let isWhole = true
+      const take = (peer: PeerId, taken: () => void): void => {
+        const key = journalKey(peer)
+        const position = positions.get(key) ?? positions.get(OTHERS)
+        const newest = this.#newest.get(peer)
+        if (newest === undefined || position === undefined || only?.has(key) === false) return taken()
+        this.#after(peer, position, recent, (entries) => {
+          const list: PeerEvent[] = []
+          for (const event of entries) {
+            if (left === 0) break
+            next.set(key, positionOf(event))
+            if (!wanted(event)) continue
+            list.push(event)
+            left--
+          }
+          lists.push(list)
+          if (isEnd(position)) next.set(key, positionOf(newest))
+          const last = next.get(key)
+          if (entries.length > 0 && (last === undefined || !isSame(last, positionOf(newest)))) isWhole = false
+          taken()
+        })
+      }
+      oneByOne(peers, take, () => done({ events: merged(lists, timeOf), positions: next, isWhole }))
+    })
+  }
+
+  #after(
+    peer: PeerId,
+    position: Position,
+    recent: RecentEvents,
+    done: (events: readonly PeerEvent[]) => void,
+  ): void {
+    const newest = this.#newest.get(peer)
+    if (newest === undefined || isEnd(position) || isSame(positionOf(newest), position)) return done([])
+    const own = recent.all().filter((event) => event.peer === peer)
+    const at = own.findIndex((event) => isSame(positionOf(event), position))
+    if (at >= 0) return done(own.slice(at + 1))
+    const question = `${position.atMs} ${position.n} ${newest.id}`
+    if (this.#nothingAfter.get(peer) === question) return done([])
+    let isFound = false
+    const after = (entry: JournalEntry): boolean =>
+      (isFound ||= isSame(positionOf({ id: '', peer, entry }), position))
+    const found = (events: readonly PeerEvent[]): void => {
+      if (events.length === 0) this.#nothingAfter.set(peer, question)
+      done(events)
+    }
+    this.#tail(peer, NEWS_ENTRIES_MAX, { after }, (events) => {
+      if (isFound) return found(events)
+      // The journal has dropped that entry, or a power cut has taken it; or the follower knows more than this copy has.
+      const wanted = ({ atMs }: JournalEntry): boolean => atMs > position.atMs
+      this.#tail(peer, NEWS_ENTRIES_MAX, { after: () => false, wanted }, found)
+    })
+  }
+
+  /** Of a follower that has seen this event, and what came here before it. */
+  positionsAfter(id: string, done: (positions: Positions) => void): void {
+    this.#withRecent((recent) => {
+      const all = recent.all()
+      const last = all.findIndex((event) => event.id === id)
+      const seen = positionIn(id)
+      const positions = new Map([[OTHERS, afterTime(seen.atMs)]])
+      if (last >= 0)
+        for (const [at, event] of all.entries()) {
+          const key = journalKey(event.peer)
+          if (at <= last) positions.set(key, positionOf(event))
+          else if (!positions.has(key)) positions.set(key, afterTime(event.entry.atMs - 1))
+        }
+      positions.set(id.slice(id.lastIndexOf('-') + 1), seen)
+      done(positions)
+    })
+  }
+
+  /**
+   * Calls `follower` for each event that this peer learns of from now on.
+   *
+   * @returns A function that ends this.
+   */
+  follow(follower: (event: PeerEvent) => void): () => void {
+    let end: (() => void) | undefined
+    let isOver = false
+    this.#withRecent((recent) => {
+      if (!isOver) end = recent.follow(follower)
+    })
+    return () => {
+      isOver = true
+      end?.()
+    }
+  }
+
+  #add(event: PeerEvent): void {
+    this.#newest.set(event.peer, event)
+    this.#loading?.fresh.push(event)
+    this.#recent?.add(event)
+  }
+
+  #withRecent(run: (recent: RecentEvents) => void): void {
+    if (this.#recent !== undefined) return run(this.#recent)
+    if (this.#loading !== undefined) return void this.#loading.waiting.push(run)
+    const loading: Loading = { fresh: [], waiting: [run] }
+    this.#loading = loading
+    const start = (): void =>
+      this.#read(FIRST_ENTRIES, {}, (journals) => {
+        const recent = new RecentEvents()
+        for (const events of journals)
+          if (events.length === FIRST_ENTRIES) recent.missesBefore(events[0]?.entry.atMs ?? 0)
+        for (const event of merged(journals, timeOf)) recent.add(event)
+        for (const events of journals) {
+          const newest = events.at(-1)
+          if (newest !== undefined && !this.#newest.has(newest.peer)) this.#newest.set(newest.peer, newest)
+        }
+        for (const event of loading.fresh) recent.add(event)
+        this.#recent = recent
+        this.#loading = undefined
+        for (const each of loading.waiting) each(recent)
+      })
+    const { copies } = this.#ports
+    if (copies === undefined) return start()
+    copies.list((outcome) => {
+      for (const { peer, atMs } of outcome.ok ? outcome.value : [])
+        if (!this.#copied.has(peer)) this.#copied.set(peer, atMs)
+      start()
+    })
+  }
+
+  /** From each journal, one after the other. One that cannot be read has no events. */
+  #read(
+    limit: number,
+    { wanted = () => true, ...query }: Omit<JournalQuery, 'wanted'> & Partial<Pick<EventQuery, 'wanted'>>,
+    done: (journals: PeerEvent[][]) => void,
+  ): void {
+    const peers = [this.#ports.transport.self, ...this.#copied.keys()]
+    const read = (peer: PeerId, found: (events: PeerEvent[]) => void): void =>
+      this.#tail(peer, limit, { ...query, wanted: (entry) => wanted(eventOf(peer, entry)) }, found)
+    oneByOne(peers, read, done)
+  }
+
+  #tail(peer: PeerId, limit: number, query: JournalQuery, done: (events: PeerEvent[]) => void): void {
+    const { copies, journal, transport } = this.#ports
+    const found: Done<JournalEntry[]> = (outcome) =>
+      done(outcome.ok ? outcome.value.map((entry) => eventOf(peer, entry)) : [])
+    if (peer === transport.self) journal.tail(limit, found, query)
+    else copies?.tail(peer, limit, found, query)
+  }
+}

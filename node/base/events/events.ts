@@ -1,0 +1,614 @@
+/**
+ * Everything that a peer reports to its operators: one row for each event, with its level, its parameters and its sentence.
+ * docs/EVENTS.md is printed from this table. The level is that of an operator who reads the log: `warn` needs a look, `info` tells what
+ * happened, `debug` is for finding out why.
+ */
+import type { Level } from '../log.ts'
+
+type Value = string | number
+export type Row<P> = {
+  readonly level: Level
+  /** In the journal: the kind of the entry, and the parameter that is its subject. */
+  readonly kind: string | ((params: P) => string)
+  readonly subject: keyof P & string
+  readonly text: (params: P) => string
+  /** Of what this peer has only seen: where it happened. All other events happen at the peer that reports them. */
+  readonly place?: (params: P) => string
+  /** For the page, where the sentence is made elsewhere. */
+  readonly example?: string | undefined
+}
+
+const row = <P extends Readonly<Record<string, Value>>>(
+  level: Level,
+  kind: Row<P>['kind'],
+  subject: Row<P>['subject'],
+  text: Row<P>['text'],
+  example?: string,
+): Row<P> => ({ level, kind, subject, text, example })
+
+/** The caller makes the sentence, and passes it as `text`. */
+const worded = <S extends string, P extends Record<S, string> = Record<S, string>>(
+  level: Level,
+  kind: string,
+  subject: S,
+  example: string,
+): Row<P & { text: string }> => ({ level, kind, subject, text: ({ text }) => text, example })
+
+const seen = <P>(place: (params: P) => string, made: Row<P>): Row<P> => ({ ...made, place })
+
+type Group = { group: string }
+type Vm = { vm: string; name: string }
+type Paired = Vm & { standby: string; why: string }
+type Peer = { peer: string; name: string; site: string }
+type Many = Group & { peers: number; sites: number }
+type Revision = { fleet: string; revision: number }
+type Host = { peer: string }
+type Why = { why: string }
+/** `downtimeMs`: of a move. */
+type Job = Why & {
+  job: string
+  kind: string
+  name: string
+  state: string
+  seconds: number
+  wireBytes: number
+  downtimeMs: number
+}
+
+/** What this peer has seen of another one, or of many. */
+const ofPeer = <P extends Peer>(level: Level, text: (place: string, params: P) => string): Row<P> => {
+  const place = ({ name, site }: P): string => `${site}/${name}`
+  return { level, kind: 'peer', subject: 'peer', text: (params) => text(place(params), params), place }
+}
+const ofMany = (level: Level, verb: string): Row<Many> =>
+  seen(
+    ({ sites }) => `${sites} other sites`,
+    row<Many>(level, 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites ${verb}`),
+  )
+
+const jobText = ({ kind, name, state, seconds, why }: Job): string =>
+  `${kind} ${name}: ${state} after ${seconds} s${why && `: ${why}`}`
+
+export const EVENTS = {
+  'leader-elected': row<Group & Why & { term: number }>(
+    'info',
+    'leader',
+    'group',
+    ({ group, term, why }) => `this peer leads ${group} in term ${term}: ${why}`,
+  ),
+  'leader-changed': seen(
+    ({ leader }) => leader,
+    row<Group & { term: number; leader: string }>(
+      'info',
+      'leader',
+      'group',
+      ({ group, term, leader }) => `${leader} leads ${group} in term ${term}`,
+    ),
+  ),
+  'group-leaderless': seen(
+    ({ group }) => group,
+    row<Group & { seconds: number }>(
+      'warn',
+      'leader',
+      'group',
+      ({ group, seconds }) =>
+        `${group} has had no leader for ${seconds} s: changes are refused, running VMs go on`,
+    ),
+  ),
+  'log-damaged': worded('warn', 'log', 'group', 'the log of mesh was damaged: …'),
+  'log-halted': worded('warn', 'log', 'group', 'this version of godwit cannot apply the log of mesh: …'),
+  'log-unwritable': row<Group & Why>(
+    'warn',
+    'log',
+    'group',
+    ({ group, why }) => `the log of ${group} cannot be written, and is tried again: ${why}`,
+  ),
+  'log-writable': row<Group>(
+    'info',
+    'log',
+    'group',
+    ({ group }) => `the log of ${group} can be written again`,
+  ),
+  'rival-generation': worded('warn', 'rival', 'group', 'site/hill was recovered twice: …'),
+
+  'vm-started': row<Vm & Why>('info', 'started', 'vm', ({ name, why }) => `${name} runs: ${why}`),
+  'vm-arrived': row<Vm & { job: string }>(
+    'info',
+    'arrived',
+    'vm',
+    ({ name }) => `${name} has arrived from another host`,
+  ),
+  'vm-ended': row<Vm & Why>('info', 'exited', 'vm', ({ name, why }) => `${name} ended: ${why}`),
+  'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
+  'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
+  'vm-resumed': row<Vm>('info', 'resumed', 'vm', ({ name }) => `${name} goes on`),
+  'vm-disk-removed': row<Vm & { disks: string; snapshot: string }>(
+    'info',
+    'disk-removed',
+    'vm',
+    ({ name, disks, snapshot }) => `disk ${disks} of ${name} is removed; snapshot ${snapshot} still has it`,
+  ),
+  'vm-disk-kept': row<Vm & Why & { disks: string }>(
+    'warn',
+    'disk-kept',
+    'vm',
+    ({ name, disks, why }) =>
+      `${name} starts without disk ${disks}, which stays on its host because no snapshot could be made: ${why}`,
+  ),
+  'vm-saved': row<Vm & { description: string; snapshot: string }>(
+    'info',
+    'update',
+    'vm',
+    ({ description, name, snapshot }) => `${name} has the snapshot ${snapshot}: ${description}`,
+  ),
+  'vm-not-saved': row<Vm & Why & { description: string }>(
+    'warn',
+    'update',
+    'vm',
+    ({ description, name, why }) => `${name} goes on without a snapshot (${description}): ${why}`,
+  ),
+  'vm-change-dropped': row<Vm & { key: string; here: string; files: string }>(
+    'warn',
+    'update',
+    'vm',
+    ({ files, here, key, name }) =>
+      `${key} of ${name} was ${here} at its site, and is now ${files} as in the files`,
+  ),
+  'fleet-site': row<Why & { fleet: string; revision: number; state: string; running: number }>(
+    'info',
+    'update',
+    'fleet',
+    ({ fleet, revision, running, state, why }) =>
+      `revision ${revision} of ${fleet} at this site: ${state}, ${running} running${why && `: ${why}`}`,
+  ),
+  'vm-restored': row<Vm & { point: string; job: string }>(
+    'info',
+    'restored',
+    'vm',
+    ({ name, point }) => `${name} goes back to ${point}`,
+  ),
+  'protection-paused': row<Vm & Why>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, why }) => `no recovery points of ${name} are made: ${why}`,
+  ),
+  'protection-resumed': row<Vm>(
+    'info',
+    'protection',
+    'vm',
+    ({ name }) => `recovery points of ${name} are made again`,
+  ),
+  'vm-taken-over': row<Vm & { from: string; point: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ from, name, point }) =>
+      `${name} was taken from ${from} by force, which is unsafe, and goes on from point ${point}`,
+  ),
+  'vm-armed': row<Paired>(
+    'info',
+    'failover',
+    'vm',
+    ({ name, standby }) => `${name} is armed: ${standby} takes it over if its host is lost`,
+  ),
+  'vm-disarming': row<Paired>(
+    'info',
+    'failover',
+    'vm',
+    ({ name, why }) => `${name} is being disarmed; ${why}`,
+  ),
+  'vm-lease-forced': row<Vm & { standby: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, standby }) => `${name} was released by force, which is unsafe: ${standby} may run it too`,
+  ),
+  'vm-failed-over': row<Vm & { from: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ from, name }) =>
+      `${name} was taken over from ${from}, whose lease has ended; no flushed write is lost`,
+  ),
+  'vm-disks-of-copy': row<Vm>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name }) =>
+      `${name} goes on with the disks that its synchronous copy has; later changes of its disks, discs and volumes are undone`,
+  ),
+  'vm-copy-forced': row<Vm & { from: string; at: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ at, from, name }) =>
+      `${name} was taken from ${from} by force, which is unsafe, and goes on from its synchronous copy of ${at}`,
+  ),
+  'copy-in-sync': row<Paired>(
+    'info',
+    'copy',
+    'vm',
+    ({ name, standby, why }) => `the copy of ${name} on ${standby} is in sync; the VM is not armed: ${why}`,
+  ),
+  'copy-behind': row<Paired>(
+    'info',
+    'copy',
+    'vm',
+    ({ name, standby, why }) => `the copy of ${name}${standby && ` on ${standby}`} is behind: ${why}`,
+  ),
+  'copy-out-of-sync': row<Paired>(
+    'warn',
+    'copy',
+    'vm',
+    ({ name, why }) => `${name} has no copy in sync: ${why}`,
+  ),
+  'copy-caught-up': row<Vm & { bytes: number }>(
+    'debug',
+    'copy',
+    'vm',
+    ({ bytes, name }) => `the copy of ${name} has caught up with ${bytes} bytes`,
+  ),
+  'vm-recovered': row<Vm & { site: string; point: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, point, site }) =>
+      `${name} was taken from site ${site} by force, which is unsafe, and goes on from point ${point}`,
+  ),
+  'vm-forked': row<Vm & { of: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, of }) => `${name} is a fork of VM ${of}, whose host is lost`,
+  ),
+  'replica-late': row<Vm & Why & { rpo: string }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, rpo, why }) => `a replica of ${name} is more than ${rpo} behind: ${why}`,
+  ),
+  'replica-current': row<Vm & { target: string }>(
+    'info',
+    'protection',
+    'vm',
+    ({ name, target }) => `the replica of ${name} at ${target} has caught up`,
+  ),
+  'replica-stored': row<Vm>(
+    'info',
+    'protection',
+    'vm',
+    ({ name }) => `this peer holds replicas of ${name} from now on`,
+  ),
+  'replicas-deleted': row<Vm & { points: number }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, points }) => `an operator has deleted ${points} of the replicas of ${name} on this peer`,
+  ),
+  'disks-not-stored': row<Why & { vm: string; copy: string }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ copy, why }) => `kept copy ${copy} stays as it is, and is not stored as a recovery point: ${why}`,
+  ),
+  'backup-failed': row<Vm & Why & { place: string }>(
+    'warn',
+    'backup',
+    'vm',
+    ({ name, place, why }) => `the backups of ${name} to ${place} fail: ${why}`,
+  ),
+  'backup-resumed': row<Vm & { place: string }>(
+    'info',
+    'backup',
+    'vm',
+    ({ name, place }) => `the backups of ${name} to ${place} work again`,
+  ),
+  'drill-passed': row<Vm & { place: string; point: string }>(
+    'info',
+    'drill',
+    'vm',
+    ({ name, place, point }) => `backup ${point} of ${name} in ${place} has passed its drill`,
+  ),
+  'drill-failed': row<Vm & Why & { place: string; point: string }>(
+    'warn',
+    'drill',
+    'vm',
+    ({ name, place, point, why }) => `backup ${point} of ${name} in ${place} has failed its drill: ${why}`,
+  ),
+  'vm-failed': row<Vm & Why>('warn', 'failed', 'vm', ({ name, why }) => `${name} failed: ${why}`),
+  'vm-unhealthy': row<Vm & Why>('warn', 'unhealthy', 'vm', ({ name, why }) => `${name} is unhealthy: ${why}`),
+  'vm-healthy': row<Vm>('info', 'healthy', 'vm', ({ name }) => `${name} is healthy again`),
+  'vm-health-restart': row<Vm & Why & { restarts: number }>(
+    'warn',
+    'health-restart',
+    'vm',
+    ({ name, why, restarts }) => `${name} is restarted (restart ${restarts}): ${why}`,
+  ),
+  'vm-given-up': row<Vm & Why & { restarts: number }>(
+    'warn',
+    'given-up',
+    'vm',
+    ({ name, why, restarts }) =>
+      `${name} is still unhealthy after restart ${restarts}, and is not restarted again: ${why}`,
+  ),
+  'vm-found': row<Vm & { state: string; epoch: string }>(
+    'debug',
+    'adopted',
+    'vm',
+    ({ name, state, epoch }) => `${name} was found ${state} under ${epoch}`,
+  ),
+  'vm-granted': row<Vm & { epoch: string }>(
+    'debug',
+    'granted',
+    'vm',
+    ({ name, epoch }) => `this host may run ${name} under ${epoch}`,
+  ),
+  'vm-wished': row<Vm & { wanted: string; at: string }>(
+    'info',
+    'wished',
+    'vm',
+    ({ name, wanted }) => `${name} is wanted ${wanted}: its host keeps that until its site can record it`,
+  ),
+  'vm-wish-decided': row<Vm & { wanted: string; at: string; agreed: string }>(
+    'info',
+    'wished',
+    'vm',
+    ({ agreed, at, name, wanted }) =>
+      agreed === wanted
+        ? `the site has recorded that ${name} is wanted ${wanted}`
+        : `${name} was wanted ${wanted} on its host at ${at}, but a later command in the site's log wants it ${agreed}`,
+  ),
+  'log-recovered': row<{ group: string; generation: string; host: string }>(
+    'warn',
+    'recovered',
+    'group',
+    ({ generation, group, host }) =>
+      `a failover has started generation ${generation} of ${group}, without ${host}`,
+  ),
+  'vm-claimed': row<Vm>(
+    'info',
+    'claimed',
+    'vm',
+    ({ name }) => `an operator confirmed that ${name} runs on no other host`,
+  ),
+  'vm-operation': row<Vm & Why & { operation: string }>(
+    'debug',
+    ({ operation }) => operation,
+    'vm',
+    ({ name, operation, why }) => `${operation} ${name}: ${why}`,
+  ),
+  'guest-entered': worded<'vm', Vm>('info', 'entered', 'vm', 'anna at hill/mast types on the console of web'),
+
+  'move-phase': row<{ job: string; name: string; phase: string }>(
+    'info',
+    'move',
+    'job',
+    ({ name, phase }) => `move ${name}: ${phase}`,
+  ),
+  'move-attempt-failed': row<{ job: string; name: string; why: string }>(
+    'warn',
+    'move',
+    'job',
+    ({ name, why }) => `move ${name}: an attempt to send the running guest has failed: ${why}`,
+  ),
+  'policy-changed': row<{ site: string; version: number; changes: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ changes, site, version }) =>
+      `site ${site} has version ${version} of its policy${changes && `: ${changes}`}`,
+  ),
+  'balance-recommended': row<{ site: string; steps: number; first: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ first, steps }) => `recommended${steps === 1 ? '' : `, as the first of ${steps} steps`}: ${first}`,
+  ),
+  'balance-notice': row<Why & { site: string }>(
+    'warn',
+    'balance',
+    'site',
+    ({ site, why }) => `at site ${site}: ${why}`,
+  ),
+  'balance-settled': row<{ site: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ site }) => `site ${site} has nothing left to mend`,
+  ),
+  'balance-step': worded<'subject', { subject: string; name: string; job: string }>(
+    'info',
+    'balance',
+    'subject',
+    'move web from quay to dock, because the VMs of quay need 97 % of its CPU',
+  ),
+  'placement-program-failed': row<Host & Why>(
+    'warn',
+    'balance',
+    'peer',
+    ({ why }) => `${why}; VMs are placed without it`,
+  ),
+  'command-queued': row<{ job: string; name: string; command: string }>(
+    'info',
+    'job',
+    'job',
+    ({ command, name }) => `queued for ${name}: ${command}`,
+  ),
+  'job-ended': row<Job>('info', 'job', 'job', jobText),
+  'job-failed': row<Job>('warn', 'job', 'job', jobText),
+  'move-forced': worded('warn', 'unsafe', 'job', 'cancelled by force: …'),
+  'vm-presented': row<Vm>(
+    'warn',
+    'presented',
+    'vm',
+    ({ name }) =>
+      `no log had ${name} any more, as after a recovery: this host has it, and has reported it again`,
+  ),
+  'command-dropped': worded(
+    'warn',
+    'refused',
+    'vm',
+    'web was to be stopped, and was deleted where it lives now',
+  ),
+
+  'peer-lost': ofPeer<Peer>('warn', (peer) => `${peer} does not answer`),
+  'peer-found': ofPeer<Peer>('info', (peer) => `${peer} answers`),
+  'peer-asleep': ofPeer<Peer>('info', (peer) => `${peer} is asleep`),
+  'peer-waking': ofPeer<Peer & Why>('info', (peer, { why }) => `${peer} is being woken: ${why}`),
+  'peer-awake': ofPeer<Peer>('info', (peer) => `${peer} is awake`),
+  'peers-lost': ofMany('warn', 'do not answer'),
+  'peers-found': ofMany('info', 'answer'),
+  'peer-removed': worded('warn', 'mesh', 'peer', 'other peers have removed this one: …'),
+  'journal-replaced': ofPeer<Peer & Why>(
+    'warn',
+    (peer, { why }) => `the journal of ${peer} is not the one that was copied here: ${why}`,
+  ),
+  bug: row<{ what: string; why: string; stack: string }>(
+    'error',
+    'bug',
+    'what',
+    ({ what, why }) => `a bug has ended ${what}, and the peer goes on: ${why}`,
+  ),
+  'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
+
+  'operator-set': row<{ operator: string; rights: string }>(
+    'info',
+    'operator',
+    'operator',
+    ({ operator, rights }) => `${operator} is ${rights} from now on`,
+  ),
+  'project-set': row<{ project: string; quota: string }>(
+    'info',
+    'project',
+    'project',
+    ({ project, quota }) => `project ${project} has this quota at each site: ${quota}`,
+  ),
+  'volume-created': row<{ volume: string }>(
+    'info',
+    'volume',
+    'volume',
+    ({ volume }) => `volume ${volume} was created`,
+  ),
+  'volume-deleted': row<{ volume: string }>(
+    'info',
+    'volume',
+    'volume',
+    ({ volume }) => `volume ${volume} was deleted`,
+  ),
+  'volume-stuck': row<Why & { volume: string }>(
+    'warn',
+    'volume',
+    'volume',
+    ({ volume, why }) => `volume ${volume} stays as it is, and this host tries again: ${why}`,
+  ),
+  'project-deleted': row<{ project: string }>(
+    'info',
+    'project',
+    'project',
+    ({ project }) => `project ${project} was deleted`,
+  ),
+  'revision-published': row<Revision & { waves: number }>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, waves }) => `revision ${revision} of fleet ${fleet} was published; waves: ${waves}`,
+  ),
+  'wave-opened': row<Revision & { wave: number; waves: number }>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, wave, waves }) =>
+      `revision ${revision} of fleet ${fleet} goes to wave ${wave} of ${waves}`,
+  ),
+  'revision-stable': row<Revision>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision }) => `revision ${revision} of fleet ${fleet} is stable`,
+  ),
+  'revision-withdrawn': row<Revision & { sites: string }>(
+    'warn',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, sites }) =>
+      `revision ${revision} of fleet ${fleet} was withdrawn${sites ? `: it has failed at ${sites}` : ' by an operator'}`,
+  ),
+  'rollout-paused': row<Revision & { sites: string }>(
+    'warn',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, sites }) =>
+      `revision ${revision} of fleet ${fleet} was paused${sites ? `: ${sites} fell silent during the update` : ' by an operator'}`,
+  ),
+  'rollout-resumed': row<Revision>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision }) => `the rollout of revision ${revision} of fleet ${fleet} goes on`,
+  ),
+  'network-created': row<{ network: string; subnet: string }>(
+    'info',
+    'network',
+    'network',
+    ({ network, subnet }) => `network ${network} was created with subnet ${subnet}`,
+  ),
+  'network-changed': row<{ network: string; change: string }>(
+    'info',
+    'network',
+    'network',
+    ({ change, network }) => `network ${network} was changed: ${change}`,
+  ),
+  'network-deleted': row<{ network: string }>(
+    'info',
+    'network',
+    'network',
+    ({ network }) => `network ${network} was deleted`,
+  ),
+
+  'disk-full': row<{ peer: string; freeMiB: number }>(
+    'warn',
+    'host',
+    'peer',
+    ({ freeMiB }) => `the disk of the data folder is full: ${freeMiB} MiB are free`,
+  ),
+  'disk-room': row<{ peer: string; freeMiB: number }>(
+    'info',
+    'host',
+    'peer',
+    ({ freeMiB }) => `the disk of the data folder has room again: ${freeMiB} MiB are free`,
+  ),
+  'clock-off': worded('warn', 'host', 'peer', 'the clock of this host is 3 min ahead'),
+  'history-unwritable': row<Host & Why>(
+    'warn',
+    'host',
+    'peer',
+    ({ why }) => `the history of load is not written until the disk works again: ${why}`,
+  ),
+  'history-writable': row<Host>('info', 'host', 'peer', () => 'the history of load is written again'),
+  'alert-sent': row<{ peer: string; target: string; text: string }>(
+    'info',
+    'alert',
+    'peer',
+    ({ target, text }) => `sent an alert to ${target}: ${text.replaceAll('\n', '; ')}`,
+    'sent an alert to alerts.slack: peer hill/mast does not answer',
+  ),
+  'alert-undelivered': row<{ peer: string; target: string } & Why>(
+    'warn',
+    'alert',
+    'peer',
+    ({ target, why }) => `an alert was not taken by ${target}, and is tried again: ${why}`,
+  ),
+  'guests-unknown': row<Host & Why>(
+    'warn',
+    'host',
+    'peer',
+    ({ why }) => `no VM of this host is started, stopped or moved: ${why}`,
+  ),
+  'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
+  'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 images'),
+  'image-published': worded('info', 'publish', 'image', 'the image is published on …'),
+} as const
+
+export type EventCode = keyof typeof EVENTS
+export type EventParams<C extends EventCode> = (typeof EVENTS)[C] extends Row<infer P> ? P : never

@@ -1,0 +1,205 @@
+/**
+ * Copies the journal of this peer to others, so that what happened on a dead host can still be read: to the peers of its site, or
+ * JOURNAL_KEEPERS_MAX of them, and to one peer of another site. And takes copies of theirs.
+ *
+ *   an event, or a keeper that connects ──SEND_MS──▶ ask the keeper where its copy is, again after a lost connection
+ *                                                 ──▶ a page, and a pause by its size, until the copy has everything
+ *
+ * While nothing happens nothing is sent, and no timer runs. Peers that do not serve the protocol are left out until they connect again.
+ */
+import { hashOf, weightOf } from '../../../protocols/rendezvous.ts'
+import type { Clock } from '../../../protocols/clock.ts'
+import { answerOf } from '../../../protocols/codec.ts'
+import type { Code } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import {
+  journalAnswer,
+  journalAsk,
+  type JournalPosition,
+  PROTOCOL,
+} from '../../../protocols/journal/messages.ts'
+import { JOURNAL_COPY_BYTES_PER_S, JOURNAL_KEEPERS_MAX } from '../../../protocols/limits.ts'
+import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { CopyState, Journal, JournalCopies, JournalEntry } from '../../../storage/journal.ts'
+import { Tasks } from '../tasks.ts'
+import type { EventLog } from './event-log.ts'
+
+/** Events of one cause come together. */
+const SEND_MS = 2_000
+/** After its start a peer has other work, and the journal's libraries need 0.2 s of CPU. */
+const START_MS = 30_000
+/** A page over a slow link that others use, too. */
+const ANSWER_MS = 30_000
+const AGAIN_MS = 60_000
+/** Of an older version, and of a keeper whose copy does not fit to this journal: the same page would fail again. */
+const REFUSALS: ReadonlySet<string> = new Set<Code>(['UNSUPPORTED', 'FRAME_INVALID', 'INTERNAL'])
+
+type Keeper = {
+  /** Undefined until it has answered; `none`: it has no copy yet. */
+  position: JournalPosition | 'none' | undefined
+  isBusy: boolean
+  isUnable: boolean
+}
+
+type Ports = {
+  readonly clock: Clock
+  readonly transport: Pick<Transport, 'self' | 'connected' | 'request' | 'serve' | 'watch'>
+  readonly journal: Pick<Journal, 'head' | 'page'>
+  readonly copies: Pick<JournalCopies, 'add' | 'position'>
+  readonly events: Pick<EventLog, 'watch'>
+}
+
+type Dependencies = {
+  /** The other peers of this peer's site. */
+  near(): readonly PeerId[]
+  /** The reachable peers that may keep this journal at another site. */
+  far(): readonly PeerId[]
+  /** The keepers. A dial for each event would cost more than staying connected. */
+  chose?(peers: readonly PeerId[]): void
+  /** Entries of another peer's journal have arrived. */
+  learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
+  /** A peer has another journal than the one that was copied here. */
+  replaced(peer: PeerId, why: string): void
+}
+
+export class JournalCopying {
+  readonly #ports: Ports
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
+  readonly #keepers = new Map<PeerId, Keeper>()
+  #startedMs = 0
+  #isRunning = false
+
+  constructor(ports: Ports, deps: Dependencies) {
+    this.#ports = ports
+    this.#deps = deps
+    this.#tasks = new Tasks(ports.clock)
+    ports.events.watch(() => this.#soon())
+    ports.transport.watch((peer, up, isUnused) => {
+      if (isUnused) return
+      if (!up) this.#keepers.delete(peer)
+      this.#soon()
+    })
+    ports.transport.serve(PROTOCOL, { request: (from, frame, reply) => this.#take(from, frame, reply) })
+  }
+
+  start(): void {
+    this.#isRunning = true
+    this.#startedMs = this.#ports.clock.nowMs()
+    this.#soon()
+  }
+
+  stop(): void {
+    this.#isRunning = false
+    this.#tasks.stop()
+  }
+
+  /** The peers that may keep this journal have changed. */
+  chooseAgain(): void {
+    this.#soon()
+  }
+
+  #soon(): void {
+    if (!this.#isRunning) return
+    const sinceStartMs = this.#ports.clock.nowMs() - this.#startedMs
+    this.#tasks.soon('send', Math.max(SEND_MS, START_MS - sinceStartMs), () => {
+      const chosen = this.#chosen()
+      this.#deps.chose?.(chosen)
+      for (const peer of chosen) this.#send(peer)
+    })
+  }
+
+  #chosen(): PeerId[] {
+    const { transport } = this.#ports
+    const near = new Set(this.#deps.near())
+    const able = (peers: readonly PeerId[], isNear: boolean): PeerId[] =>
+      byWeight(
+        transport.self,
+        peers.filter((peer) => near.has(peer) === isNear && this.#keepers.get(peer)?.isUnable !== true),
+      )
+    return [
+      ...able(transport.connected(), true).slice(0, JOURNAL_KEEPERS_MAX),
+      ...able(this.#deps.far(), false).slice(0, 1),
+    ]
+  }
+
+  #send(peer: PeerId): void {
+    const keeper = this.#keepers.get(peer) ?? { position: undefined, isBusy: false, isUnable: false }
+    this.#keepers.set(peer, keeper)
+    if (keeper.isBusy || keeper.isUnable) return
+    keeper.isBusy = true
+    const { position } = keeper
+    if (position === undefined)
+      return this.#ports.journal.head((outcome) =>
+        this.#ask(peer, keeper, outcome.ok && outcome.value !== undefined ? { head: outcome.value } : {}),
+      )
+    this.#ports.journal.page(position === 'none' ? undefined : position, (outcome) => {
+      if (outcome.ok && outcome.value !== undefined) return this.#ask(peer, keeper, { page: outcome.value })
+      // The copy has everything. A journal that cannot be read is reported where it is read.
+      keeper.isBusy = false
+    })
+  }
+
+  #ask(peer: PeerId, keeper: Keeper, question: Parameters<typeof journalAsk.encode>[0]): void {
+    const { page } = question
+    const frame = journalAsk.encode(question)
+    this.#ports.transport.request(peer, PROTOCOL, frame, ANSWER_MS, (outcome) => {
+      if (!this.#isRunning || this.#keepers.get(peer) !== keeper) return
+      const pauseMs = this.#answered(keeper, page, answerOf(journalAnswer, outcome))
+      if (pauseMs === undefined) return this.#soon()
+      this.#tasks.after(pauseMs, () => {
+        keeper.isBusy = false
+        // A keeper that was never connected is lost without an event of the transport.
+        if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
+        else if (this.#keepers.get(peer) === keeper) this.#send(peer)
+      })
+    })
+  }
+
+  /** How long to wait before the next page; undefined if the peer cannot keep the journal. */
+  #answered(
+    keeper: Keeper,
+    page: Uint8Array | undefined,
+    outcome: Outcome<ReturnType<typeof journalAnswer.decode>>,
+  ): number | undefined {
+    const before = keeper.position
+    if (outcome.ok) {
+      keeper.position = outcome.value.position ?? 'none'
+      const isStuck = page !== undefined && isSame(before, keeper.position)
+      if (!isStuck) return ((page?.length ?? 0) / JOURNAL_COPY_BYTES_PER_S) * 1_000
+    } else if (!REFUSALS.has(outcome.failure.code)) return AGAIN_MS
+    keeper.isUnable = true
+    keeper.isBusy = false
+    return undefined
+  }
+
+  #take(from: PeerId, frame: Uint8Array, reply: Done<Uint8Array>): void {
+    const { copies } = this.#ports
+    const { head, page } = journalAsk.decode(frame)
+    const tell = ({ position, replaced }: CopyState): void => {
+      if (replaced !== undefined) this.#deps.replaced(from, replaced)
+      reply(ok(journalAnswer.encode(position === undefined ? {} : { position })))
+    }
+    if (page === undefined)
+      return copies.position(from, head, (outcome) => (outcome.ok ? tell(outcome.value) : reply(outcome)))
+    copies.add(from, page, (outcome) => {
+      if (!outcome.ok) return reply(outcome)
+      const { entries, position } = outcome.value
+      if (position !== undefined) this.#deps.learned(from, entries, position)
+      tell(outcome.value)
+    })
+  }
+}
+
+/** Peers that know the same candidates find the same ones first: those that keep the journal of `owner`. */
+export function byWeight(owner: PeerId, candidates: readonly PeerId[]): PeerId[] {
+  const key = hashOf(`journal ${owner}`)
+  const weights = new Map(candidates.map((peer) => [peer, weightOf(hashOf(peer), key)]))
+  return candidates.toSorted((a, b) => (weights.get(b) ?? 0) - (weights.get(a) ?? 0))
+}
+
+function isSame(a: Keeper['position'], b: Keeper['position']): boolean {
+  if (typeof a !== 'object' || typeof b !== 'object') return a === b
+  return a.boot === b.boot && a.next === b.next
+}

@@ -1,0 +1,430 @@
+/**
+ * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and says for
+ * each finding what to do. The table in docs/operations/install.md is printed from this one.
+ */
+import { describeClock } from '../../base/clock-difference.ts'
+import { listed } from '../../base/text.ts'
+import type { DialBack, StatusView } from '../../rpc/views.ts'
+import type { RouterFault } from '../../drivers/network/router.ts'
+import type { Firewall } from './firewalls.ts'
+
+/** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
+export type State = 'ok' | 'warning' | 'problem' | 'skipped'
+export type Finding = {
+  readonly check: string
+  readonly state: State
+  readonly found: string
+  /** What to do or type; empty when nothing is to do. */
+  readonly next: string
+}
+
+export type Facts = {
+  readonly dataDir: string
+  /** `new`: it belongs to no mesh yet. */
+  readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
+  readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
+  readonly missingForCopies: Facts['missingTools']
+  readonly qemu: string
+  /** Why that QEMU is too old. */
+  readonly tooOld?: string | undefined
+  readonly uefi: boolean
+  readonly isArm64?: boolean
+  readonly lacksTpm?: boolean
+  /** With the remedy. */
+  readonly whyNoContainers?: string | undefined
+  /** Packages. */
+  readonly missingConverters?: readonly string[]
+  readonly hasGuestfish: boolean
+  /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
+  readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
+  /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
+  readonly whyRoot: readonly string[] | undefined
+  /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
+  readonly bridges: {
+    readonly wanted: readonly string[]
+    readonly found: readonly string[]
+    readonly denied: readonly string[]
+  }
+  /** Those that the configuration names. `why`: no guest can have it. */
+  readonly devices?: readonly Readonly<
+    Record<'name' | 'address' | 'why' | 'next', string> & { isUnplugged: boolean }
+  >[]
+  /** Ports that the peer wants, with the key that names each. */
+  readonly ports: readonly { readonly port: number; readonly key: string; readonly isTaken: boolean }[]
+  /** Undefined when the host cannot tell. */
+  readonly isClockSynchronised: boolean | undefined
+  readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
+  /** Names that this host has to resolve. */
+  readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
+  /** Of the configuration. */
+  readonly programs?: readonly { readonly runtime: string; readonly lacks: string | null | undefined }[]
+  /** Undefined where networks do not matter. */
+  readonly networks?: NetworkFacts | undefined
+}
+
+type NetworkFacts = {
+  /** This host has a router, or should have one. */
+  readonly isUsed: boolean
+  readonly fault?: RouterFault | undefined
+  /** `root`, or packages. */
+  readonly lacks: readonly string[]
+  readonly overlaps: readonly string[]
+  /** Undefined if the rules cannot be read. */
+  readonly firewalls: readonly Firewall[] | undefined
+}
+
+type Found = Omit<Finding, 'check'>
+type Check = {
+  readonly name: string
+  /** As a phrase, for the manual. */
+  readonly looksAt: string
+  readonly judge: (facts: Facts) => readonly Found[]
+}
+
+const ok = (found: string): Found => ({ state: 'ok', found, next: '' })
+const skipped = (found: string): Found => ({ state: 'skipped', found, next: '' })
+const warning = (found: string, next: string): Found => ({ state: 'warning', found, next })
+const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
+
+const GIB = 1024 ** 3
+const size = (bytes: number): string =>
+  bytes < GIB ? `${Math.floor(bytes / 1024 ** 2)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`
+/** Images stop at 2 %, and running VMs go on writing. */
+const FREE_SHARE_MIN = 0.05
+const FREE_SHARE_LOW = 0.15
+
+/** By the reason that the probe gives (node/drivers/qemu/probe.ts). */
+const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
+  [/configuration/, 'driver: auto in the configuration'],
+  [/does not run/, 'if this host is a VM itself: correct nested virtualisation on its own host'],
+  [/EACCES|EPERM/, 'run the peer as root, or add its user to the group kvm: usermod -aG kvm USER'],
+  [
+    /ENOENT|ENXIO|ENODEV/,
+    'switch on VT-x or AMD-V in the setup of the machine; if this is a VM itself, nested virtualisation on its host',
+  ],
+]
+
+/** By the reason that a start gives (node/drivers/qemu/launch.ts, confinement.ts); the first that fits. */
+const ROOT_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
+  [/earlier version/, ''],
+  [/needs Perl/, 'apt-get install perl-base'],
+  [
+    /files cannot be given/,
+    'a data folder on a file system with owners and hard links, such as ext4 or XFS; NFS needs no_root_squash',
+  ],
+  [
+    /unshare failed|propagation|: mount: /,
+    'let the peer make mount namespaces: in a container it needs CAP_SYS_ADMIN, and a profile that allows mounts',
+  ],
+  [
+    /: setpriv: .*(set\w*[ug]id|setgroups|capabilit|bounding)/,
+    'let the peer change to the user ids 1879048192 to 2013265919: in a container, map them and allow CAP_SETUID, CAP_SETGID and CAP_SETPCAP',
+  ],
+  [/cannot run/, 'let all users read and run that program and its libraries: chmod o+rx'],
+]
+const rootNext = (why: string): string =>
+  ROOT_NEXT.find(([reason]) => reason.test(why))?.[1] ?? 'journalctl -u godwit'
+
+export const CHECKS: readonly Check[] = [
+  {
+    name: 'peer',
+    looksAt: 'whether the peer of this host runs, and is ready',
+    judge({ dataDir, peer }) {
+      if (peer === 'new') return [skipped(`${dataDir} belongs to no mesh yet`)]
+      if (peer === 'stopped')
+        return [
+          problem(
+            'the peer of this host does not run',
+            'systemctl start godwit; journalctl -u godwit says why it ended',
+          ),
+        ]
+      const { name, ready, removed, site } = { ...peer.status, name: peer.status.peer }
+      if (removed !== '')
+        return [problem(`${name} was removed from its mesh ${removed}`, 'godwit join, with a new token')]
+      if (!ready)
+        return [warning(`${site}/${name} runs, and is not ready`, 'godwit status; godwit raft health')]
+      return [ok(`${site}/${name} is ready`)]
+    },
+  },
+  {
+    name: 'qemu',
+    looksAt: 'whether the programs that run VMs are installed, and new enough',
+    judge({
+      accelerator,
+      hasGuestfish,
+      isArm64,
+      lacksTpm,
+      missingConverters = [],
+      missingForCopies,
+      missingTools,
+      qemu,
+      tooOld,
+      uefi,
+    }) {
+      if (accelerator.isWitness === true) return [skipped('a witness needs no QEMU')]
+      const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
+      const packages = [...new Set(missingTools.map((each) => each.package))]
+      if (packages.length > 0) {
+        const found = `missing: ${missingTools.map(({ tool }) => tool).join(', ')}`
+        const next = `apt-get install ${packages.join(' ')}`
+        return [fault(found, next)]
+      }
+      if (tooOld !== undefined)
+        return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
+      // No warning: most hosts never need them.
+      const tpm = lacksTpm === true ? '; VMs with a TPM need the package swtpm' : ''
+      const images =
+        missingConverters.length > 0 ? `; importing containers needs ${listed(missingConverters)}` : ''
+      const files = hasGuestfish ? '' : '; `godwit vm files` needs the package guestfish'
+      return [
+        ok(qemu + files + tpm + images),
+        ...(uefi
+          ? []
+          : [
+              warning(
+                'no firmware for VMs with UEFI',
+                `apt-get install ${isArm64 === true ? 'qemu-efi-aarch64' : 'ovmf'}`,
+              ),
+            ]),
+        ...missingForCopies.map((each) =>
+          warning(`synchronous copies need ${each.tool}`, `apt-get install ${each.package}`),
+        ),
+      ]
+    },
+  },
+  {
+    name: 'containers',
+    looksAt: 'whether this host has the programs, devices and control groups that containers need',
+    // No warning: many hosts run only VMs.
+    judge: ({ whyNoContainers: why }) => [why === undefined ? ok('runc can run containers') : skipped(why)],
+  },
+  {
+    name: 'runtimes',
+    looksAt: 'whether the driver programs of the configuration answer',
+    judge: ({ programs = [] }) =>
+      programs.length === 0
+        ? [skipped('the configuration names no driver program')]
+        : programs.map(({ lacks, runtime }) =>
+            lacks ? problem(`${runtime}: ${lacks}`, 'godwit driver check PROGRAM') : ok(`${runtime} answers`),
+          ),
+  },
+  {
+    name: 'kvm',
+    looksAt: 'whether VMs run with hardware virtualisation, by starting a tiny one',
+    judge({ accelerator: { isWitness, name, why } }) {
+      if (isWitness === true) return [skipped('a witness runs no VMs')]
+      if (name === 'kvm') return [ok('VMs run with KVM')]
+      if (name === 'none' && why === '')
+        return [skipped('the configuration says driver: none, so no VM runs here')]
+      const next = KVM_NEXT.find(([reason]) => reason.test(why))?.[1] ?? 'journalctl -u godwit; dmesg'
+      if (name === 'none')
+        return [problem(`no VM runs here: ${why}`, 'correct what the check qemu found, then check again')]
+      return [warning(`VMs run without KVM, many times slower${why === '' ? '' : `: ${why}`}`, next)]
+    },
+  },
+  {
+    name: 'isolation',
+    looksAt: 'whether QEMU can run without root, and whether that of each running VM does',
+    judge({ peer, whyRoot }) {
+      const guests = typeof peer === 'object' ? (peer.status.rootGuests ?? []) : []
+      const rows = [
+        ...[...Map.groupBy(guests, ({ why }) => why)].map(([why, all]) => {
+          const names = all.map(({ name }) => name)
+          const next = [rootNext(why), `godwit vm restart ${names.join(' ')}`].filter(Boolean)
+          return warning(`QEMU runs as root for ${listed(names)}: ${why}`, next.join('; then '))
+        }),
+        ...(whyRoot ?? [])
+          .filter((why) => !guests.some((guest) => guest.why === why))
+          .map((why) => warning(`QEMU would run as root: ${why}`, rootNext(why))),
+      ]
+      if (rows.length > 0) return rows
+      return [
+        whyRoot === undefined
+          ? skipped('the trial needs root, QEMU and a data folder that takes files')
+          : ok('QEMU can run without root'),
+      ]
+    },
+  },
+  {
+    name: 'bridges',
+    looksAt: 'whether the bridges of the configuration exist, and guests may join them',
+    judge({ bridges: { denied, found, wanted }, peer }) {
+      const missing = wanted.filter((bridge) => !found.includes(bridge))
+      const rows = [
+        ...missing.map((bridge) =>
+          problem(
+            `there is no bridge ${bridge}`,
+            `create it in the network configuration of this host, or remove it from bridges`,
+          ),
+        ),
+        ...denied
+          // A peer of root allows those of its configuration when it starts.
+          .filter((bridge) => typeof peer === 'object' && wanted.includes(bridge))
+          .map((bridge) =>
+            problem(
+              `guests may not join ${bridge}`,
+              `add the line \`allow ${bridge}\` to /etc/qemu/bridge.conf`,
+            ),
+          ),
+      ]
+      if (rows.length > 0) return rows
+      const usable = found.filter((bridge) => !denied.includes(bridge))
+      if (usable.length > 0) return [ok(`guests may join ${usable.join(', ')}`)]
+      const [first] = found
+      const none = 'VMs have no bridge, only a network of their own behind this host'
+      return [
+        { ...ok(none), next: first === undefined ? '' : `to let them join ${first}: bridges: [${first}]` },
+      ]
+    },
+  },
+  {
+    name: 'networks',
+    looksAt:
+      'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
+    judge({ networks }) {
+      if (networks === undefined) return [skipped('needs a running peer of a host that can use a network')]
+      const { fault, firewalls, isUsed, lacks, overlaps } = networks
+      const bad = isUsed ? problem : warning
+      if (lacks.includes('root'))
+        return [
+          bad(
+            'networks need a peer with the rights of root',
+            'run the peer as root; in a container, with CAP_NET_ADMIN and CAP_SYS_ADMIN',
+          ),
+        ]
+      if (lacks.length > 0)
+        return [bad(`networks need ${lacks.join(', ')}`, `apt-get install ${lacks.join(' ')}`)]
+      const found = [
+        ...(fault === undefined
+          ? []
+          : [
+              problem(
+                `network ${fault.network}: ${fault.why}`,
+                'repair that; the peer tries again by itself',
+              ),
+            ]),
+        ...overlaps.map((why) =>
+          warning(`this host ${why}`, 'it gets no VM of that network until its LAN has another subnet'),
+        ),
+        ...(firewalls?.map(({ drops, name, next }) => bad(`${name} drops ${drops}`, next)) ?? [
+          skipped('only root can read the firewall'),
+        ]),
+      ]
+      return found.length > 0
+        ? found
+        : [ok('their programs are installed, and no firewall drops their packets')]
+    },
+  },
+  {
+    name: 'devices',
+    looksAt: 'whether guests can have the USB and PCI devices that the configuration names',
+    judge: ({ devices = [] }) =>
+      devices.length === 0
+        ? [skipped('the configuration names no device')]
+        : devices.map(({ address, isUnplugged, name, next, why }) =>
+            why === ''
+              ? ok(`${name} (${address}) is present`)
+              : (isUnplugged ? warning : problem)(`${name} (${address}): ${why}`, next),
+          ),
+  },
+  {
+    name: 'ports',
+    looksAt: 'whether the ports of the peer are free, or its own',
+    judge({ peer, ports }) {
+      const all = ports.map(({ port }) => port).join(', ')
+      if (typeof peer === 'object') return [ok(`the peer has its ports: ${all}`)]
+      const taken = ports.filter(({ isTaken }) => isTaken)
+      if (taken.length === 0) return [ok(`free: ${all}`)]
+      return taken.map(({ key, port }) =>
+        problem(
+          `another program listens on port ${port}`,
+          `ss -ltnp 'sport = :${port}' names it; or change ${key}`,
+        ),
+      )
+    },
+  },
+  {
+    name: 'outside',
+    looksAt: 'whether other peers can connect to this one; they try the addresses that it announces',
+    judge({ peer }) {
+      if (typeof peer === 'string') return [skipped('a peer must run for others to connect back')]
+      const answers = peer.dialBacks.filter(({ reached }) => reached !== null)
+      if (answers.length === 0) return [skipped('no other peer is connected that could connect back')]
+      const [can, cannot] = [true, false].map((wanted) =>
+        answers.filter(({ reached }) => reached === wanted).map((each) => `${each.site}/${each.peer}`),
+      ) as [string[], string[]]
+      if (cannot.length === 0) return [ok(`${can.join(', ')} can connect to this peer`)]
+      const tried = answers[0]?.addresses.join(', ') ?? ''
+      const next =
+        'let them through the firewall, or forward the port and name the outer address in announce; until then other peers relay its data'
+      return [
+        warning(
+          `${cannot.join(', ')} cannot connect to ${tried || 'this peer, which announces no address'}`,
+          next,
+        ),
+      ]
+    },
+  },
+  {
+    name: 'clock',
+    looksAt: 'whether the clock agrees with other peers, or is synchronised',
+    judge({ isClockSynchronised, peer }) {
+      const ahead = typeof peer === 'object' ? peer.status.clockAheadMs : null
+      const off = describeClock(ahead)
+      const next = 'timedatectl set-ntp true'
+      if (off !== undefined) return [problem(`the clock is ${off}`, next)]
+      if (isClockSynchronised === false) return [warning('the clock is not synchronised', next)]
+      if (ahead !== null) return [ok('the clock agrees with other peers')]
+      return [
+        isClockSynchronised === true
+          ? ok('the clock is synchronised')
+          : skipped('this host does not say whether its clock is synchronised'),
+      ]
+    },
+  },
+  {
+    name: 'disk',
+    looksAt: 'how much room the data folder has, and whether it outlives a reboot',
+    judge({ dataDir, disk: { freeBytes, isMemory, totalBytes } }) {
+      if (totalBytes === 0)
+        return [problem(`the file system of ${dataDir} cannot be read`, `df -h ${dataDir}`)]
+      const share = freeBytes / totalBytes
+      const room = `${size(freeBytes)} of ${size(totalBytes)} are free for ${dataDir}`
+      const next = 'godwit image prune --dry-run shows what can go; or another disk, with --data-dir'
+      const rows = [
+        share < FREE_SHARE_MIN
+          ? problem(room, next)
+          : share < FREE_SHARE_LOW
+            ? warning(room, next)
+            : ok(room),
+      ]
+      if (isMemory)
+        rows.push(
+          problem(`${dataDir} is in memory, and lost at a reboot`, 'a folder on a disk, with --data-dir'),
+        )
+      return rows
+    },
+  },
+  {
+    name: 'names',
+    looksAt: 'whether this host can resolve its own name, and the names in addresses of peers',
+    judge({ names }) {
+      const failed = names.filter(({ isResolved }) => !isResolved)
+      if (failed.length === 0) return [ok(`resolved: ${names.map(({ name }) => name).join(', ')}`)]
+      return failed.map(({ name, of }) =>
+        of === ''
+          ? warning(
+              `this host cannot resolve its own name, ${name}`,
+              `add the line \`127.0.1.1 ${name}\` to /etc/hosts`,
+            )
+          : problem(
+              `${name}, an address of ${of}, cannot be resolved`,
+              `getent hosts ${name}; resolvectl status shows the name servers`,
+            ),
+      )
+    },
+  },
+]
+
+export const findingsOf = (facts: Facts): Finding[] =>
+  CHECKS.flatMap(({ judge, name }) => judge(facts).map((found) => ({ check: name, ...found })))

@@ -1,0 +1,165 @@
+/** Looks at this host for the checks of `godwit doctor` (node/cli/doctor/checks.ts). Nothing is left changed, and no network is used but name servers. */
+import { lookup } from 'node:dns/promises'
+import { existsSync, statfsSync } from 'node:fs'
+import { hostname } from 'node:os'
+import { dirname, join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { DialBack, PeerView, StatusView } from '../../rpc/views.ts'
+import type { Config } from '../../base/config/config.ts'
+import type { Facts } from './checks.ts'
+import { hostAbilities } from '../../drivers/qemu/abilities.ts'
+import { clockState } from '../../drivers/qemu/host-clock.ts'
+import { procFacts } from '../../observation/proc.ts'
+import { deniedBridges } from '../../drivers/network/bridges.ts'
+import { reasonsForRoot } from '../../drivers/qemu/launch.ts'
+import { probe, whyTooOld } from '../../drivers/qemu/probe.ts'
+import { whyNoContainers } from '../../drivers/container/needs.ts'
+import { hasGuestfish } from '../../drivers/qemu/guestfish.ts'
+import { COPY_TOOLS, GUEST_TOOLS, missingTools, runTool } from '../../drivers/common/tools.ts'
+import { takes } from '../../vm/forwards.ts'
+import type { Session } from '../session.ts'
+import { within } from '../../endpoints/control/deadline.ts'
+import { networkFacts } from './networks.ts'
+import { unlessOlder } from '../failures.ts'
+import { mainArch, mainProgram } from '../../drivers/qemu/architectures.ts'
+import { programAt } from '../../drivers/program/calls.ts'
+import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
+
+const TOOL_MS = 5_000
+/** Name servers that do not answer are asked several times by the system. */
+const LOOKUP_MS = 4_000
+/** Distinct names in addresses of peers; a large mesh has many. */
+const NAMES_MAX = 16
+/** Of statfs: tmpfs and ramfs. */
+const MEMORY_TYPES = new Set([0x01021994, 0x858458f6])
+
+export async function factsOf(session: Session, config: Config): Promise<Facts> {
+  const { dataDir } = config
+  const known = await askPeer(session)
+  const missing = missingTools([mainProgram(), ...GUEST_TOOLS])
+  const [accelerator, qemu, isClockSynchronised, names] = await Promise.all([
+    acceleratorOf(config, known?.status),
+    missing.length > 0 ? '' : qemuVersion(),
+    clockState(),
+    resolveNames(config, known?.peers ?? []),
+  ])
+  const host = procFacts({ folder: existing(dataDir) })
+  const { bridges: found, hardware = [], uefi } = hostAbilities(undefined)
+  const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
+  const canTry = process.getuid?.() === 0 && missing.length === 0 && accelerator.name !== 'none'
+  return {
+    dataDir,
+    peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
+    missingTools: missing,
+    missingForCopies: missingTools(COPY_TOOLS),
+    qemu,
+    tooOld: whyTooOld(qemu),
+    uefi: mainArch() === 'arm64' ? hardware.includes('arm64-uefi') : uefi,
+    isArm64: mainArch() === 'arm64',
+    lacksTpm: !hardware.includes('tpm'),
+    whyNoContainers: whyNoContainers(),
+    missingConverters: missingTools(['skopeo', 'umoci', 'mkfs.erofs']).map((each) => each.package),
+    hasGuestfish: hasGuestfish(),
+    accelerator,
+    whyRoot: canTry
+      ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
+      : undefined,
+    bridges: { wanted: config.bridges, found, denied },
+    devices: await checkDevices(config.devices),
+    ports: portsOf(config).map(({ address, key, port }) => {
+      const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }
+      return { key, port, isTaken: host.listeners().some((listener) => takes(listener, forward)) }
+    }),
+    programs: await Promise.all(
+      Object.entries(config.runtimes).map(async ([runtime, path]) => ({
+        runtime,
+        lacks: (await programAt(path).describe()).lacks,
+      })),
+    ),
+    isClockSynchronised,
+    disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
+    names,
+    networks:
+      known &&
+      (await networkFacts(
+        session,
+        known.peers.find(({ name, site }) => name === known.status.peer && site === known.status.site),
+      )),
+  }
+}
+
+type Known = {
+  readonly status: StatusView
+  readonly dialBacks: readonly DialBack[]
+  readonly peers: readonly PeerView[]
+}
+
+/** Undefined if no peer runs here. */
+async function askPeer(session: Session): Promise<Known | undefined> {
+  try {
+    const status = await session.get('status')
+    const peers = await session.get('peer.list')
+    // A peer that was not restarted after an upgrade does not know the question.
+    return { status, peers, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
+  } catch (error) {
+    if (error instanceof GodwitError && error.failure.code === 'DAEMON_UNREACHABLE') return undefined
+    throw error
+  }
+}
+
+async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {
+  if (config.driver === 'none') return { name: 'none', why: '', isWitness: config.witness }
+  if (config.driver === 'tcg') return { name: 'tcg', why: 'the configuration says driver: tcg' }
+  // The peer keeps the result of its own test there.
+  const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))
+  return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.accelerator, why: probed.why }
+}
+
+async function qemuVersion(): Promise<string> {
+  const { stdout } = await runTool(mainProgram(), ['--version'], TOOL_MS)
+  return (stdout.split('\n')[0] ?? '').replace(/^QEMU emulator version/, 'QEMU')
+}
+
+type Port = { readonly key: string; readonly address: string; readonly port: number }
+
+function portsOf({ bulkListen, http, joinListen, listen }: Config): Port[] {
+  const rows = Object.entries({ listen, joinListen, bulkListen }).flatMap(([key, addresses]) =>
+    addresses.map((text) => ({ key, text })),
+  )
+  const ports = rows.map(({ key, text }) => {
+    const [, kind, host = '', , port = ''] = text.split('/')
+    return { key, address: kind === 'ip4' && host !== '0.0.0.0' ? host : '', port: Number(port) }
+  })
+  const [, address = '', port = ''] = /^(.*):(\d+)$/.exec(http.listen) ?? []
+  const all = [...ports, { key: 'http.listen', address, port: Number(port) }].filter((each) => each.port > 0)
+  // IPv4 and IPv6 share a port.
+  return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()]
+}
+
+const nameIn = (address: string): string[] => /^\/dns[46]?\/([^/]+)/.exec(address)?.slice(1) ?? []
+
+async function resolveNames({ announce }: Config, peers: readonly PeerView[]): Promise<Facts['names']> {
+  const named = new Map<string, string>([[hostname(), '']])
+  const own = announce.map((address) => ({ address, of: 'this peer' }))
+  const others = peers.flatMap(({ addresses, name }) => addresses.map((address) => ({ address, of: name })))
+  for (const { address, of } of [...own, ...others])
+    for (const name of nameIn(address)) if (!named.has(name) && named.size < NAMES_MAX) named.set(name, of)
+  return Promise.all([...named].map(async ([name, of]) => ({ name, of, isResolved: await resolves(name) })))
+}
+
+function resolves(name: string): Promise<boolean> {
+  const found = lookup(name).then(Boolean, () => false)
+  return within(LOOKUP_MS, found, () => false)
+}
+
+/** The nearest folder that exists. */
+const existing = (folder: string): string =>
+  existsSync(folder) || folder === dirname(folder) ? folder : existing(dirname(folder))
+
+function isInMemory(folder: string): boolean {
+  try {
+    return MEMORY_TYPES.has(statfsSync(folder).type)
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,290 @@
+/**
+ * `godwit doctor --move PEER`: proves that running guests move between this host and another, with the requests that an operator would send.
+ *
+ *   import a tiny guest ─▶ create it on this host ─▶ it counts ─▶ live to PEER ─▶ it counts on ─▶ live back ─▶ it counts on
+ *   whatever happens: cancel the job ─▶ delete the VM ─▶ delete the copies that its moves have kept ─▶ remove the image
+ */
+import { randomBytes } from 'node:crypto'
+import type { Socket } from 'node:net'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { framed } from '../../../storage/files/pipe-frames.ts'
+import { withFile } from '../../../storage/pipe-path.ts'
+import type { JobView, PeerView, VmView } from '../../rpc/views.ts'
+import type { Finding } from './checks.ts'
+import { type Beat, lastBeat, tinyGuestDisk } from './tiny-guest.ts'
+import { envelopeOf, failureOfJob, usage } from '../failures.ts'
+import { humanBytes, humanSeconds } from '../human.ts'
+import type { Session } from '../session.ts'
+import { withSocket } from '../standard-streams.ts'
+import type { Answer, Method } from '../../rpc/operations.ts'
+
+const LOOK_MS = 250
+/** One answer over a slow link, or a proposal that waits for an election. */
+const ANSWER_MS = 20_000
+/** Of each step, unless --timeout says otherwise. A move takes some seconds, and half a minute over a slow link. */
+const STEP_MS = 120_000
+/** A guest that runs prints nine lines a second. */
+const BEAT_MS = 30_000
+/** Of each step of the removal. A move that is cancelled waits up to 10 s for its destination. */
+const REMOVAL_MS = 30_000
+/** Of one host, which the VM leaves twice at most. */
+const COPIES_MAX = 2
+const MEMORY = '32MiB'
+
+type Found = Omit<Finding, 'check'>
+
+/** @throws GodwitError when `typed` names no other peer. Nothing was made then. */
+export async function tryMove(
+  session: Session,
+  typed: string,
+): Promise<{ findings: Finding[]; isInterrupted: boolean }> {
+  const there = await session.get('peer.show', { name: typed })
+  if (there.self) usage(`--move ${typed}: that is this peer; name another`, 'godwit peer list')
+  const { peerId } = await session.get('status')
+  const here = await session.get('peer.show', { name: peerId })
+  const trial = new Trial(session, here, there)
+  const ignore = session.io.onInterrupt(() => trial.interrupt())
+  // Ctrl-C arrives here as well.
+  void session.io.stopped().then((signal) => signal !== 'SIGINT' && trial.interrupt())
+  try {
+    await trial.run()
+    await trial.remove()
+  } finally {
+    ignore()
+  }
+  const findings = trial.found.map((found) => ({ check: 'move', ...found }))
+  return { findings, isInterrupted: trial.interrupts > 0 }
+}
+
+const placeOf = ({ name, site }: PeerView): string => `${site}/${name}`
+
+class Trial {
+  readonly found: Found[] = []
+  interrupts = 0
+  readonly #session: Session
+  readonly #here: PeerView
+  readonly #there: PeerView
+  /** Of the VM and of its image. */
+  readonly #name = `doctor-${randomBytes(3).toString('hex')}`
+  /** Its id, once that is known. */
+  #vm = this.#name
+  #job: string | undefined
+  /** Names of the hosts that the VM has left, by their ids. */
+  readonly #left = new Map<string, string>()
+  #isRemoving = false
+  readonly #stepMs: number
+
+  constructor(session: Session, here: PeerView, there: PeerView) {
+    this.#session = session
+    this.#here = here
+    this.#there = there
+    this.#stepMs = session.timeoutOr(STEP_MS)
+  }
+
+  interrupt(): void {
+    if (++this.interrupts === 1) this.#session.note(`Removing ${this.#name}. Ctrl-C again leaves it.`)
+  }
+
+  async run(): Promise<void> {
+    const [here, there] = [this.#here, this.#there]
+    let step = `start a guest on ${placeOf(here)}`
+    try {
+      this.#session.note(`starting the tiny guest ${this.#name}`)
+      await this.#import()
+      await this.#create()
+      let beat = await this.#counts(here)
+      for (const to of [there, here]) {
+        step = `move a running guest to ${placeOf(to)}`
+        this.#session.note(`moving it to ${placeOf(to)}`)
+        const { standstillMs, wireBytes } = await this.#move(to, 'live', to === here ? there : here)
+        beat = await this.#counts(to, beat)
+        const paused = standstillMs === null ? '' : `downtime ${humanSeconds(standstillMs)}, `
+        const found = `a guest moved live to ${placeOf(to)}, and kept running: ${paused}${humanBytes(wireBytes)} sent`
+        this.found.push({ state: 'ok', found, next: '' })
+      }
+      this.found.push(await this.#accelerator())
+    } catch (error) {
+      if (this.interrupts > 0)
+        return void this.found.push({ state: 'skipped', found: 'it was interrupted', next: '' })
+      const { message, next } = envelopeOf(error, here.name)
+      // The VM is gone before anybody can type a command for it.
+      const advice = next.includes(this.#name) || next.includes(this.#vm) ? '' : next
+      const found = `could not ${step}: ${message}`
+      this.found.push({
+        state: 'problem',
+        found,
+        next: advice || `godwit doctor on ${placeOf(there)}; godwit events`,
+      })
+    }
+  }
+
+  async #import(): Promise<void> {
+    const disk = tinyGuestDisk()
+    const send = (socket: Socket): Promise<void> =>
+      pipeline(Readable.from(framed(Readable.from([disk]))), socket)
+    await withSocket(this.#session, send, async (path) => {
+      await this.#perform('image.import', {
+        name: this.#name,
+        format: 'raw',
+        path: withFile(path, { bytes: disk.length }),
+      })
+      return 0
+    })
+  }
+
+  /** The site chooses the host, so the VM may have to be fetched before it starts. */
+  async #create(): Promise<void> {
+    const spec = { name: this.#name, memory: MEMORY, disks: [{ image: this.#name }], autostart: false }
+    this.#vm = (await this.#ask('vm.create', { spec, start: false })).id
+    const placed = await this.#until('its placement', this.#stepMs, () => this.#show())
+    if (placed.hostId !== this.#here.id)
+      await this.#move(this.#here, 'cold', { id: placed.hostId, name: placed.host })
+    await this.#until('its start', this.#stepMs, () => this.#askWhenFree('vm.start', { name: this.#vm }))
+  }
+
+  #move(to: PeerView, mode: 'live' | 'cold', from: Pick<PeerView, 'id' | 'name'>): Promise<JobView> {
+    this.#left.set(from.id, from.name)
+    return this.#perform('vm.move', { name: this.#vm, to: to.id, mode })
+  }
+
+  /** Waits until the guest counts on that host. @param before What it printed before its move. */
+  async #counts(host: PeerView, before?: Beat): Promise<Beat> {
+    const beatAfter = (earlier: Beat | undefined): Promise<Beat> =>
+      this.#until(`a line of the guest on ${placeOf(host)}`, BEAT_MS, async () => {
+        if ((await this.#show())?.hostId !== host.id) return undefined
+        const beat = lastBeat((await this.#ask('vm.logs', { name: this.#vm, lines: 10 })).lines)
+        if (beat !== undefined && before !== undefined && beat.boot !== before.boot)
+          throw new GodwitError({
+            code: 'HYPERVISOR',
+            vm: this.#name,
+            why: 'it has booted again, and lost its memory',
+          })
+        return beat !== undefined && beat.count > (earlier?.count ?? 0) ? beat : undefined
+      })
+    // The first may be from the log that came with it.
+    return beatAfter(await beatAfter(before))
+  }
+
+  /** A running guest moves only between hosts with the same accelerator. */
+  async #accelerator(): Promise<Found> {
+    const { driver } = await this.#ask('peer.show', { name: this.#here.id })
+    if (driver === 'kvm') return { state: 'ok', found: 'it ran with KVM on both hosts', next: '' }
+    const found = 'it ran without KVM on both hosts, so moves with KVM are not proved'
+    return { state: 'warning', found, next: 'get KVM to work on both hosts, then check again' }
+  }
+
+  /** Each step is tried, whatever has become of the others. */
+  async remove(): Promise<void> {
+    this.#isRemoving = true
+    const [job, name] = [this.#job, this.#name]
+    const steps: [what: string, next: string, remove: () => Promise<unknown>][] = [
+      [`job ${job}`, `godwit job cancel ${job}`, () => this.#cancel()],
+      [`VM ${name}`, `godwit vm delete ${name}`, () => this.#deleteVm()],
+      ...[...this.#left].map(([peer, host]): (typeof steps)[number] => [
+        `a copy of the disk of ${name} on ${host}`,
+        `godwit image kept --delete ${this.#vm} --force, on ${host}`,
+        () => this.#deleteCopies(peer),
+      ]),
+      [`image ${name}`, `godwit image rm ${name}`, () => this.#ask('image.remove', { name })],
+    ]
+    for (const [what, next, remove] of steps) {
+      try {
+        await remove()
+      } catch (error) {
+        if (failureOf(error).code === 'NOT_FOUND') continue
+        const { message } = envelopeOf(error, this.#here.name)
+        this.found.push({ state: 'warning', found: `${what} is left: ${message}`, next })
+      }
+    }
+  }
+
+  async #cancel(): Promise<void> {
+    const name = this.#job
+    if (name === undefined) return
+    // If it is too late to cancel the job, it runs to its end.
+    await this.#ask('job.cancel', { name }).catch(() => {})
+    await this.#ended(name, REMOVAL_MS)
+  }
+
+  /** @throws GodwitError NOT_FOUND once there is none. */
+  async #deleteCopies(peer: string): Promise<void> {
+    if (!this.#left.has(peer)) return
+    const params = { name: this.#vm, peer, force: true }
+    for (let count = 0; count < COPIES_MAX; count++)
+      await this.#until('the deletion of a copy', REMOVAL_MS, () =>
+        this.#askWhenFree('image.kept.delete', params),
+      )
+  }
+
+  async #deleteVm(): Promise<void> {
+    const name = this.#vm
+    // A VM that is still at another site has never left its host there.
+    if ((await this.#show())?.site !== this.#here.site) this.#left.delete(this.#there.id)
+    // The guest does not know its power button.
+    await this.#ask('vm.stop', { name, kill: true }).catch(() => {})
+    await this.#until('its deletion', REMOVAL_MS, () => this.#askWhenFree('vm.delete', { name }))
+    await this.#until('its deletion', REMOVAL_MS, async () =>
+      (await this.#show()) === undefined ? true : undefined,
+    )
+  }
+
+  /** Starts a job, and waits until it is done. */
+  async #perform(method: 'image.import' | 'vm.move', params: object): Promise<JobView> {
+    const { job: id } = await this.#until(method, this.#stepMs, () => this.#askWhenFree(method, params))
+    this.#job = id
+    const job = await this.#ended(id, this.#stepMs)
+    this.#job = undefined
+    if (job.state !== 'done') throw failureOfJob(job)
+    return job
+  }
+
+  #ended(id: string, limitMs: number): Promise<JobView> {
+    return this.#until(`job ${id}`, limitMs, async () => {
+      // Another site reports a new job a moment later.
+      const job = await this.#askUnless(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], 'job.show', { name: id })
+      return job?.state === 'running' ? undefined : job
+    })
+  }
+
+  async #show(): Promise<VmView | undefined> {
+    return (await this.#askUnless(['NOT_FOUND'], 'vm.show', { name: this.#vm }))?.vm
+  }
+
+  /** The move before may still be ending at its source. */
+  #askWhenFree<M extends Method>(method: M, params: object): Promise<Answer<M> | undefined> {
+    return this.#askUnless(['BUSY'], method, params)
+  }
+
+  /** Undefined after a failure with one of these codes. */
+  async #askUnless<M extends Method>(
+    codes: readonly string[],
+    method: M,
+    params: object,
+  ): Promise<Answer<M> | undefined> {
+    try {
+      return await this.#ask(method, params)
+    } catch (error) {
+      if (codes.includes(failureOf(error).code)) return undefined
+      throw error
+    }
+  }
+
+  async #ask<M extends Method>(method: M, params: object): Promise<Answer<M>> {
+    if (this.interrupts > (this.#isRemoving ? 1 : 0))
+      throw new GodwitError({ code: 'CANCELLED', what: 'the check' })
+    return await this.#session.get(method, params, ANSWER_MS)
+  }
+
+  async #until<T>(what: string, limitMs: number, look: () => Promise<T | undefined>): Promise<T> {
+    const { io } = this.#session
+    const untilMs = io.nowMs() + limitMs
+    for (;;) {
+      const found = await look()
+      if (found !== undefined) return found
+      if (io.nowMs() >= untilMs) throw new GodwitError({ code: 'TIMEOUT', what, afterMs: limitMs })
+      await io.sleep(LOOK_MS)
+    }
+  }
+}

@@ -1,0 +1,254 @@
+/**
+ * The Raft groups of this peer by name: the mesh's, its own site's, and copies of other sites' (site-copies.ts).
+ * Messages and requests of other peers go to the group that they name, once the permissions allow it.
+ */
+import { encodeAnswer } from '../../../protocols/ask/answers.ts'
+import { PROPOSE, proposal } from '../../../protocols/ask/messages.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { outcomeToJson } from '../../../protocols/failure.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { REQUEST_MS } from '../../../protocols/limits.ts'
+import { type Done, failed } from '../../../protocols/outcome.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import { type Asked, envelopeCommand, type Machine } from '../../../protocols/raft/envelope.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { PROTOCOL as RAFT } from '../../../protocols/raft/messages.ts'
+import type { Identity } from '../../../storage/records.ts'
+import type { Group, GroupTerms } from '../raft/group.ts'
+import { type AnyGroup, ManagedGroup, type ManagedPorts, type Dependencies } from '../raft/managed-group.ts'
+import { recoveredState } from '../raft/open-log.ts'
+import { outranks } from '../../state/generations.ts'
+import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
+import { MESH, meshCommand, type MeshCommand } from '../../state/mesh-machine.ts'
+import { SITE, siteCommand, type SiteCommand } from '../../state/site-machine.ts'
+import type { MeshState } from '../../state/mesh.ts'
+import type { Recovering } from '../../state/recovery.ts'
+import { Tasks } from '../../base/tasks.ts'
+import type { SiteState } from '../../state/site.ts'
+import { mendMesh, mendSite } from './repair-from-grants.ts'
+import { uniqueName } from '../../state/peer-names.ts'
+import { accepted, decode, type Headers } from '../../../protocols/raft/short-heartbeats.ts'
+
+/** How often leaders adapt to their links, and others notice how long they have had no leader. */
+const UPDATE_MS = 500
+/**
+ * How often a recovered group's leader announces its generation: one small message to each connected peer that has not
+ * answered it.
+ */
+const ANNOUNCE_MS = 5_000
+
+export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
+
+/** A group, as far as the permissions of other peers depend on it. */
+export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
+
+type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
+  /** The state, the role or the leader of the mesh's or the own site's group has changed. */
+  changed(): void
+  /** The mesh's state did, by this command; undefined: by any. */
+  agreed(command: MeshCommand | undefined): void
+  /** Whether a peer may send Raft messages of a group. */
+  mayVote(from: PeerId, group: Proposed): boolean
+  /**
+   * Why another peer's request is refused; `passedOn` when it is not its own. @throws GodwitError when it cannot be
+   * read
+   */
+  refuses(from: PeerId, asked: Asked, passedOn: boolean, group: Proposed): Failure | undefined
+  /** Why this peer may not propose it. As the leader it would be checked by no other. */
+  refusesOwn(command: MeshCommand): Failure | undefined
+}
+
+export class Agreement {
+  readonly mesh: ManagedGroup<MeshState, MeshCommand>
+  readonly site: SiteGroup
+  readonly siteGroup: string
+  readonly #identity: Identity
+  readonly #ports: ManagedPorts
+  readonly #events: Events
+  readonly #groups = new Map<string, AnyGroup>()
+  readonly #headers: Headers = new Map()
+  readonly #tasks: Tasks
+
+  constructor(identity: Identity, ports: ManagedPorts, events: Events) {
+    this.#identity = identity
+    this.#ports = ports
+    this.#events = events
+    this.#tasks = new Tasks(ports.clock)
+    this.siteGroup = siteGroupOf(identity)
+    const { store, transport } = ports
+    const { peer, site } = identity
+    this.mesh = this.open(
+      MESH_GROUP,
+      MESH,
+      { mend: (state, generation) => mendMesh(store, peer, state, generation) },
+      (command) => {
+        events.agreed(command)
+        events.changed()
+      },
+    )
+    this.site = this.open(
+      this.siteGroup,
+      SITE,
+      {
+        mend: (state, generation) =>
+          mendSite(store, { peer, site, mesh: recoveredState(store, MESH_GROUP, MESH) }, state, generation),
+        outranks: (heard, own) => outranks(this.mesh.state.generations?.[site], heard, own),
+      },
+      () => events.changed(),
+    )
+    transport.serve(RAFT, { frame: (from, frame) => this.#hear(from, frame) })
+    transport.serve(PROPOSE, { request: (from, frame, reply) => this.#serve(from, frame, reply) })
+    transport.watch((to, up) => {
+      this.#headers.delete(to)
+      for (const group of this.#groups.values()) {
+        if (up) group.connected(to)
+        else group.unreachable(to)
+      }
+    })
+  }
+
+  /** A group that this peer keeps from now on; it takes part once it is started. */
+  open<State extends Recovering, Command>(
+    name: string,
+    machine: Machine<State, Command>,
+    terms: Pick<GroupTerms<State>, 'mend' | 'outranks'>,
+    changed: (command: Command | undefined) => void,
+  ): ManagedGroup<State, Command> {
+    const { mesh: cluster, peer } = this.#identity
+    const deps: Dependencies = {
+      ...this.#events,
+      headers: this.#headers,
+      nameOf: (of) => this.#nameOf(of),
+      leaderChanged: (group) => this.#leaderChanged(group),
+    }
+    const group = new ManagedGroup({ name, cluster, peer, ...terms }, machine, this.#ports, deps, changed)
+    this.#groups.set(name, group)
+    return group
+  }
+
+  close(name: string): void {
+    this.#groups.get(name)?.stop()
+    this.#groups.delete(name)
+  }
+
+  start(): void {
+    this.mesh.start()
+    this.site.start()
+    this.#tasks.nowAndEvery(UPDATE_MS, () => {
+      for (const group of this.#groups.values()) group.update()
+    })
+    this.#tasks.every(ANNOUNCE_MS, () => {
+      for (const group of this.#groups.values()) group.announceGeneration()
+    })
+  }
+
+  /** Reads the logs without taking part in the groups. */
+  load(): void {
+    this.mesh.load()
+    this.site.load()
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+    for (const group of this.#groups.values()) group.stop()
+  }
+
+  /** Membership has lost a peer: groups that it leads may elect another leader at once. */
+  forget(peer: PeerId): void {
+    for (const group of this.#groups.values()) group.forget(peer)
+  }
+
+  proposeMesh(command: MeshCommand, done: Done<unknown>): void {
+    const refused = this.#events.refusesOwn(command)
+    if (refused !== undefined) return done(failed(refused))
+    this.mesh.propose(meshCommand.encode(command), done)
+  }
+
+  proposeSite(command: SiteCommand, done: Done<unknown>): void {
+    this.site.propose(siteCommand.encode(command), done)
+  }
+
+  /**
+   * Names the missing voters when a leader, or its answer, is missing because too few voters are left, and a peer that the
+   * transport knows by its id. For an operator at another peer it says whose disk is full. Other failures stay.
+   */
+  explained(failure: Failure, isForwarded = false): Failure {
+    if (
+      isForwarded &&
+      failure.code === 'DISK_FULL' &&
+      failure.vm === undefined &&
+      !failure.path.includes(':')
+    )
+      return { ...failure, path: `${this.#nameOf(this.#identity.peer)}:${failure.path}` }
+    if (failure.code === 'PEER_UNREACHABLE' || failure.code === 'PEER_BUSY') {
+      const name = uniqueName(this.mesh.state, failure.peer) ?? this.site.state.hosts[failure.peer]?.name
+      return name === undefined ? failure : { ...failure, peer: name }
+    }
+    const named = (peer: PeerId): string => uniqueName(this.mesh.state, peer) ?? peer
+    if (failure.code === 'NOT_LEADER') return { ...failure, leader: named(failure.leader) }
+    if (failure.code === 'MOVE_TAKEN') return { ...failure, by: named(failure.by) }
+    if (failure.code === 'FEATURE_OFF') return { ...failure, lacking: failure.lacking.map(named) }
+    const pending = failure.code === 'OUTCOME_UNKNOWN'
+    if (!pending && failure.code !== 'NO_LEADER') return failure
+    const group = [this.mesh, this.site].find(({ name }) => name === failure.group)
+    const missing = group?.contact.missing() ?? []
+    if (group === undefined || missing.length === 0) return failure
+    return {
+      code: 'NO_QUORUM',
+      group: group.name,
+      voters: votersOf(group.status().configuration).length,
+      missing: missing.map((peer) => this.#nameOf(peer)).toSorted(),
+      afterMs: Math.round(group.freshness().ageMs),
+      pending,
+    }
+  }
+
+  #nameOf(peer: PeerId): string {
+    return uniqueName(this.mesh.state, peer) ?? peer.slice(-8)
+  }
+
+  #hear(from: PeerId, frame: Uint8Array): void {
+    const message = decode(this.#headers, from, frame)
+    if (message === undefined) return
+    if (peerOf(message.from) !== from)
+      return this.#ports.transport.blame(from, `a raft message in the name of ${message.from}`)
+    const group = this.#groups.get(message.group)
+    if (group === undefined || !this.#events.mayVote(from, group)) return
+    accepted(this.#headers, from, message)
+    group.hear(message)
+  }
+
+  #serve(from: PeerId, frame: Uint8Array, reply: Done<Uint8Array>): void {
+    const { group: name, command, hops } = proposal.decode(frame)
+    const asked = envelopeCommand.decode(command)
+    const group = this.#groups.get(name)
+    if (group === undefined) return reply(failed({ code: 'NOT_FOUND', what: 'group', name }))
+    // A command that no state machine can read must not enter a log: every member would have to apply it.
+    const refused = this.#events.refuses(from, asked, hops > 1, group)
+    if (refused !== undefined) return reply(failed(refused))
+    group.request(asked, { timeoutMs: REQUEST_MS, hops }, (outcome) =>
+      reply(outcome.ok ? encodeAnswer(outcomeToJson(outcome.value)) : outcome),
+    )
+  }
+
+  #leaderChanged(group: string): void {
+    if (group === MESH_GROUP) this.#found()
+    if (group === MESH_GROUP || group === this.siteGroup) this.#events.changed()
+  }
+
+  /**
+   * Proposes the first entry of a new mesh. Of several founders the one that leads does; all of them would propose the
+   * same.
+   */
+  #found(): void {
+    if (!this.#identity.founds || this.mesh.role !== 'leader' || this.mesh.state.mesh !== '') return
+    const { mesh, peer, peerName, site, siteName } = this.#identity
+    const alone = { peer, peerName, addresses: this.#ports.transport.addresses().slice(0, 16) }
+    const [first = alone, ...others] = this.#identity.founders ?? []
+    this.proposeMesh(
+      { kind: 'found', mesh, ...first, site, siteName, ...(others.length > 0 && { others }) },
+      // On a slow disk it times out, and a single voter sees no other change of leader.
+      ({ ok }) => ok || this.#tasks.after(UPDATE_MS, () => this.#found()),
+    )
+  }
+}

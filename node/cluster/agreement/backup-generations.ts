@@ -1,0 +1,93 @@
+/**
+ * `raft recover` on a data folder that was restored from a backup starts a generation from a state of any age. Hosts
+ * that joined after the backup may be a majority of the older generation, and still have a leader. They would
+ * quarantine their logs for the new generation, so it sends nothing at first:
+ *
+ *   unsettled ──a peer answers for a generation that has a leader──────────────────────▶ this log gives way to that generation
+ *       └─────a peer answers that the older generation cannot elect a leader without this peer──▶ settled: the generation is
+ *                                                                        registered, takes members, and replaces older logs
+ *
+ * "No leader" alone does not settle it: the older generation may be in the middle of an election, or lead on the other
+ * side of a partition. A peer that reaches nobody stays unsettled, and leads its group alone.
+ */
+import type { Code } from '../../../protocols/errors.ts'
+import { REQUEST_MS } from '../../../protocols/limits.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
+import { membersOf } from '../../../protocols/raft/configuration.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Rpc } from '../../rpc/rpc.ts'
+import { isFromBackup, type Recovering } from '../../state/recovery.ts'
+import type { Group } from '../raft/group.ts'
+import { SingleFlight } from '../../base/single-flight.ts'
+import type { Answer } from '../../rpc/operations.ts'
+
+type Successor = Pick<
+  Group<Recovering, never>,
+  'name' | 'member' | 'generation' | 'state' | 'status' | 'giveWay'
+>
+
+/** Answers of a member whose group has no leader, or a leader without a majority. */
+const NOT_LED = new Set<Code>(['NO_LEADER', 'NO_QUORUM', 'NOT_LEADER', 'TIMEOUT'])
+
+type Ports = {
+  readonly transport: Pick<Transport, 'connected' | 'self'>
+  readonly rpc: Pick<Rpc, 'call'>
+}
+
+export class BackupGenerations {
+  readonly #groups: readonly Successor[]
+  readonly #ports: Ports
+  readonly #asking = new SingleFlight()
+  readonly #settled = new Set<string>()
+
+  constructor(groups: readonly Successor[], ports: Ports) {
+    this.#groups = groups
+    this.#ports = ports
+  }
+
+  /** Whether other peers may learn of this peer's log of a group. */
+  isSettled(name: string): boolean {
+    const group = this.#groups.find((each) => each.name === name)
+    return group === undefined || this.#settled.has(name) || !isAlone(group)
+  }
+
+  /** Called again and again. */
+  look(): void {
+    for (const group of this.#groups) {
+      if (this.isSettled(group.name)) continue
+      for (const peer of this.#ports.transport.connected())
+        this.#asking.run(`${group.name} ${peer}`, (done) => this.#ask(group, peer, done))
+    }
+  }
+
+  #ask(group: Successor, peer: string, done: () => void): void {
+    const { rpc, transport } = this.#ports
+    const { generation, name } = group
+    const isOver = (): boolean => group.generation !== generation || this.isSettled(name)
+    const electable = (): void =>
+      rpc.call(
+        peer,
+        'raft.electable',
+        { group: name, without: transport.self },
+        (outcome) => {
+          done()
+          // An older version does not know the question, but has just answered that there is no leader.
+          const isElectable = outcome.ok ? outcome.value.electable : outcome.failure.code !== 'UNSUPPORTED'
+          if (!isElectable && !isOver()) this.#settled.add(name)
+        },
+        { timeoutMs: REQUEST_MS },
+      )
+    // A leader answers a read only while a majority follows it.
+    const read = (outcome: Outcome<Answer<'raft.read'>>): void => {
+      if (!outcome.ok && NOT_LED.has(outcome.failure.code)) return electable()
+      done()
+      if (outcome.ok && !isOver()) group.giveWay(outcome.value.generation ?? 0)
+    }
+    rpc.call(peer, 'raft.read', { group: name }, read, { timeoutMs: REQUEST_MS })
+  }
+}
+
+/** This member started the generation from a backup, and has no other member yet. */
+const isAlone = (group: Successor): boolean =>
+  isFromBackup(group.state, group.member) &&
+  membersOf(group.status().configuration).every((each) => each === group.member)

@@ -1,0 +1,177 @@
+/**
+ * The leader of a group asks its members, and some other admitted peers, what they would be like as voters. An answer
+ * is a sample: it stays in memory, and only the decision that is made from it enters the log.
+ */
+import { answerOf } from '../../../protocols/codec.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import {
+  CANDIDATES_ASKED_MAX,
+  CANDIDATES_MAX,
+  MEETING_MS,
+  REQUEST_MS,
+  ROLES_ROUND_TRIPS_MAX,
+  SURVEY_QUIET_MS,
+} from '../../../protocols/limits.ts'
+import { membersOf, votersOf } from '../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import type { Candidate } from '../../../protocols/roles/candidate.ts'
+import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from '../../../protocols/roles/messages.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Group } from '../raft/group.ts'
+import type { Admitted } from '../../state/mesh-index.ts'
+
+/** What this peer knows of other peers. */
+export type Knowledge = {
+  /** Peers that are admitted to the group. */
+  peersOf(group: string): readonly Admitted[]
+  isRemoved(peer: PeerId): boolean
+  /** Whether a peer belongs to another site than the group, and is not its witness. */
+  isOutsider(group: string, peer: PeerId): boolean
+  witness(group: string, peer: PeerId): Candidate['witness']
+  /** Whether it is asleep, or going to sleep. */
+  isResting(group: string, peer: PeerId): boolean
+  reachability(peer: PeerId): Reachability
+}
+
+/** Whether membership can reach a peer, and for how long that has been so. */
+export type Reachability = {
+  readonly reachable: boolean
+  readonly forMs: number
+  /** Of a peer at another site of a quiet mesh. While it is the same, the peer has not restarted, and its answers hold. */
+  readonly incarnation?: number
+}
+
+export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { kind: 'candidate' }>
+
+/** A peer that names no uplink uses its site's own. */
+export const uplinkOf = (named: string, site: string): string => (named === '' ? `site ${site}` : named)
+
+type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status' | 'level' | 'known'>
+
+/** How often voters are asked, and members that may soon vote; and how often all others are. */
+const ASK_MS = 5_000
+const ASK_OTHERS_MS = 20_000
+/** How often a voter at another site of a quiet mesh is asked: its power and its round trips may change. */
+const ASK_QUIET_MS = 3_600_000
+
+export class CandidateSurvey {
+  readonly answers = new Map<PeerId, CandidateAnswer>()
+  readonly #group: Surveyed
+  readonly #knowledge: Knowledge
+  readonly #transport: Transport
+  readonly #changed: () => void
+  readonly #asking = new Set<PeerId>()
+  /** When each peer was last asked, whether it answered or not. */
+  readonly #askedMs = new Map<PeerId, number>()
+  /** To how many peers it was asked for its round trips. */
+  readonly #askedAbout = new Map<PeerId, number>()
+  /** The incarnation under which a peer gave an answer that is not likely to change. */
+  readonly #settled = new Map<PeerId, number | undefined>()
+
+  /** `changed`: an answer differs from the one before in more than its measurements. */
+  constructor(group: Surveyed, knowledge: Knowledge, transport: Transport, changed: () => void) {
+    this.#group = group
+    this.#knowledge = knowledge
+    this.#transport = transport
+    this.#changed = changed
+  }
+
+  /** Forgets all answers, so that every peer is asked again at once. */
+  clear(): void {
+    this.answers.clear()
+    this.#askedMs.clear()
+    this.#askedAbout.clear()
+    this.#settled.clear()
+  }
+
+  /** Asks the peers whose answers are too old: members first, and a few at a time. */
+  update(nowMs: number): void {
+    const { configuration, progress } = this.#group.status()
+    const members = new Set(membersOf(configuration).map(peerOf))
+    // A learner that does not take entries may have lost its log, and be another member by now.
+    const isFed = new Set(
+      progress.filter(({ state }) => state === 'replicate').map(({ peer }) => peerOf(peer)),
+    )
+    const voters = new Set(votersOf(configuration).map(peerOf))
+    const spares = this.spares()
+    for (const peer of this.answers.keys())
+      if (!members.has(peer) && !spares.includes(peer)) this.answers.delete(peer)
+    const pool = this.pool()
+    // No VM of such a site is armed until it has three voters.
+    const lacksVoters =
+      voters.size < 3 &&
+      [...members, ...spares].some((peer) => this.#knowledge.witness(this.#group.name, peer))
+    for (const peer of [...members, ...spares]) {
+      if (this.#asking.size >= CANDIDATES_ASKED_MAX) return
+      const isUrgent = lacksVoters || (members.has(peer) && (voters.has(peer) || !isFed.has(peer)))
+      // Its round trips to peers that are candidates since then are missing.
+      const isIncomplete = pool.length > (this.#askedAbout.get(peer) ?? 0)
+      const { incarnation, reachable } = this.#knowledge.reachability(peer)
+      const isSettled =
+        incarnation !== undefined && this.#settled.get(peer) === incarnation && this.answers.has(peer)
+      const isQuiet = isSettled && !isIncomplete && (!members.has(peer) || isFed.has(peer))
+      const quietMs = voters.has(peer) ? ASK_QUIET_MS : SURVEY_QUIET_MS
+      const everyMs = isQuiet ? quietMs : isUrgent || isIncomplete ? ASK_MS : ASK_OTHERS_MS
+      const dueMs = (this.#askedMs.get(peer) ?? -Infinity) + everyMs
+      if (peer === this.#transport.self || this.#asking.has(peer) || dueMs > nowMs) continue
+      if (this.#transport.path(peer) === undefined && !reachable) continue
+      this.#ask(peer, nowMs, incarnation)
+    }
+  }
+
+  /** Reachable peers that are not members, from as many sites as possible; metered sites come last. */
+  spares(): PeerId[] {
+    const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
+    const bySite = new Map<string, PeerId[]>()
+    const admitted = this.#knowledge.peersOf(this.#group.name)
+    // They get no vote then, and have no level to report: each new leader would dial them for nothing.
+    const skipsMetered =
+      this.#group.level >= this.#group.known &&
+      admitted.filter(({ metered, peer }) => !metered && members.has(peer)).length >= 3
+    for (const { metered, peer, site } of admitted.toSorted(
+      (a, b) => Number(a.metered) - Number(b.metered),
+    )) {
+      if (metered && skipsMetered) continue
+      if (members.has(peer) || !this.#knowledge.reachability(peer).reachable) continue
+      bySite.set(site, [...(bySite.get(site) ?? []), peer])
+    }
+    const sites = [...bySite.values()].map((peers) => peers.toSorted())
+    const spares: PeerId[] = []
+    for (let n = 0; spares.length < CANDIDATES_MAX && sites.some((peers) => n < peers.length); n++)
+      for (const peers of sites) spares.push(...peers.slice(n, n + 1))
+    return spares.slice(0, CANDIDATES_MAX)
+  }
+
+  /** Peers to which a candidate reports its round trips: members, and other candidates. */
+  pool(): PeerId[] {
+    const { configuration } = this.#group.status()
+    const peers = [...membersOf(configuration).map(peerOf), ...this.answers.keys()]
+    return [...new Set(peers)].slice(0, ROLES_ROUND_TRIPS_MAX)
+  }
+
+  #ask(peer: PeerId, nowMs: number, incarnation: number | undefined): void {
+    this.#settled.delete(peer)
+    this.#asking.add(peer)
+    this.#askedMs.set(peer, nowMs)
+    const to = this.pool()
+    this.#askedAbout.set(peer, to.length)
+    const frame = rolesAsk.encode({ kind: 'candidate', group: this.#group.name, to })
+    this.#transport.request(peer, ROLES, frame, REQUEST_MS, (outcome) => {
+      this.#asking.delete(peer)
+      const answer = answerOf(rolesAnswer, outcome)
+      if (!answer.ok || answer.value.kind !== 'candidate' || this.#group.role !== 'leader') return
+      const { value } = answer
+      if (peerOf(value.member) !== peer)
+        return this.#transport.blame(peer, `a candidate named ${value.member}`)
+      const before = this.answers.get(peer)
+      this.answers.set(peer, value)
+      // A peer that has just started is still measuring its round trips.
+      if (value.uptimeMs >= MEETING_MS && !value.leaving) this.#settled.set(peer, incarnation)
+      if (before === undefined || !isSame(before, value)) this.#changed()
+    })
+  }
+}
+
+/** Round trips and uptime differ in every answer. */
+const isSame = (a: CandidateAnswer, b: CandidateAnswer): boolean =>
+  (['member', 'uplink', 'power', 'noVote', 'leaving'] as const).every((each) => a[each] === b[each])

@@ -1,0 +1,378 @@
+/**
+ * Selects the voters and the leader of each group that this peer leads: the cores in protocols/roles/ plan, and this
+ * shell carries out one configuration change or transfer at a time.
+ *
+ * It is also the other side of that. It answers as a candidate, and before a planned stop it hands leadership and votes
+ * over, as far as another peer can take them:
+ *
+ *   leads ──the plan transfers leadership──▶ votes ──the leader replaces it, or cannot──▶ has left
+ */
+import type { Clock } from '../../../protocols/clock.ts'
+import { answerOf } from '../../../protocols/codec.ts'
+import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { REQUEST_MS } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { isVoter, membersOf } from '../../../protocols/raft/configuration.ts'
+import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
+import type { Candidate } from '../../../protocols/roles/candidate.ts'
+import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from '../../../protocols/roles/messages.ts'
+import { newRoles, type Roles } from '../../../protocols/roles/plan.ts'
+import { type Effect, step } from '../../../protocols/roles/roles.ts'
+import type { Side } from '../../../protocols/roles/sides.ts'
+import type { Kind } from '../../../protocols/roles/targets.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Group } from '../raft/group.ts'
+import { Tasks } from '../../base/tasks.ts'
+import { type CandidateAnswer, CandidateSurvey, type Knowledge, uplinkOf } from './candidate-survey.ts'
+
+type Selectable = Pick<
+  Group<unknown, never>,
+  'name' | 'member' | 'role' | 'leader' | 'level' | 'known' | 'status' | 'change' | 'transfer'
+>
+
+/** What this peer reports about itself as a candidate. */
+export type Own = {
+  readonly uplink: string
+  readonly noVote: boolean
+  readonly power: () => 'mains' | 'battery'
+}
+
+/** Of the voters of a group that this peer leads, and which sites are likely to be cut off together. */
+export type VoterPlaces = {
+  readonly voters: readonly Pick<Candidate, 'site' | 'uplink'>[]
+  readonly sides: readonly Side[]
+}
+
+type Ports = { readonly clock: Clock; readonly transport: Transport }
+
+/** How soon a leader plans after the mesh's peers or its own group's members have changed. */
+const UPDATE_MS = 500
+/** How often it plans while nothing changes: what it then waits for takes ten seconds and more. */
+const QUIET_MS = 2_000
+/** Entries that a member may lack and still count as caught up: as many may be in flight in a busy group. */
+const BEHIND_MAX = 256
+/** A peer that announced its stop, and has not repeated that for so long, stays. */
+const LEAVING_MS = 15_000
+/** Bound of a planned stop's hand-over: ten slow round trips for each of the two groups. */
+const HAND_OVER_MS = 5_000
+const LEAVE_AGAIN_MS = 100
+/** Time for the leader to find a new voter: a question to other peers, and their answers. */
+const REPLACE_MS = 1_000
+/** Without a leader, or without its answer, for so long, there is nobody to hand anything over to. */
+const LEADERLESS_MS = 1_500
+/** A joint configuration is left within a few round trips. */
+const JOINT_UPDATE_MS = 25
+
+export class VoterSelection {
+  readonly #selections = new Map<string, GroupSelection>()
+  readonly #make: (kind: Kind, group: Selectable) => GroupSelection
+  readonly #tasks: Tasks
+
+  constructor(own: Own, knowledge: Knowledge, ports: Ports) {
+    this.#tasks = new Tasks(ports.clock)
+    this.#make = (kind, group) => new GroupSelection(kind, group, own, knowledge, ports)
+    ports.transport.serve(ROLES, {
+      request: (from, frame, reply) => {
+        const ask = rolesAsk.decode(frame)
+        const selection = this.#selections.get(ask.group)
+        if (selection === undefined)
+          return reply(failed({ code: 'NOT_FOUND', what: 'group', name: ask.group }))
+        if (ask.kind === 'candidate') return reply(ok(rolesAnswer.encode(selection.candidate(ask.to))))
+        if (peerOf(ask.member) !== from)
+          return ports.transport.blame(from, `it leaves in the name of ${ask.member}`)
+        reply(ok(rolesAnswer.encode({ kind: 'leaving', ...selection.memberLeaves(ask.member) })))
+      },
+    })
+  }
+
+  start(): void {
+    this.#tasks.nowAndEvery(UPDATE_MS, () => {
+      for (const each of this.#selections.values()) each.updateIfDue()
+    })
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+    for (const each of this.#selections.values()) each.stop()
+  }
+
+  /** A group that this peer may come to lead. */
+  add(kind: Kind, group: Selectable): void {
+    this.#selections.set(group.name, this.#make(kind, group))
+  }
+
+  drop(group: string): void {
+    this.#selections.get(group)?.stop()
+    this.#selections.delete(group)
+  }
+
+  /** At the leader: the newest feature level that all reachable non-members know; 0 until each has answered. */
+  knownOutside(group: string): number {
+    return this.#selections.get(group)?.knownOutside() ?? 0
+  }
+
+  places(group: string): VoterPlaces {
+    return this.#selections.get(group)?.places() ?? { voters: [], sides: [] }
+  }
+
+  /** Before a planned stop: hands over leadership and votes. `done` after HAND_OVER_MS at the latest. */
+  handOver(done: () => void): void {
+    const leave = (): boolean => {
+      if (this.#selections.values().every((each) => each.hasLeft())) return true
+      for (const each of this.#selections.values()) each.leave()
+      return false
+    }
+    this.#tasks.until(HAND_OVER_MS, leave, () => done(), LEAVE_AGAIN_MS)
+  }
+}
+
+/** The selection of one group. */
+class GroupSelection {
+  readonly group: Selectable
+  readonly #kind: Kind
+  readonly #own: Own
+  readonly #knowledge: Knowledge
+  readonly #ports: Ports
+  readonly #survey: CandidateSurvey
+  /** Only while this peer leads. */
+  #roles: Roles | undefined
+  /** Members that have announced their stop, first and last time. */
+  readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
+  readonly #startedMs: number
+  /** What the newest plan was made of, and when. */
+  #planned: { readonly members: unknown; readonly admitted: unknown; readonly atMs: number } | undefined
+  /**
+   * This peer's own planned stop: since when, when the leader last answered, and whether it has nothing left to hand
+   * over.
+   */
+  #leavesMs: number | undefined
+  #answeredMs: number | undefined
+  #isAnnouncing = false
+  #hasHandedOver = false
+  readonly #tasks: Tasks
+
+  constructor(kind: Kind, group: Selectable, own: Own, knowledge: Knowledge, ports: Ports) {
+    this.group = group
+    this.#kind = kind
+    this.#own = own
+    this.#knowledge = knowledge
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.#startedMs = ports.clock.nowMs()
+    this.#survey = new CandidateSurvey(group, knowledge, ports.transport, () => this.#updateSoon())
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** Called every UPDATE_MS. */
+  updateIfDue(): void {
+    if (this.group.role !== 'leader') {
+      if (this.#planned !== undefined) this.#forget()
+      return
+    }
+    const { configuration: members } = this.group.status()
+    const admitted = this.#knowledge.peersOf(this.group.name)
+    const nowMs = this.#ports.clock.nowMs()
+    const planned = this.#planned
+    const isSame = planned?.members === members && planned.admitted === admitted
+    // When this peer is the only member and the only candidate, a new plan would be the same until one of those lists changes.
+    const isAlone =
+      admitted.every(({ peer }) => peer === this.#ports.transport.self) && membersOf(members).length === 1
+    if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return
+    this.#planned = { members, admitted, atMs: nowMs }
+    this.update()
+  }
+
+  update(): void {
+    if (this.#tasks.isStopped) return
+    if (this.group.role !== 'leader') return this.#forget()
+    const nowMs = this.#ports.clock.nowMs()
+    // All hosts of a site are members, at least as learners. Of the mesh's group only candidates are (node/cluster/raft/log-followers.ts).
+    this.#roles ??= newRoles(this.#kind, this.#kind === 'site', nowMs)
+    this.#survey.update(nowMs)
+    const { configuration: members } = this.group.status()
+    if (members.votersOutgoing.length > 0) this.#updateSoon(JOINT_UPDATE_MS)
+    const candidates = this.#candidates(nowMs)
+    const look = { kind: 'look' as const, nowMs, self: this.group.member, members, candidates }
+    for (const effect of step(this.#roles, look)) this.#perform(this.#roles, effect)
+  }
+
+  knownOutside(): number {
+    const levels = this.#survey.spares().map((peer) => {
+      const answer = this.#survey.answers.get(peer)
+      return answer === undefined ? 0 : (answer.level ?? FIRST_RELEASE_LEVEL)
+    })
+    return Math.min(...levels)
+  }
+
+  places(): VoterPlaces {
+    const { configuration } = this.group.status()
+    const voters = this.#candidates(this.#ports.clock.nowMs()).filter(({ member }) =>
+      isVoter(configuration, member),
+    )
+    return { voters, sides: this.#roles?.sides.inForce ?? [] }
+  }
+
+  /** This peer as a candidate, with its round trips to the peers in `to`. */
+  candidate(to: readonly PeerId[]): CandidateAnswer {
+    const { clock, transport } = this.#ports
+    const rttMs = Object.fromEntries(
+      to.flatMap((peer) => {
+        const ms = transport.rttMs(peer)
+        return ms === undefined ? [] : [[peer, ms]]
+      }),
+    )
+    return {
+      kind: 'candidate',
+      member: this.group.member,
+      uplink: this.#own.uplink,
+      uptimeMs: Math.floor(clock.nowMs() - this.#startedMs),
+      power: this.#own.power(),
+      noVote: this.#own.noVote,
+      leaving: this.#leavesMs !== undefined,
+      level: this.group.known,
+      rttMs,
+    }
+  }
+
+  /** At the leader: a member announces its stop. Answers whether it still votes, and whether it will keep its vote. */
+  memberLeaves(member: MemberId): { votes: boolean; stays: boolean } {
+    const { configuration } = this.group.status()
+    const votes = isVoter(configuration, member)
+    if (this.group.role !== 'leader') return { votes, stays: false }
+    const nowMs = this.#ports.clock.nowMs()
+    const sinceMs = this.#isLeaving(member, nowMs) ? this.#leaving.get(member)?.sinceMs : undefined
+    this.#leaving.set(member, { sinceMs: sinceMs ?? nowMs, lastMs: nowMs })
+    this.#updateSoon()
+    const roles = this.#roles
+    const isChanging = roles === undefined || roles.inFlightMs !== undefined || roles.chosen.size > 0
+    const hasNoOther = this.#survey.spares().length === 0 && configuration.learners.length === 0
+    const isOver = hasNoOther || (sinceMs !== undefined && nowMs - sinceMs >= REPLACE_MS)
+    return { votes, stays: votes && !isChanging && isOver }
+  }
+
+  /** Takes the next step of this peer's planned stop. */
+  leave(): void {
+    const { clock, transport } = this.#ports
+    if (this.#leavesMs === undefined) {
+      this.#leavesMs = this.#answeredMs = clock.nowMs()
+      // A peer that answered earlier may be stopping, too, and could not take anything over.
+      this.#survey.clear()
+    }
+    const { leader, name, member, role } = this.group
+    if (role === 'leader') return this.#updateSoon()
+    if (leader === '' || this.#isAnnouncing || this.#hasHandedOver) return
+    this.#isAnnouncing = true
+    const frame = rolesAsk.encode({ kind: 'leaving', group: name, member })
+    transport.request(leader, ROLES, frame, REQUEST_MS, (outcome) => {
+      this.#isAnnouncing = false
+      const answer = answerOf(rolesAnswer, outcome)
+      if (!answer.ok || answer.value.kind !== 'leaving') return
+      this.#answeredMs = clock.nowMs()
+      this.#hasHandedOver = !answer.value.votes || answer.value.stays
+    })
+  }
+
+  /** Whether this peer neither leads nor votes any more, or no other peer can take over. */
+  hasLeft(): boolean {
+    const { configuration } = this.group.status()
+    const { member, role } = this.group
+    if (!membersOf(configuration).includes(member)) return true
+    const { clock, transport } = this.#ports
+    const waitedMs = clock.nowMs() - (this.#answeredMs ?? Infinity)
+    if (role !== 'leader') return this.#hasHandedOver || waitedMs > LEADERLESS_MS
+    const others = this.#knowledge.peersOf(this.group.name).filter(({ peer }) => peer !== transport.self)
+    if (!others.some(({ peer }) => this.#knowledge.reachability(peer).reachable)) return true
+    const heirs = this.#candidates(clock.nowMs()).filter((each) => each.member !== member && each.reachable)
+    return (
+      waitedMs > LEADERLESS_MS &&
+      heirs.every((each) => each.leaving || each.draining || each.noVote || each.witness === 'remote')
+    )
+  }
+
+  #updateSoon(afterMs = 0): void {
+    if (this.group.role === 'leader') this.#tasks.soon('update', afterMs, () => this.update())
+  }
+
+  #forget(): void {
+    this.#planned = undefined
+    this.#roles = undefined
+    this.#survey.clear()
+    this.#leaving.clear()
+  }
+
+  #perform(roles: Roles, effect: Effect): void {
+    const ended = (): void => {
+      if (this.#roles !== roles) return
+      step(roles, { kind: 'ended' })
+      this.#updateSoon()
+    }
+    if (effect.kind === 'transfer') return this.group.transfer(effect.to, ended)
+    // After a refusal the regular update plans again. An update at once would propose the same change in a busy loop.
+    this.group.change(effect.change, (outcome) => (outcome.ok ? ended() : step(roles, { kind: 'ended' })))
+  }
+
+  #candidates(nowMs: number): Candidate[] {
+    const { answers } = this.#survey
+    const { self } = this.#ports.transport
+    const { configuration, progress, lastIndex } = this.group.status()
+    const progressOf = new Map(progress.map((each) => [each.peer, each]))
+    const admitted = new Map(this.#knowledge.peersOf(this.group.name).map((each) => [each.peer, each]))
+    const memberIds = new Map(membersOf(configuration).map((member) => [peerOf(member), member]))
+    const found: Candidate[] = []
+    for (const peer of new Set([...memberIds.keys(), ...answers.keys(), self])) {
+      if (this.#knowledge.isRemoved(peer)) continue
+      const isSelf = peer === self
+      const answer = isSelf ? this.candidate(this.#survey.pool()) : answers.get(peer)
+      const member = answer?.member ?? memberIds.get(peer)
+      if (member === undefined) continue
+      // A former witness is drained, not dropped: if a host has just died, the two voters that would be left have no majority.
+      const isOutsider = this.#knowledge.isOutsider(this.group.name, peer)
+      if (isOutsider && !isVoter(configuration, member)) continue
+      const isResting = this.#knowledge.isResting(this.group.name, peer)
+      // A learner gets heartbeats, which must not cross sites for a host that sleeps.
+      if (isResting && this.#kind === 'mesh' && !isVoter(configuration, member)) continue
+      const known = admitted.get(peer)
+      const { state, match, recentActive, level } = progressOf.get(member) ?? NO_PROGRESS
+      const seen = isSelf
+        ? { reachable: true, forMs: nowMs - this.#startedMs }
+        : this.#knowledge.reachability(peer)
+      const isReachable = seen.reachable || recentActive
+      // Heartbeats bring no level from a learner whose round trip is longer than the election timeout, and the timing adapts only to voters.
+      const isFarLearner = level === 0 && recentActive && !isVoter(configuration, member)
+      // A member that cannot apply the group's entries must neither vote nor lead.
+      const canApply = (isFarLearner ? (answer?.level ?? 0) : level) >= this.group.level
+      const site = known?.site ?? ''
+      found.push({
+        member,
+        peer,
+        site,
+        uplink: uplinkOf(answer?.uplink ?? '', site),
+        uptimeMs: answer?.uptimeMs ?? 0,
+        // A peer that has not answered may be configured not to vote.
+        reachable: isReachable && (answer !== undefined || isVoter(configuration, member)),
+        standingMs: seen.forMs,
+        power: answer?.power ?? 'mains',
+        rttMs: answer?.rttMs ?? {},
+        noVote: answer?.noVote ?? false,
+        metered: known?.metered,
+        draining: known?.draining === true || isResting || isOutsider,
+        leaving: answer?.leaving === true || this.#isLeaving(member, nowMs),
+        witness: isOutsider ? 'remote' : this.#knowledge.witness(this.group.name, peer),
+        caughtUp:
+          isSelf || (isReachable && canApply && state === 'replicate' && match + BEHIND_MAX >= lastIndex),
+      })
+    }
+    return found
+  }
+
+  #isLeaving(member: MemberId, nowMs: number): boolean {
+    const lastMs = this.#leaving.get(member)?.lastMs
+    return lastMs !== undefined && nowMs - lastMs < LEAVING_MS
+  }
+}
+
+const NO_PROGRESS = { state: 'probe', match: 0, recentActive: false, level: 0 } as const

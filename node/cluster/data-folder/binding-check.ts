@@ -1,0 +1,116 @@
+/**
+ * Checks at start whether a data folder is the one that this peer used last. Pure.
+ *
+ * A folder that was restored from a backup, rolled back with its file system or copied to another machine holds old
+ * votes, grants and promises. With them the peer could vote twice in a term, or start a VM that has moved away. So a
+ * counter is kept in two places: in the *binding*, a record inside the folder, and in the *mark*, a small file outside
+ * it. Both are raised at each start, at each stop, and soon after a durable write. The binding goes first:
+ *
+ *   binding n, mark n ──binding synced──▶ binding n+1, mark n ──mark synced──▶ binding n+1, mark n+1
+ *
+ *   at start              what has happened                                        result
+ *   binding = mark        nothing, or a crash between two raises                   bound
+ *   binding = mark + 1    a crash during a raise; the next raise syncs the mark    bound
+ *   binding < mark        the folder is older than the mark: it was restored       mismatch
+ *   binding > mark + 1    the mark is older than the folder: it was restored       mismatch
+ *
+ * The store writes in order, so a folder with a certain counter has everything that was durable before that raise.
+ *
+ * Not detected: folder and mark rolled back together, as by a snapshot of the whole machine; and a copy that lacks only
+ * the writes of the last BINDING_RAISE_MS before a crash.
+ */
+import { type Binding, bindingIn, type Facts, type Position } from '../../../storage/records.ts'
+import { describeDamage } from '../../../storage/seal.ts'
+import type { Store } from '../../../storage/store.ts'
+
+/** What was read where the mark should be. */
+export type FoundMark =
+  | { readonly kind: 'none' }
+  | { readonly kind: 'mark'; readonly mark: Position }
+  /** The file exists and is not a mark. */
+  | { readonly kind: 'damaged'; readonly why: string }
+  /** The file or its folder cannot be read. */
+  | { readonly kind: 'unusable'; readonly why: string }
+
+export type BindingResult =
+  | { readonly kind: 'bound' }
+  /** The folder was never bound: it is new, or from a version without bindings. */
+  | { readonly kind: 'first' }
+  | { readonly kind: 'mismatch'; readonly why: string }
+
+/** Characters of a reason, which goes into messages and the journal. */
+const WHY_MAX = 400
+
+/** What a folder is bound to, and how a reason names it. */
+const FACTS = [
+  ['machine', 'machine'],
+  ['product', 'the hardware with product uuid'],
+  ['fileSystem', 'file system'],
+  ['folder', 'the folder with'],
+] as const
+
+/** Checks the binding of an opened store, and that the disk has not damaged its records. */
+export function checkStore(
+  store: Pick<Store, 'recovered' | 'damage'>,
+  found: FoundMark,
+  facts: Facts,
+): BindingResult {
+  const damage = describeDamage(store.damage ?? [])
+  if (damage !== '') return { kind: 'mismatch', why: damage.slice(0, WHY_MAX) }
+  return checkBinding(bindingIn(store), found, facts)
+}
+
+export function checkBinding(binding: Binding | undefined, found: FoundMark, facts: Facts): BindingResult {
+  const why = whyMismatch(binding, found, facts)
+  if (why !== undefined) return { kind: 'mismatch', why: why.slice(0, WHY_MAX) }
+  return { kind: binding === undefined ? 'first' : 'bound' }
+}
+
+function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Facts): string | undefined {
+  const mark = markIn(found)
+  if (found.kind === 'damaged') return `its mark cannot be read: ${found.why}`
+  // Without a readable place for the mark a new folder is used all the same; `godwit status` shows it as unbound.
+  if (binding === undefined)
+    return mark && `it has no binding, and its mark has counter ${mark.counter}: it is older than its mark`
+  // An empty fact could not be read: it is ignored.
+  for (const [fact, what] of FACTS)
+    if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
+      return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
+  // The first raise of a binding was interrupted, or the mark could never be written.
+  if (isFirstRaise(binding, mark)) return undefined
+  if (found.kind === 'unusable') return `its mark cannot be read: ${found.why}`
+  if (mark === undefined) return 'its mark is missing'
+  if (binding.id !== mark.id)
+    return `it has incarnation ${binding.incarnation}, and its mark has incarnation ${mark.incarnation}: the peer was replaced since`
+  const counters = `its counter is ${binding.counter}, that of the mark ${mark.counter}`
+  if (binding.counter < mark.counter) return `it is older than its mark: ${counters}`
+  return binding.counter > mark.counter + 1 ? `its mark is older than the folder: ${counters}` : undefined
+}
+
+export const markIn = (found: FoundMark): Position | undefined =>
+  found.kind === 'mark' ? found.mark : undefined
+
+/**
+ * Counter 1 is that of a new incarnation, whose mark may not be written yet: there is none, or that of the previous
+ * one.
+ */
+const isFirstRaise = (binding: Binding, mark: Position | undefined): boolean =>
+  binding.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
+
+/** Whether the mark must be written before the binding is raised again. */
+export const isMarkBehind = (mark: Position | undefined, { id, counter }: Position): boolean =>
+  mark === undefined || mark.id !== id || mark.counter < counter
+
+/**
+ * Whether folder and mark agree exactly. Then a folder on another machine was moved there, not restored from a backup.
+ */
+export const isAsNewAsMark = (binding: Binding | undefined, found: FoundMark): boolean =>
+  binding !== undefined && markIn(found)?.id === binding.id && markIn(found)?.counter === binding.counter
+
+/** The facts to bind to: a fact that cannot be read at this start keeps its bound value. */
+export const mergeFacts = (bound: Facts, now: Facts): Facts => ({
+  machine: now.machine || bound.machine,
+  product: now.product || bound.product,
+  fileSystem: now.fileSystem || bound.fileSystem,
+  folder: now.folder || bound.folder,
+})

@@ -1,0 +1,66 @@
+/** `crash.json` and `starts.json` tell the next process of a peer how the last ones have ended. An orderly stop deletes both. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { integer, record, text } from '../../../protocols/shape.ts'
+import { type BugMark, describeBug } from '../../base/events/bugs.ts'
+
+const shape = record({ why: text(200, 0), atMs: integer(0, 2 ** 48) })
+const pathIn = (dataDir: string): string => join(dataDir, 'crash.json')
+const startsShape = record({ boot: text(64, 0), atMs: integer(0, 2 ** 48), kills: integer(0, 2 ** 48) })
+const startsIn = (dataDir: string): string => join(dataDir, 'starts.json')
+
+/** An operator may kill a peer once or twice. More often in a row it is the kernel, or a fault in native code. */
+const KILLS_MIN = 3
+/** A process that has run for longer begins a new row. */
+const ROW_MS = 24 * 3_600_000
+
+/** It writes synchronously and past the store, because the process ends next, and the store may be what is broken. */
+export function noteCrash(dataDir: string, error: unknown): void {
+  try {
+    writeFileSync(pathIn(dataDir), JSON.stringify({ why: describeBug(error), atMs: Date.now() }))
+  } catch {
+    // On a full disk only the log has the crash.
+  }
+}
+
+export function lastCrash(dataDir: string): BugMark | undefined {
+  try {
+    return { kind: 'crash', ...shape(JSON.parse(readFileSync(pathIn(dataDir), 'utf8')), 'crash') }
+  } catch {
+    return undefined
+  }
+}
+
+/** A process that is killed can note nothing, so each start counts those before it in this boot of the host. */
+function noteStart(dataDir: string, boot: string, atMs: number): BugMark | undefined {
+  const kills = killsBefore(dataDir, boot, atMs)
+  try {
+    writeFileSync(startsIn(dataDir), JSON.stringify({ boot, atMs, kills }))
+  } catch {
+    // A peer starts on a full disk too.
+  }
+  const why = `it has ended ${kills} times in a row without an orderly stop, as by a signal or for lack of memory`
+  return kills < KILLS_MIN ? undefined : { kind: 'crash', why, atMs }
+}
+
+function killsBefore(dataDir: string, boot: string, atMs: number): number {
+  try {
+    const last = startsShape(JSON.parse(readFileSync(startsIn(dataDir), 'utf8')), 'starts')
+    if (last.boot !== boot) return 0
+    return atMs - last.atMs < ROW_MS ? last.kills + 1 : 1
+  } catch {
+    return 0
+  }
+}
+
+/** The note of a recent bug says more than a count of ends. */
+export function crashBefore(dataDir: string, boot: string, atMs: number): BugMark | undefined {
+  const killed = noteStart(dataDir, boot, atMs)
+  const bug = lastCrash(dataDir)
+  return bug !== undefined && atMs - bug.atMs < ROW_MS ? bug : killed
+}
+
+export async function forgetCrash(dataDir: string): Promise<void> {
+  await Promise.all([pathIn(dataDir), startsIn(dataDir)].map((path) => rm(path, { force: true })))
+}

@@ -1,0 +1,194 @@
+/**
+ * Runs `raft recover`, `raft snapshot restore` and `peer replace` on the data folder of a stopped peer: first shows what they do,
+ * then does it.
+ */
+import { join } from 'node:path'
+import { printGeneration } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { must, type Outcome, ok } from '../../../protocols/outcome.ts'
+import { newPrivateKey, seedOf } from '../../../protocols/libp2p/identity.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { openJournal } from '../../../storage/hypercore/journal.ts'
+import type { JournalEntry } from '../../../storage/journal.ts'
+import type { LevelStore } from '../../../storage/level/store.ts'
+import { type Recoverable, recoverOwner } from '../../../storage/raft-log.ts'
+import { type Identity, replacedIn } from '../../../storage/records.ts'
+import { decodeSnapshotFile } from '../../../storage/snapshot-file.ts'
+import type { Config } from '../../base/config/config.ts'
+import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
+import type { MeshState } from '../../state/mesh.ts'
+import type { SiteState } from '../../state/site.ts'
+import { checkStore } from './binding-check.ts'
+import { dice } from './dice.ts'
+import { withOwnFolder, write, nextBoot, privateKeyOf } from './open.ts'
+import { openMark } from './outside-mark.ts'
+import {
+  type FoundLog,
+  logOfSnapshot,
+  meshStateIn,
+  newestLog,
+  newGeneration,
+  survivingLog,
+} from './recover.ts'
+import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
+import { ifUndamaged } from '../raft/open-log.ts'
+import { type Replacement, replacement } from './replace.ts'
+
+/** Printed by the commands, as JSON too: the names of the fields are released. */
+export type Begun = {
+  readonly group: string
+  readonly generation: number
+  readonly generationName: string
+  /** The last entry that is kept. */
+  readonly index: number
+  readonly peer: string
+  /** Names of the other voters, whose logs are quarantined. */
+  readonly lost: readonly string[]
+  /** Counts of what is kept, as text. */
+  readonly kept: string
+  /** Number of entries after `index`, which may have been committed or not. */
+  readonly proposed: number
+  /** Names of the VMs that an operator must confirm before they start here (unconfirmed-vms.ts). */
+  readonly claims: readonly string[]
+}
+
+export type Prepared = {
+  readonly begun: Begun
+  /** Those `claims` that need no confirmation: the folder is as new as its mark, so it was moved, not restored. */
+  readonly confirmedByMark: readonly string[]
+  /** Starts the generation, synced, and writes an entry in the journal. @param here Names of confirmed VMs. */
+  begin(here: readonly string[]): Promise<Outcome<void>>
+  close(): Promise<void>
+}
+
+type Folder = { readonly store: LevelStore; readonly identity: Identity }
+export type Place = Pick<Config, 'dataDir' | 'markDir'>
+
+/** @param typed Name of a group; `site` stands for the group of this peer's site. */
+export const prepareRecovery = (config: Place, typed: string): Promise<Outcome<Prepared>> =>
+  prepare(config, 'recover', ({ store, identity }) => {
+    const group = typed === 'site' ? siteGroupOf(identity) : typed
+    requireGroup(group, identity, store)
+    return { group, ...newestLog(store, group) }
+  })
+
+/** @param path Names the snapshot in errors. */
+export const prepareRestore = (config: Place, bytes: Uint8Array, path: string): Promise<Outcome<Prepared>> =>
+  prepare(config, 'restore', ({ store, identity }) => {
+    const file = decodeSnapshotFile(bytes, path)
+    if (file.cluster !== identity.mesh) {
+      throw new GodwitError({
+        code: 'DATA_FOREIGN',
+        folder: path,
+        found: `mesh ${file.cluster}`,
+        wanted: `mesh ${identity.mesh}`,
+      })
+    }
+    requireGroup(file.group, identity, store)
+    const owner = recoverOwner(store, file.group)
+    const current = ifUndamaged(() => survivingLog(store, file.group))
+    const restored = logOfSnapshot(file, owner)
+    const log = { ...restored, term: Math.max(restored.term, current?.term ?? 0) }
+    return { group: file.group, log, floor: owner?.generation ?? 0 }
+  })
+
+/** @throws GodwitError NOT_FOUND unless this peer is in the group, or keeps a copy of its log. */
+function requireGroup(group: string, identity: Identity, store: Recoverable): void {
+  if (group === MESH_GROUP || group === siteGroupOf(identity)) return
+  if (ifUndamaged(() => recoverOwner(store, group)) !== undefined) return
+  throw new GodwitError({ code: 'NOT_FOUND', what: 'group', name: group })
+}
+
+function prepare(
+  config: Place,
+  kind: string,
+  findLog: (folder: Folder) => FoundLog & { readonly group: string },
+): Promise<Outcome<Prepared>> {
+  return withOwnFolder(config.dataDir, (store, identity) => {
+    const outside = openMark(config, identity)
+    const checked = checkStore(store, outside.found, outside.facts)
+    if (checked.kind === 'mismatch') throw new GodwitError({ code: 'DATA_MISMATCH', why: checked.why })
+    const { group, log, ...found } = findLog({ store, identity })
+    const mesh = meshStateIn(store)
+    const names = group === MESH_GROUP ? (log.envelope.state as MeshState) : mesh
+    const unconfirmed =
+      group === siteGroupOf(identity)
+        ? vmsToConfirm(store, identity.peer, log.envelope.state as SiteState)
+        : []
+    const options = { ...found, mesh, kind, wallMs: Date.now() }
+    const next = newGeneration(store, group, identity, log, options, dice)
+    const begun: Begun = {
+      group,
+      generation: next.generation,
+      generationName: printGeneration(next.generation),
+      index: log.index,
+      peer: identity.peerName,
+      lost: next.lost.map((member) => names?.peers[peerOf(member)]?.name ?? peerOf(member).slice(-8)),
+      kept: countsOf(log.envelope.state),
+      proposed: log.proposed ?? 0,
+      claims: unconfirmed.map(({ name }) => name),
+    }
+    const begin = async (here: readonly string[]): Promise<Outcome<void>> => {
+      const confirmed = unconfirmed.filter(({ name }) => here.includes(name))
+      const ops = [...next.ops, ...confirmOps(store, confirmed)]
+      const written = await write(store, ops)
+      if (written.ok)
+        must(await note(config, store, { kind, subject: group, text: describeBegun(begun, here) }))
+      return written
+    }
+    const confirmedByMark = replacedIn(store)?.newest === true ? begun.claims : []
+    return { begun, confirmedByMark, begin, close: () => store.close() }
+  })
+}
+
+function countsOf(state: object): string {
+  const count = (key: string): number => Object.keys((state as Record<string, object>)[key] ?? {}).length
+  if ('homes' in state) return ` (${count('peers')} peers, ${count('sites')} sites, ${count('homes')} homes)`
+  return ` (${count('hosts')} hosts, ${count('vms')} VMs, ${count('images')} images)`
+}
+
+function describeBegun({ generationName, index, lost, peer }: Begun, here: readonly string[]): string {
+  const confirmed = here.length === 0 ? '' : `; confirmed to run on no other host: ${here.join(', ')}`
+  return `generation ${generationName} begins with ${peer} alone, from entry ${index}; without ${lost.join(', ') || 'nobody'}${confirmed}`
+}
+
+type PreparedReplacement = {
+  readonly replacement: Replacement
+  /** Writes the folder and its mark, synced, and an entry in the journal. */
+  replace(): Promise<Outcome<void>>
+  close(): Promise<void>
+}
+
+export function prepareReplacement(config: Place): Promise<Outcome<PreparedReplacement>> {
+  return withOwnFolder(config.dataDir, (store, identity) => {
+    const outside = openMark(config, identity)
+    const { found, facts } = outside
+    const prepared = replacement(store, identity, { outside: found, facts, wallMs: Date.now() }, dice)
+    const replace = async (): Promise<Outcome<void>> => {
+      const written = await write(store, prepared.ops)
+      if (!written.ok) return written
+      // The next start writes a missing mark. But it would refuse a damaged one, which therefore must be overwritten now.
+      const marked = await new Promise<Outcome<void>>((done) => outside.write(prepared.binding, done))
+      if (!marked.ok && found.kind === 'damaged') return marked
+      const { peer, incarnation, why, vms } = prepared.replacement
+      const text = `incarnation ${incarnation} begins; grants to confirm: ${vms.join(', ') || 'none'}. ${why}`
+      return note(config, store, { kind: 'replace', subject: peer, text })
+    }
+    return { replacement: prepared.replacement, replace, close: () => store.close() }
+  })
+}
+
+/** Writes a warning into the journal. Like each start of the peer, it uses a journal of its own. */
+async function note(
+  { dataDir }: Place,
+  store: LevelStore,
+  entry: Omit<JournalEntry, 'atMs'>,
+): Promise<Outcome<void>> {
+  const boot = await nextBoot(store)
+  if (!boot.ok) return boot
+  const seed = seedOf(privateKeyOf(dataDir, newPrivateKey))
+  const journal = openJournal({ folder: join(dataDir, 'journal'), seed, boot: boot.value })
+  journal.append({ level: 'warn', atMs: Date.now(), ...entry })
+  await journal.close()
+  return ok(undefined)
+}

@@ -1,0 +1,120 @@
+/**
+ * Opens a peer's data folder, and refuses one that this process cannot use. The folder has identity.key (mode 0600),
+ * store/, chunks/, manifests/, disks/, machines/ and journal/. `init` or `join` binds it to one mesh.
+ */
+import { chmodSync, existsSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { key } from '../../../storage/keyspace.ts'
+import { type LevelStore, openStore } from '../../../storage/level/store.ts'
+import { identity, type Identity } from '../../../storage/records.ts'
+import { makeFolder } from '../../../storage/files/folders.ts'
+import type { Op, Store } from '../../../storage/store.ts'
+
+export const FORMAT = 1
+/** The permissions of users who are neither the owner nor in the group. */
+const OTHERS = 0o007
+const IDENTITY = key('meta', 'identity')
+
+/**
+ * Reads the peer's private key, or creates it. It stays when a join fails, so that the next attempt has the same peer
+ * id.
+ */
+export function privateKeyOf(folder: string, make: () => Uint8Array): Uint8Array {
+  restrictAccess(folder)
+  const path = join(folder, 'identity.key')
+  if (existsSync(path)) return readFileSync(path)
+  const made = make()
+  writeFileSync(`${path}.partial`, made, { mode: 0o600, flush: true })
+  renameSync(`${path}.partial`, path)
+  return made
+}
+
+/**
+ * Creates the folder with access for its owner only. In an existing folder the group keeps its access, because an
+ * operator may have given it to users of the control socket.
+ */
+function restrictAccess(folder: string): void {
+  makeFolder(folder, 0o700)
+  const { mode } = statSync(folder)
+  if ((mode & OTHERS) === 0) return
+  try {
+    chmodSync(folder, mode & ~OTHERS & 0o7777)
+  } catch (error) {
+    const why = `other users have access to it, and its mode cannot be changed: ${failureOf(error).code}`
+    throw new GodwitError({ code: 'IO', path: folder, why }, { cause: error })
+  }
+}
+
+export type OpenFolder = { readonly store: LevelStore; readonly identity: Identity | undefined }
+
+/**
+ * Fails with DATA_LOCKED while another process uses the folder, with DATA_NEWER or DATA_CORRUPT when it cannot be read.
+ */
+export async function openFolder(folder: string): Promise<Outcome<OpenFolder>> {
+  try {
+    restrictAccess(folder)
+  } catch (error) {
+    return failed(failureOf(error))
+  }
+  const store = await openStore(join(folder, 'store'))
+  if (!store.ok) {
+    // Names the folder, not the store in it: that is what the operator has configured.
+    return store.failure.code === 'DATA_LOCKED' ? failed({ code: 'DATA_LOCKED', folder }) : store
+  }
+  try {
+    const [found] = store.value.recovered(IDENTITY)
+    if (found === undefined && (store.value.damage ?? []).length > 0) throw unreadable(folder)
+    const known = found === undefined ? undefined : identity.decode(found[1])
+    if (known !== undefined && known.format > FORMAT) {
+      throw new GodwitError({ code: 'DATA_NEWER', folder, version: known.format, supported: FORMAT })
+    }
+    return ok({ store: store.value, identity: known })
+  } catch (error) {
+    await store.value.close()
+    if (error instanceof GodwitError && error.failure.code === 'DATA_NEWER') return failed(error.failure)
+    return failed(unreadable(folder).failure)
+  }
+}
+
+/** Opens a folder that belongs to a mesh. If `use` throws, the folder is closed again, and that is the failure. */
+export async function withOwnFolder<T>(
+  folder: string,
+  use: (store: LevelStore, identity: Identity) => T | Promise<T>,
+): Promise<Outcome<T>> {
+  const opened = await openFolder(folder)
+  if (!opened.ok) return opened
+  const { store, identity: known } = opened.value
+  try {
+    if (known === undefined) throw new GodwitError({ code: 'DATA_MISSING', folder })
+    return ok(await use(store, known))
+  } catch (error) {
+    await store.close()
+    return failed(failureOf(error))
+  }
+}
+
+const unreadable = (folder: string): GodwitError =>
+  new GodwitError({
+    code: 'DATA_CORRUPT',
+    what: `${folder}/store`,
+    why: 'its identity record cannot be read',
+  })
+
+/** Makes the folder belong to a mesh and a peer. */
+export const writeIdentity = (store: LevelStore, to: Identity): Promise<Outcome<void>> =>
+  write(store, [{ kind: 'put', key: IDENTITY, value: identity.encode(to) }])
+
+/** Resolves once it is synced. */
+export const write = (store: Store, ops: readonly Op[]): Promise<Outcome<void>> =>
+  new Promise((resolve) => store.write(ops, true, resolve))
+
+/** Counts the starts of this peer. Each start derives the key of its journal from the number, which must not repeat. */
+export async function nextBoot(store: LevelStore): Promise<Outcome<number>> {
+  const at = key('meta', 'boots')
+  const [found] = store.recovered(at)
+  const boot = found === undefined ? 1 : Number(Buffer.from(found[1]).toString('utf8')) + 1
+  const written = await write(store, [{ kind: 'put', key: at, value: Buffer.from(String(boot)) }])
+  return written.ok ? ok(boot) : written
+}

@@ -1,0 +1,104 @@
+/**
+ * Reads and writes the mark outside the data folder, a small file for each mesh and peer, and reads the facts that the
+ * folder is bound to: machine, hardware, file system and folder. binding-check.ts explains both.
+ */
+import { readdirSync, readFileSync, realpathSync, statfsSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { describeFailure, failureOf } from '../../../protocols/errors.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { fileFailure, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { type Facts, type Identity, type Position, position } from '../../../storage/records.ts'
+import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
+import type { MarkPort } from './binding.ts'
+import type { FoundMark } from './binding-check.ts'
+import { makeFolder } from '../../../storage/files/folders.ts'
+import { textOf } from '../../base/files.ts'
+
+type Place = { readonly dataDir: string; readonly markDir: string }
+
+export function openMark({ dataDir, markDir }: Place, identity: Identity): MarkPort {
+  const path = markPath(markDir, identity)
+  return {
+    found: readMark(path),
+    facts: readFacts(dataDir),
+    write: (mark, done) => {
+      writeMark(path, markDir, mark, dataDir).then(
+        () => done(ok(undefined)),
+        (error: unknown) => done(failed(fileFailure(error, path))),
+      )
+    },
+  }
+}
+
+const markPath = (markDir: string, { mesh, peer }: Pick<Identity, 'mesh' | 'peer'>): string =>
+  join(markDir, `${mesh}-${peer}.json`)
+
+async function writeMark(path: string, markDir: string, mark: Position, dataDir: string): Promise<void> {
+  const made = makeFolder(markDir, 0o700)
+  // If a power cut removed the new folder with the mark, the next start would report a mismatch.
+  if (made !== undefined) await syncFolder(dirname(made))
+  const text = jsonWithSum({ format: 1, ...mark, folder: dataDir, at: new Date().toISOString() })
+  await writeWhole(path, (file) => file.writeFile(text))
+}
+
+/** Older versions wrote marks without a checksum. */
+const KEYS_WITHOUT_SUM = ['format', 'id', 'incarnation', 'counter', 'folder', 'at']
+
+function readMark(path: string): FoundMark {
+  let text: string
+  try {
+    text = readFileSync(path, 'utf8')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
+      return { kind: 'unusable', why: describeFailure(failureOf(error)) }
+    return { kind: 'none' }
+  }
+  try {
+    return { kind: 'mark', mark: position(readJsonWithSum(text, KEYS_WITHOUT_SUM), 'mark') }
+  } catch {
+    return { kind: 'damaged', why: `${path} is damaged` }
+  }
+}
+
+/** A fact that cannot be read is empty. */
+function readFacts(dataDir: string): Facts {
+  return {
+    machine: readText('/etc/machine-id'),
+    product: readText('/sys/class/dmi/id/product_uuid'),
+    fileSystem: fileSystemOf(dataDir),
+    folder: folderOf(dataDir),
+  }
+}
+
+const readText = (path: string): string => textOf(path, 'utf8').trim().slice(0, 64)
+
+/** UUID of the file system, as udev links it to the device. */
+function fileSystemOf(dataDir: string): string {
+  const folder = '/dev/disk/by-uuid'
+  try {
+    const { dev } = statSync(dataDir)
+    return (
+      readdirSync(folder)
+        .find((uuid) => statSync(join(folder, uuid)).rdev === dev)
+        ?.slice(0, 64) ?? ''
+    )
+  } catch {
+    return ''
+  }
+}
+
+/** File systems on which a folder never changes its inode: ext, XFS, Btrfs, F2FS, ZFS, bcachefs, tmpfs. */
+const STABLE_INODES = new Set([
+  0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e, 0x01021994,
+])
+
+/** Inode and creation time, which differ in a copy. On other file systems the path must do. */
+function folderOf(dataDir: string): string {
+  try {
+    if (!STABLE_INODES.has(statfsSync(dataDir).type)) return `path ${realpathSync(dataDir)}`
+    const { ino, birthtimeNs } = statSync(dataDir, { bigint: true })
+    return `inode ${ino}, made at ${birthtimeNs}`
+  } catch {
+    return ''
+  }
+}

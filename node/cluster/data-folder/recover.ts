@@ -1,0 +1,234 @@
+/**
+ * `raft recover` and `raft snapshot restore`: start a new generation of a group from the log or snapshot that one
+ * member has, with that member as the only voter. Pure; offline.ts opens and writes the data folder.
+ *
+ *   kept       every entry that this member knows to be committed, or that the snapshot contains. Later entries may or
+ *              may not have been committed: of them only what ends no grant (node/state/commands.ts)
+ *   lost       what only other members had. It ends no grant: hosts present their grants to the new generation, and the
+ *              highest epoch wins (node/state/recovery.ts)
+ *   revoked    open join tokens, because one may have been used in a lost entry
+ *
+ * Invariant: generation, first index and member id of the new log were never used before, not even by a lost log or by
+ * another recovery of the same group.
+ */
+import type { Dice } from '../../../protocols/clock.ts'
+import { nextGeneration, printGeneration } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Envelope, envelopeCodec } from '../../../protocols/raft/envelope.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import { memberOf, type MemberId, newIncarnation } from '../../../protocols/raft/member.ts'
+import type { Configuration, Recovered } from '../../../protocols/raft/types.ts'
+import {
+  initialOps,
+  type LogOwner,
+  recover,
+  type Recoverable,
+  recoverOwner,
+} from '../../../storage/raft-log.ts'
+import {
+  quarantineCurrentOps,
+  quarantineOps,
+  quarantineView,
+  type Reason,
+  salvageOf,
+} from '../../../storage/raft-salvage.ts'
+import { type Identity, replacedIn } from '../../../storage/records.ts'
+import type { SnapshotFile } from '../../../storage/snapshot-file.ts'
+import type { Op } from '../../../storage/store.ts'
+import { MESH } from '../../state/mesh-machine.ts'
+import { SITE } from '../../state/site-machine.ts'
+import { type MeshState, peersOfSite, revokeOpenTokens, siteOfGroup } from '../../state/mesh.ts'
+import { endingNothing, type TableMachine } from '../../state/commands.ts'
+import { recovered as startRecovery } from '../../state/recovery.ts'
+import type { SiteState } from '../../state/site.ts'
+import { MESH_GROUP } from '../../state/genesis.ts'
+import { committedIn, replay, replayed, firstLogOf, ifUndamaged, type Opened } from '../raft/open-log.ts'
+
+type State = MeshState | SiteState
+
+/** What one member has of a group: the state that its log leads to, and where the log ends. */
+export type SurvivingLog = {
+  readonly owner: LogOwner | undefined
+  /** The last entry that is known to be committed. */
+  readonly index: number
+  /** Number of entries after `index`, which may have been committed or not. */
+  readonly proposed?: number
+  readonly term: number
+  readonly configuration: Configuration
+  readonly envelope: Envelope<State>
+}
+
+const machineOf = (group: string): TableMachine<State, never> =>
+  (group === MESH_GROUP ? MESH : SITE) as unknown as TableMachine<State, never>
+
+/** The log in a data folder; undefined when there is none. @throws GodwitError DATA_CORRUPT */
+export function survivingLog(store: Recoverable, group: string): SurvivingLog | undefined {
+  const owner = recoverOwner(store, group)
+  const found = recover(store, group)
+  return owner === undefined || found === undefined ? undefined : replayLog(group, owner, found)
+}
+
+function replayLog(group: string, owner: LogOwner | undefined, found: Recovered): SurvivingLog {
+  const machine = machineOf(group)
+  const { hardState, snapshot, entries } = found
+  const { configuration, entries: committed, proposed } = committedIn(owner, found)
+  const envelope = replayed(machine, snapshot, committed)
+  const cautious = endingNothing(machine)
+  for (const { index, kind, data } of proposed)
+    if (kind === 'normal' && data.length > 0) replay(envelope, cautious, index, data)
+  const last = entries.at(-1)
+  return {
+    owner,
+    index: committed.at(-1)?.index ?? snapshot.index,
+    proposed: proposed.length,
+    term: Math.max(hardState.term, last?.term ?? 0, snapshot.term),
+    configuration,
+    envelope,
+  }
+}
+
+export const logOfSnapshot = (file: SnapshotFile, owner: LogOwner | undefined): SurvivingLog => ({
+  owner: { member: owner?.member ?? '', generation: Math.max(owner?.generation ?? 0, file.generation) },
+  index: file.index,
+  term: file.term,
+  configuration: file.configuration,
+  envelope: envelopeCodec(machineOf(file.group)).decode(file.data),
+})
+
+export type FoundLog = {
+  readonly log: SurvivingLog
+  /** A generation that is in use already, even if the log does not show it. */
+  readonly floor: number
+  /** The log was quarantined before, for example by `peer replace`. It stays there: the log in its place is empty. */
+  readonly isQuarantined?: boolean
+}
+
+/**
+ * The log to recover from: the current one, else the readable part of a damaged one, else a quarantined one.
+ *
+ * @throws GodwitError DATA_CORRUPT when nothing can be read, NOT_FOUND when there is nothing.
+ */
+export function newestLog(store: Recoverable, group: string): FoundLog {
+  const current = ifUndamaged(() => survivingLog(store, group)) ?? salvagedLog(store, group)
+  if (current !== undefined && current.index > 0) return { log: current, floor: 0, isQuarantined: false }
+  const quarantine = quarantineView(store, group)
+  const old = ifUndamaged(() => survivingLog(quarantine, group)) ?? salvagedLog(quarantine, group)
+  const floor = current?.owner?.generation ?? 0
+  if (old !== undefined && old.index > 0) return { log: old, floor, isQuarantined: true }
+  // Throws DATA_CORRUPT if the current log is damaged.
+  survivingLog(store, group)
+  throw new GodwitError({ code: 'NOT_FOUND', what: 'log of group', name: group })
+}
+
+/** What can be read of a damaged log: a snapshot, and the undamaged entries after it. */
+function salvagedLog(store: Recoverable, group: string): SurvivingLog | undefined {
+  const remains = salvageOf(store, group)
+  if (remains === undefined) return undefined
+  const { owner, snapshot, entries, term, lastIndex } = remains
+  const hardState = { term, vote: '', commit: lastIndex }
+  const log = replayLog(group, owner, { hardState, snapshot, entries })
+  return { ...log, index: Math.max(log.index, lastIndex) }
+}
+
+/** This peer's own copy of the mesh's state; undefined when it is missing or damaged. */
+export const meshStateIn = (store: Recoverable): MeshState | undefined =>
+  ifUndamaged(() => survivingLog(store, MESH_GROUP))?.envelope.state as MeshState | undefined
+
+export type NewGeneration = {
+  readonly generation: number
+  readonly index: number
+  readonly member: MemberId
+  /** The other voters of the old log. Their logs are quarantined when they hear of the new generation. */
+  readonly lost: readonly MemberId[]
+  readonly ops: readonly Op[]
+}
+
+type Options = Omit<FoundLog, 'log'> & {
+  /** This peer's own copy of the mesh's state. */
+  readonly mesh: MeshState | undefined
+  /** The command: 'recover' or 'restore'. */
+  readonly kind: string
+  readonly wallMs: number
+}
+
+/** Makes the writes that start the new generation. */
+export function newGeneration(
+  store: Recoverable,
+  group: string,
+  identity: Pick<Identity, 'peer' | 'site'>,
+  log: SurvivingLog,
+  { mesh, floor, kind, wallMs, isQuarantined = false }: Options,
+  dice: Dice,
+): NewGeneration {
+  const from =
+    kind === 'restore' ? 'file' : isQuarantined && isFromBackup(store, group) ? 'backup' : undefined
+  const { first, owner } = firstLogAfter(group, identity, log, { mesh, floor, from }, dice)
+  const quarantine = isQuarantined ? [] : quarantineOps(store, group, reasonFor(kind, owner, log, wallMs))
+  const ops = [...quarantine, ...initialOps(group, owner, first)]
+  const lost = votersOf(log.configuration).filter((each) => each !== log.owner?.member)
+  return { ...owner, index: first.snapshot.index, lost, ops }
+}
+
+/** The same for a peer that runs, whose log is `held`. */
+export function successorLog(
+  group: string,
+  identity: Pick<Identity, 'peer' | 'site'>,
+  before: LogOwner,
+  held: Recovered,
+  { mesh, wallMs }: Pick<Options, 'mesh' | 'wallMs'>,
+  dice: Dice,
+): Opened {
+  const log = replayLog(group, before, held)
+  const { first, owner } = firstLogAfter(group, identity, log, { mesh, floor: 0, from: undefined }, dice)
+  const quarantine = quarantineCurrentOps(group, reasonFor('recover', owner, log, wallMs), before, held)
+  const ops = [...quarantine, ...initialOps(group, owner, first)]
+  return { owner, recovered: first, first: ops, how: 'new', why: '' }
+}
+
+const reasonFor = (kind: string, { generation }: LogOwner, log: SurvivingLog, atMs: number): Reason => ({
+  atMs,
+  why: `${kind}: generation ${printGeneration(generation)} begins without it`,
+  member: log.owner?.member ?? '',
+})
+
+function firstLogAfter(
+  group: string,
+  { peer, site }: Pick<Identity, 'peer' | 'site'>,
+  log: SurvivingLog,
+  { mesh, floor, from }: Pick<Options, 'floor' | 'mesh'> & { readonly from: 'backup' | 'file' | undefined },
+  dice: Dice,
+): { readonly owner: LogOwner; readonly first: Recovered } {
+  // This peer's own site, or one whose log it keeps a copy of.
+  const groupSite = group === MESH_GROUP ? '' : ((mesh && siteOfGroup(mesh, group)) ?? site)
+  // The new generation names the registered one that it replaces. Without that the mesh takes it for a rival.
+  const registered = mesh?.generations?.[groupSite]?.generation ?? 0
+  const generation = nextGeneration(Math.max(log.owner?.generation ?? 0, floor, registered), dice)
+  const member = memberOf(peer, newIncarnation(dice))
+  const { envelope } = log
+  const state = envelope.state
+  state.recovery = startRecovery(generation, hostsOf(group, state, mesh, groupSite), state.recovery, {
+    by: member,
+    over: registered,
+    from,
+  })
+  if ('tokens' in state) revokeOpenTokens(state)
+  const owner = { member, generation }
+  return { owner, first: firstLogOf(owner, log.term + 1, machineOf(group), envelope) }
+}
+
+/**
+ * Whether the quarantined log came with a data folder that was replaced, and this peer has had no log of the group
+ * since.
+ */
+function isFromBackup(store: Recoverable, group: string): boolean {
+  const floors = replacedIn(store)?.floors
+  return floors !== undefined && floors[group === MESH_GROUP ? 'mesh' : 'site'] === 0
+}
+
+/** Every host that may hold a grant from the group: those in its state, and those that the mesh has admitted. */
+function hostsOf(group: string, state: State, mesh: MeshState | undefined, site: string): PeerId[] {
+  if (group === MESH_GROUP) return Object.keys((state as MeshState).peers)
+  const admitted = mesh === undefined ? [] : peersOfSite(mesh, site)
+  return [...new Set([...Object.keys((state as SiteState).hosts), ...admitted])].toSorted()
+}

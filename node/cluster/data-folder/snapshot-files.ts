@@ -1,0 +1,24 @@
+/**
+ * Port and adapter: writes the file of `raft snapshot save`. The file is complete or absent, and readable by its owner
+ * only.
+ */
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { fileFailure, writeWhole } from '../../../storage/files/durable.ts'
+import { sendFile } from '../../../storage/files/pipe-source.ts'
+
+export type SnapshotFiles = { save(path: string, bytes: Uint8Array, done: Done<void>): void }
+
+/** VM specs in a snapshot may contain secrets. */
+const MODE = 0o600
+
+export const snapshotFiles = (): SnapshotFiles => ({
+  save(path, bytes, done) {
+    const saved = async (): Promise<void> => {
+      if (!(await sendFile(path, bytes))) await writeWhole(path, (file) => file.writeFile(bytes), MODE)
+    }
+    saved().then(
+      () => done(ok(undefined)),
+      (error: unknown) => done(failed(fileFailure(error, path))),
+    )
+  },
+})

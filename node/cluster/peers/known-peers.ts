@@ -1,0 +1,112 @@
+/**
+ * The peers that this one accepts connections from: those in the mesh's state, and before there is any, those that were known when this peer
+ * last ran. Updated when the mesh's state changes. Work beyond a comparison is done only for what changed, because in a storm of joins every
+ * peer updates after each of them.
+ *
+ *   admitted ─▶ known, allowed to connect, on disk       removed ─PARTING_MS─▶ neither known nor allowed; its record stays on disk
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Clock } from '../../../protocols/clock.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import { knownPeerOp, knownPeersIn } from '../../../storage/records.ts'
+import type { Store } from '../../../storage/store.ts'
+import { Tasks } from '../../base/tasks.ts'
+import { admittedById } from '../../state/mesh-index.ts'
+import type { MeshState } from '../../state/mesh.ts'
+
+/** A removed peer can still receive the answer to its last request. */
+const PARTING_MS = 1_000
+
+type Ports = { readonly clock: Clock; readonly store: Store; readonly transport: Transport }
+type Addresses = readonly string[]
+
+export class KnownPeers {
+  readonly #ports: Ports
+  readonly #admitted: () => MeshState['peers']
+  /** The admitted peers at the last update. */
+  #seen: MeshState['peers'] = {}
+  /** Known, and not among those. */
+  readonly #others = new Map<PeerId, Addresses>()
+  /** Their newest addresses are not on disk, nor about to be. */
+  readonly #unwritten = new Set<PeerId>()
+  /** Whether the transport has the current list. */
+  #isAllowed = false
+  readonly #tasks: Tasks
+
+  constructor(admitted: () => MeshState['peers'], ports: Ports) {
+    this.#tasks = new Tasks(ports.clock)
+    this.#admitted = admitted
+    this.#ports = ports
+    for (const { id, addresses } of knownPeersIn(ports.store)) this.#others.set(id, addresses)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  ids(): PeerId[] {
+    return [...admittedById(this.#seen).keys(), ...this.#others.keys()]
+  }
+
+  has(peer: PeerId): boolean {
+    return this.#addressesOf(peer) !== undefined
+  }
+
+  /** The mesh's state has changed. */
+  update(): void {
+    const peers = this.#admitted()
+    if (peers !== this.#seen) this.#see(peers)
+    // With one peer, the mesh is being founded or recovered by it: the others are not admitted again yet.
+    if (admittedById(peers).size > 1) this.#part()
+    this.#allow()
+    this.#write()
+  }
+
+  #addressesOf(peer: PeerId): Addresses | undefined {
+    return this.#seen[peer]?.addresses ?? this.#others.get(peer)
+  }
+
+  #see(peers: MeshState['peers']): void {
+    for (const { id, addresses } of Object.values(peers)) {
+      const before = this.#addressesOf(id)
+      this.#others.delete(id)
+      if (isDeepStrictEqual(before, addresses)) continue
+      this.#unwritten.add(id)
+      this.#isAllowed = false
+    }
+    for (const { id, addresses } of Object.values(this.#seen))
+      if (peers[id] === undefined) this.#others.set(id, addresses)
+    this.#seen = peers
+  }
+
+  #part(): void {
+    for (const id of this.#others.keys())
+      this.#tasks.soon(id, PARTING_MS, () => {
+        if (this.#admitted()[id] !== undefined) return
+        // Its record stays on disk. Without it, a damaged log of the mesh would look like one that no other peer had
+        // (node/cluster/agreement/repair-from-grants.ts).
+        this.#others.delete(id)
+        this.#isAllowed = false
+        this.update()
+      })
+  }
+
+  #allow(): void {
+    if (this.#isAllowed) return
+    this.#isAllowed = true
+    const { transport } = this.#ports
+    const others = this.ids().filter((id) => id !== transport.self)
+    transport.allow(new Map(others.map((id) => [id, this.#addressesOf(id) ?? []])))
+  }
+
+  #write(): void {
+    if (this.#unwritten.size === 0) return
+    const written = [...this.#unwritten]
+    this.#unwritten.clear()
+    const ops = written.map((id) => knownPeerOp(id, this.#addressesOf(id) ?? []))
+    this.#ports.store.write(ops, false, ({ ok }) => {
+      if (!ok) for (const id of written) this.#unwritten.add(id)
+    })
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Publishes this peer's addresses, its signers and how it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
+ * again until the replicated value matches.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { QUIET, FLEETS, RUNTIMES } from '../../../protocols/features.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Agreement } from '../agreement/agreement.ts'
+import type { NodeConfig } from '../../base/config/node-config.ts'
+import { PROBING } from '../../drivers/guests.ts'
+import type { BudgetReport } from '../../state/budgets.ts'
+import { isWitness } from '../../state/site.ts'
+
+/** The bound of the record. */
+export const ADDRESSES_MAX = 16
+
+export function publishPeer(
+  agreement: Agreement,
+  transport: Pick<Transport, 'addresses' | 'self'>,
+  own: {
+    readonly metered: boolean
+    readonly budget: BudgetReport | undefined
+    readonly signers?: NodeConfig['signers']
+  },
+): void {
+  const record = agreement.mesh.state.peers[transport.self]
+  if (record === undefined) return
+  const current = transport.addresses().slice(0, ADDRESSES_MAX)
+  const addresses = current.length === 0 ? record.addresses : current
+  const metered = own.metered && agreement.mesh.level >= QUIET
+  const budget = metered ? own.budget : undefined
+  const signers = own.signers?.length && agreement.mesh.level >= FLEETS ? [...own.signers] : undefined
+  if (
+    isDeepStrictEqual(
+      [record.addresses, record.metered === true, record.budget, record.signers],
+      [addresses, metered, budget, signers],
+    )
+  )
+    return
+  agreement.proposeMesh(
+    {
+      kind: 'peer-update',
+      peer: transport.self,
+      addresses,
+      ...(metered && { metered }),
+      ...(budget && { budget }),
+      ...(signers && { signers }),
+    },
+    () => {},
+  )
+}
+
+export function publishCapacity(agreement: Agreement, config: NodeConfig, accelerator: string): void {
+  const { capacity, devices = {}, identity, labels } = config
+  const record = agreement.site.state.hosts[identity.peer]
+  // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
+  const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
+  const driver = isWitness(capacity) ? 'none' : probed
+  const named = Object.keys(devices).length > 0 &&
+    agreement.site.level >= RUNTIMES && { devices: { ...devices } }
+  const host = {
+    id: identity.peer,
+    name: identity.peerName,
+    ...capacity,
+    driver,
+    labels: { ...labels },
+    ...named,
+  }
+  const configured = agreement.site.state.configuredLabels?.[identity.peer] ?? record?.labels
+  if (!isDeepStrictEqual({ ...record, labels: configured }, host))
+    agreement.proposeSite({ kind: 'host-commit', ...host }, () => {})
+}

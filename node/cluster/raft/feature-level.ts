@@ -1,0 +1,37 @@
+/**
+ * Raises the feature level of one group while this peer leads it, when all members know a newer one
+ * (protocols/features.ts).
+ */
+import { FEATURE_LEVEL } from '../../../protocols/features.ts'
+import { levelToRaise } from '../../../protocols/raft/feature-level.ts'
+import type { Group } from './group.ts'
+
+type Levelled = Pick<Group<unknown, never>, 'role' | 'level' | 'status' | 'submit'>
+
+export class GroupFeatureLevel {
+  readonly #group: Levelled
+  readonly #known: number
+  readonly #knownOutside: () => number
+  #isProposing = false
+
+  /**
+   * `known`: the level of this version; simulations set others. `knownOutside`: what reachable followers know that are
+   * not members.
+   */
+  constructor(group: Levelled, known = FEATURE_LEVEL, knownOutside: () => number = () => Infinity) {
+    this.#group = group
+    this.#known = known
+    this.#knownOutside = knownOutside
+  }
+
+  /** Called a few times a second, and when a member may have reported its level. */
+  update(): void {
+    const { role, level: agreed } = this.#group
+    if (role !== 'leader' || agreed >= this.#known || this.#isProposing) return
+    const level = Math.min(levelToRaise(this.#group.status(), agreed) ?? agreed, this.#knownOutside())
+    if (level <= agreed) return
+    this.#isProposing = true
+    // If it fails, the next update proposes it again.
+    this.#group.submit({ kind: 'feature', level }, () => (this.#isProposing = false))
+  }
+}

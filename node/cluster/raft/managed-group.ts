@@ -1,0 +1,260 @@
+/**
+ * A Raft group as this peer manages it: the group, and beside it everything that is kept for each group alike. The
+ * mesh's group, the own site's and the copies of other sites' groups are all of this class, so each of them can lead.
+ *
+ *   a message arrives   its round trip is measured, the group steps, and the time of the last contact is kept
+ *   update()            the leader adapts the timing to its links, and raises the feature level when all members know more
+ *   propose()           the client session retries until the leader, here or elsewhere, has answered
+ */
+import type { Clock, Dice } from '../../../protocols/clock.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { FOLLOW_ADRIFT_MS } from '../../../protocols/limits.ts'
+import type { Done, Outcome } from '../../../protocols/outcome.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import type { Asked, Machine } from '../../../protocols/raft/envelope.ts'
+import { memberOf, peerOf } from '../../../protocols/raft/member.ts'
+import { type Message, PROTOCOL as RAFT } from '../../../protocols/raft/messages.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+import type { Store } from '../../../storage/store.ts'
+import { type Recovering, silentIn } from '../../state/recovery.ts'
+import { ClientSession } from './client-session.ts'
+import { GroupFeatureLevel } from './feature-level.ts'
+import { Group, type GroupTerms } from './group.ts'
+import { type Freshness, LastContact } from './last-contact.ts'
+import { requestLeader, type Route } from './leader-requests.ts'
+import { type Failover, GroupTiming } from './timing.ts'
+import { describeHalt } from './open-log.ts'
+import type { Events } from '../../base/events/event-log.ts'
+import { encode, type Headers } from '../../../protocols/raft/short-heartbeats.ts'
+import { GroupRest } from './rest.ts'
+
+export type ManagedPorts = {
+  readonly clock: Clock
+  readonly dice: Dice
+  readonly store: Store
+  readonly transport: Transport
+  readonly events: Events
+}
+
+/** A group of any kind, for code that manages several. */
+export type AnyGroup = ManagedGroup<Recovering, unknown>
+
+/** What a group needs from the rest of its peer, and tells it. */
+export type Dependencies = {
+  /** Whether membership and the transport can reach a peer. */
+  readonly isReachable: (peer: PeerId) => boolean
+  readonly nameOf: (peer: PeerId) => string
+  /** Whether other peers may learn of this peer's log of the group. */
+  maySend(group: string): boolean
+  /** How old the state is, as reported by the peer from which the log is followed. */
+  followedMs(group: string): number
+  /** At the leader: the newest feature level that all reachable followers know that are not members. */
+  knownOutside(group: string): number
+  /** At the leader: whether heartbeats may slow down while the group is idle. */
+  mayRest?(group: string): boolean
+  /** Of the heartbeats of all groups of this peer. */
+  readonly headers: Headers
+  /** Undefined for the mesh's group. */
+  failover?(group: string): Failover | undefined
+  /** Entries were applied, or the role or the leader has changed. */
+  moved(group: string): void
+  /** The group has another leader, or none, or this peer another role in it. */
+  leaderChanged(group: string): void
+  /** The group's log was quarantined while this peer ran. */
+  quarantined(group: string): void
+}
+
+/** How soon a new voter, or one that has connected again, is ready for an election. */
+const PREPARE_MS = 2_000
+/**
+ * A witness in another site leaves an election to the hosts for this long, because it would only hand over to one of them. Then it
+ * campaigns: the host that is left may lack entries, and cannot win.
+ */
+const WITNESS_WAITS_MS = 4_000
+
+export class ManagedGroup<State extends Recovering, Command> extends Group<State, Command> {
+  readonly contact: LastContact
+  readonly #ports: ManagedPorts
+  readonly #deps: Dependencies
+  readonly #timing: GroupTiming
+  readonly #rest: GroupRest
+  readonly #featureLevel: GroupFeatureLevel
+  readonly #session: ClientSession
+  #preparedMs = -Infinity
+  /** When a leader's message last came. */
+  #ledMs = -Infinity
+
+  /** `changed`: the state did, by this command, or by a snapshot. */
+  constructor(
+    terms: GroupTerms<State>,
+    machine: Machine<State, Command>,
+    ports: ManagedPorts,
+    deps: Dependencies,
+    changed: (command: Command | undefined) => void,
+  ) {
+    const { clock, events } = ports
+    const { name: group } = terms
+    super(
+      terms,
+      machine,
+      { ...ports, send: (message) => this.#send(message) },
+      {
+        applied: changed,
+        restored: () => changed(undefined),
+        moved: () => deps.moved(group),
+        role: () => this.#leaderChanged(),
+        // Deferred, because the group is in the middle of a step and must not be asked for another one.
+        quarantined: () =>
+          this.tasks.after(0, () => {
+            this.#reportDamage()
+            deps.quarantined(group)
+          }),
+        halted: (level) =>
+          this.tasks.after(0, () => events.record('log-halted', { group, text: describeHalt(group, level) })),
+        writabilityChanged: (failure) =>
+          failure === undefined
+            ? events.record('log-writable', { group })
+            : events.record('log-unwritable', { group, why: describeFailure(failure) }),
+      },
+    )
+    this.#ports = ports
+    this.#deps = deps
+    this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
+    this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
+    this.#rest = new GroupRest(this, clock)
+    this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
+    this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
+      this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
+    )
+    this.#reportDamage()
+  }
+
+  override stop(): void {
+    this.#session.stop()
+    super.stop()
+  }
+
+  /** An encoded command of the group's own; it is carried out at most once, and answered within PROPOSE_MS. */
+  propose(command: Uint8Array, done: Done<unknown>): void {
+    this.#session.propose(command, done)
+  }
+
+  /** A command follows soon, and shall not wait for a session. */
+  prepare(): void {
+    this.#session.prepare()
+  }
+
+  /** Another peer's, or this peer's own: to the leader, if one is known. */
+  request(asked: Asked, route: Route, done: Done<Outcome<unknown>>): void {
+    const { nameOf } = this.#deps
+    this.#rest.wake()
+    requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf }, done)
+  }
+
+  override hear(message: Message): void {
+    this.#timing.received(message)
+    if (message.kind === 'MsgHeartbeat') this.#ledMs = this.#ports.clock.nowMs()
+    super.hear(message)
+    this.contact.received(peerOf(message.from))
+  }
+
+  /** A member that has connected knows nothing of the leader's pause. */
+  connected(peer: PeerId): void {
+    if (this.isMember(peer)) this.#rest.wake()
+  }
+
+  override unreachable(peer: PeerId): void {
+    super.unreachable(peer)
+    this.#timing.disconnected(peer)
+  }
+
+  /** Called a few times a second. */
+  update(): void {
+    this.#timing.update()
+    this.#rest.update(this.role === 'leader' && this.#deps.mayRest?.(this.name) === true)
+    this.#featureLevel.update()
+    this.#prepareElection()
+  }
+
+  /** Followers send each other nothing until their leader dies. Opening streams then would take longer than the election. */
+  #prepareElection(): void {
+    const { clock, transport } = this.#ports
+    if (clock.nowMs() < this.#preparedMs + PREPARE_MS) return
+    this.#preparedMs = clock.nowMs()
+    const voters = votersOf(this.status().configuration)
+    if (voters.includes(this.member)) for (const voter of voters) transport.prepare(peerOf(voter), RAFT)
+  }
+
+  /**
+   * Members of an older generation may have a leader of their own, and no member in common with this generation:
+   * neither would ever hear of the other. So the leader of a recovered group tells each connected peer that has not
+   * presented its grants.
+   */
+  announceGeneration(): void {
+    if (this.role !== 'leader') return
+    for (const peer of silentIn(this.state))
+      if (this.#ports.transport.path(peer) !== undefined || this.#deps.isReachable(peer))
+        this.tellOfGeneration(memberOf(peer, ''))
+  }
+
+  /**
+   * How old this peer's state of the group may be, as its members or the peer from which the log is followed report.
+   */
+  freshness(): Freshness {
+    return this.#freshness(() => this.contact.missing().length > 0)
+  }
+
+  /** Like `freshness().stale`, but does not ask which voters are reachable. Liveness answers that question, and would call itself. */
+  get isAdrift(): boolean {
+    return this.#freshness(() => false).stale
+  }
+
+  #freshness(lacksQuorum: () => boolean): Freshness {
+    const heard = this.contact.freshness()
+    if (this.heardLeader() !== '') return heard
+    const ageMs = this.#deps.followedMs(this.name)
+    if (ageMs >= heard.ageMs) return heard
+    // What a candidate knows is newer than what other peers report: there may be no leader any more.
+    const isCandidate = this.role === 'candidate' || this.role === 'pre-candidate'
+    return { ageMs, stale: isCandidate || ageMs > FOLLOW_ADRIFT_MS || lacksQuorum() }
+  }
+
+  #reportDamage(): void {
+    const { how, why } = this.opened
+    if (how === 'found' || how === 'new') return
+    const text = `the log of group ${this.name} is ${how}: ${why}`.slice(0, 500)
+    this.#ports.events.record('log-damaged', { group: this.name, text })
+  }
+
+  #send(message: Message): void {
+    if (!this.#deps.maySend(this.name)) return
+    const { clock, transport } = this.#ports
+    const to = peerOf(message.to)
+    if (message.kind === 'MsgPreVote') {
+      const isWitness = this.#deps.failover?.(this.name)?.remoteWitness === transport.self
+      if (isWitness && clock.nowMs() - this.#ledMs < WITNESS_WAITS_MS) return
+      this.contact.campaigned()
+    }
+    this.#timing.sent(message, transport.path(to) !== undefined)
+    transport.send(to, RAFT, encode(this.#deps.headers, to, message))
+  }
+
+  #leaderChanged(): void {
+    this.#timing.update()
+    this.#deps.moved(this.name)
+    // Deferred for the same reason as above.
+    this.tasks.after(0, () => {
+      if (this.leader !== '') this.#session.leaderChanged()
+      this.#deps.leaderChanged(this.name)
+    })
+  }
+
+  /** A session takes commands of one peer only, so this peer signs them until the group knows whose the session is. */
+  #signed(asked: Asked): Asked {
+    const isKnown = asked.kind === 'do' && this.ownerOf(asked.session) !== undefined
+    return isKnown || asked.kind === 'timing' || asked.kind === 'feature'
+      ? asked
+      : { ...asked, by: peerOf(this.member) }
+  }
+}

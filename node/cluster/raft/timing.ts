@@ -1,0 +1,163 @@
+/**
+ * The timing of one group on this peer. The leader measures the round trip of each heartbeat, and proposes another
+ * timing when its links need it.
+ *
+ * That takes a leader, and a timeout that is shorter than the round trips leaves the group without one: votes arrive
+ * too late, or the winner steps down because a majority has not answered it in time. So a member lengthens its own
+ * election timeout while it has no leader. A leader that steps down again soon does not end that wait.
+ *
+ * protocols/raft/timing.ts computes both timings.
+ */
+import type { Clock } from '../../../protocols/clock.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import type { Timing } from '../../../protocols/raft/envelope.ts'
+import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
+import type { Message } from '../../../protocols/raft/messages.ts'
+import {
+  DEFAULT_TIMING,
+  hasLasted,
+  type Measuring,
+  newMeasuring,
+  patient,
+  step,
+} from '../../../protocols/raft/timing.ts'
+import type { Group } from './group.ts'
+
+type Timed = Pick<
+  Group<unknown, never>,
+  'member' | 'role' | 'leader' | 'status' | 'timing' | 'pace' | 'submit'
+> & { readonly restTicks?: number }
+
+/**
+ * How long a member keeps longer timeouts under a new leader, which needs a few round trips to get longer timing
+ * agreed.
+ */
+const RELAXED_MS = 30_000
+/** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
+const UNANSWERED_MAX = 64
+/**
+ * A longer round trip to a witness in another site counts as this. Its late answers start no election while the hosts hear each other,
+ * and must not lengthen the election that a guest waits for when its standby dies.
+ */
+const WITNESS_RTT_MS_MAX = 400
+/** What round trips of 300 ms need. Measuring the way down from the default takes minutes, and a guest would wait for its elections. */
+const FAILOVER_TIMING: Timing = { heartbeatTicks: 24, electionTicks: 80, staggerTicks: 32 }
+
+/** What failover asks of a site's group. */
+export type Failover = {
+  /** The voter that belongs to another site. */
+  readonly remoteWitness: PeerId | undefined
+  /** Whether a VM has a synchronous copy. */
+  hasPairs(): boolean
+}
+
+export class GroupTiming {
+  readonly #group: Timed
+  readonly #clock: Clock
+  readonly #failover: () => Failover | undefined
+  /** When each unanswered heartbeat was sent, by its number. */
+  readonly #sentMs = new Map<MemberId, Map<number, number>>()
+  /** Only while this peer leads. */
+  #measuring: Measuring | undefined
+  #hasLeader = false
+  /** When `#hasLeader` last changed. */
+  #sinceMs: number
+  /** When the group lost its leader. Leaders that stepped down soon after their election are not counted. */
+  #leaderLostMs: number
+  /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
+  #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
+  /** The timing that the core uses. */
+  #current: Timing = DEFAULT_TIMING
+
+  constructor(group: Timed, clock: Clock, failover: () => Failover | undefined = () => undefined) {
+    this.#failover = failover
+    this.#group = group
+    this.#clock = clock
+    this.#sinceMs = this.#leaderLostMs = clock.nowMs()
+  }
+
+  sent(message: Message, isConnected: boolean): void {
+    // A heartbeat that waits for a connection says nothing about the link.
+    if (message.kind !== 'MsgHeartbeat' || !isConnected) return
+    const sentMs = this.#sentMs.get(message.to) ?? new Map<number, number>()
+    sentMs.set(message.beat, this.#clock.nowMs())
+    const [oldest] = sentMs.keys()
+    if (sentMs.size > UNANSWERED_MAX && oldest !== undefined) sentMs.delete(oldest)
+    this.#sentMs.set(message.to, sentMs)
+  }
+
+  received(message: Message): void {
+    if (message.kind !== 'MsgHeartbeatResp' || this.#measuring === undefined) return
+    const { from, beat } = message
+    const beats = this.#sentMs.get(from)
+    const sentMs = beats?.get(beat)
+    if (beats === undefined || sentMs === undefined) return
+    // Answers come in order, so earlier heartbeats are lost.
+    for (const each of beats.keys()) if (each <= beat) beats.delete(each)
+    const mostMs = peerOf(from) === this.#failover()?.remoteWitness ? WITNESS_RTT_MS_MAX : Infinity
+    step(this.#measuring, {
+      kind: 'round-trip',
+      member: from,
+      ms: Math.min(this.#clock.nowMs() - sentMs, mostMs),
+    })
+  }
+
+  disconnected(peer: PeerId): void {
+    for (const member of this.#sentMs.keys()) if (peerOf(member) === peer) this.#sentMs.delete(member)
+  }
+
+  /** Called a few times a second, and when the leader or the agreed timing has changed. */
+  update(): void {
+    const agreed = this.#group.timing ?? DEFAULT_TIMING
+    const nowMs = this.#clock.nowMs()
+    this.#noteLeader(agreed, nowMs)
+    const timing = this.#timing(agreed, nowMs)
+    if (!isSame(timing, this.#current)) {
+      this.#current = timing
+      this.#group.pace(timing)
+    }
+    if (this.#group.role === 'leader') return this.#adapt(agreed, nowMs)
+    this.#measuring = undefined
+    this.#sentMs.clear()
+  }
+
+  #noteLeader(agreed: Timing, nowMs: number): void {
+    const hasLeader = this.#group.role === 'leader' || this.#group.leader !== ''
+    if (hasLeader === this.#hasLeader) return
+    const isRelaxed = this.#current.electionTicks > agreed.electionTicks
+    if (hasLeader) this.#relaxed = isRelaxed ? { agreed, timing: this.#current } : undefined
+    else if (hasLasted(this.#current, nowMs - this.#sinceMs)) this.#leaderLostMs = nowMs
+    this.#hasLeader = hasLeader
+    this.#sinceMs = nowMs
+  }
+
+  #timing(agreed: Timing, nowMs: number): Timing {
+    const isOver = this.#hasLeader && nowMs - this.#sinceMs >= RELAXED_MS
+    const isOutdated = this.#relaxed !== undefined && !isSame(this.#relaxed.agreed, agreed)
+    if (isOver || isOutdated) this.#relaxed = undefined
+    const timing = this.#relaxed?.timing ?? agreed
+    if (this.#hasLeader) return timing
+    const waiting = patient(agreed, nowMs - this.#leaderLostMs)
+    return waiting.electionTicks > timing.electionTicks ? waiting : timing
+  }
+
+  #adapt(agreed: Timing, nowMs: number): void {
+    this.#measuring ??= newMeasuring(nowMs)
+    const voters = votersOf(this.#group.status().configuration)
+    const followers = voters.filter((voter) => voter !== this.#group.member)
+    // Not in the step that elects this leader.
+    const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
+    if (isDefault && followers.length >= 2 && this.#failover()?.hasPairs() === true)
+      return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
+    const isIdle = (this.#group.restTicks ?? 0) > 0
+    for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed, isIdle }))
+      // If it fails, the next update proposes it again.
+      this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})
+  }
+}
+
+const isSame = (a: Timing, b: Timing): boolean =>
+  a.heartbeatTicks === b.heartbeatTicks &&
+  a.electionTicks === b.electionTicks &&
+  a.staggerTicks === b.staggerTicks

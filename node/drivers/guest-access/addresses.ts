@@ -1,0 +1,46 @@
+/** Where a guest of this host can be reached, and what to type for that. */
+import type { VmId } from '../../../protocols/ids.ts'
+import { type Forward, forwardsOf } from '../../vm/forwards.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import type { GuestAddress, GuestPort } from '../guest-port.ts'
+import { macOf } from '../network/mac.ts'
+
+export type GuestAddresses = {
+  /** Of cards on a bridge, as others on that network see them. */
+  readonly addresses: GuestAddress[]
+  /** Ports of the host that lead to the guest. */
+  readonly forwards: Forward[]
+  /** Logs in to the guest; empty when no address is known. `USER` is an account in the guest. */
+  readonly ssh: string
+}
+
+export type Guest = { readonly id: VmId; readonly name: string; readonly spec: VmSpec }
+
+/** @param hostAddress Where other machines reach this host. */
+export function guestAddresses(
+  port: GuestPort,
+  { id, name, spec }: Guest,
+  hostAddress: string,
+  done: (found: GuestAddresses) => void,
+): void {
+  const forwards = forwardsOf(spec.nics).map((each) => ({ ...each, address: each.address || hostAddress }))
+  const macs = spec.nics.flatMap((nic, index) =>
+    nic.kind === 'bridge' ? [(nic.mac ?? macOf(id, index)).toLowerCase()] : [],
+  )
+  const end = (found: readonly GuestAddress[]): void => {
+    const addresses = found.filter(({ address }) => !isLinkLocal(address)).toSorted(ipv4First)
+    done({ addresses, forwards, ssh: sshLine(forwards, addresses) })
+  }
+  if (macs.length === 0) return end([])
+  port.addresses({ id, name }, macs, (outcome) => end(outcome.ok ? outcome.value : []))
+}
+
+function sshLine(forwards: readonly Forward[], [first]: readonly GuestAddress[]): string {
+  const forward = forwards.find(({ guestPort, protocol }) => guestPort === 22 && protocol === 'tcp')
+  if (forward !== undefined) return `ssh -p ${forward.port} USER@${forward.address}`
+  return first === undefined ? '' : `ssh USER@${first.address}`
+}
+
+const isLinkLocal = (address: string): boolean => /^(fe80:|169\.254\.|127\.|::1$)/i.test(address)
+const ipv4First = (one: GuestAddress, other: GuestAddress): number =>
+  Number(one.address.includes(':')) - Number(other.address.includes(':'))

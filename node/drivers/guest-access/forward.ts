@@ -1,0 +1,73 @@
+/** The host's end of `vm forward` and `vm ssh`: one TCP connection to a port of a guest. */
+import type { Failure } from '../../../protocols/errors.ts'
+import { encodeFailure } from '../../../protocols/failure.ts'
+import { GuestStream } from '../../../protocols/guest/stream.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Channel } from '../../../protocols/transport.ts'
+import { firstFound } from '../../base/tasks.ts'
+import type { GuestPath, GuestPort, GuestSocket } from '../guest-port.ts'
+import { type Guest, guestAddresses } from './addresses.ts'
+import { type Splice, splice } from './splice.ts'
+
+/** Addresses on bridges that are tried; each may take seconds. */
+const ADDRESSES_MAX = 3
+
+/** The operator's end closes the channel, after `exit` or `bye`: a close from here could lose data in flight. */
+export function forward(guests: GuestPort, guest: Guest, port: number, channel: Channel): GuestStream {
+  let joined: Splice | undefined
+  let isClosed = false
+  const stream = new GuestStream(channel, {
+    data: (bytes) => joined?.data(bytes),
+    drained: () => joined?.drained(),
+    ended: () => joined?.ended(),
+  })
+  const fail = (failure: Failure): void => stream.end({ kind: 'bye', failure: encodeFailure(failure) })
+  channel.onClose(() => (isClosed = true))
+  dial(guests, guest, port, (outcome) => {
+    if (!outcome.ok) return fail(outcome.failure)
+    const socket = outcome.value
+    if (isClosed) return void socket.destroy()
+    channel.onClose(() => socket.destroy())
+    socket.on('error', () => {})
+    socket.on('close', () => {
+      if (socket.readableEnded) stream.end({ kind: 'exit', code: 0 })
+      else fail(unreachable(guest, port, socket.errored === null ? 'ended' : 'the connection was reset'))
+    })
+    stream.control({ kind: 'connected' })
+    joined = splice(stream, socket, socket)
+  })
+  return stream
+}
+
+/** Tries the cards in their order. The failure is that of the first. */
+function dial(guests: GuestPort, guest: Guest, port: number, done: Done<GuestSocket>): void {
+  guestAddresses(guests, guest, '', ({ addresses }) => {
+    const { nics } = guest.spec
+    const fixed = nics.flatMap(({ kind, address }) => (kind === 'bridge' && address?.split('/')[0]) || [])
+    const bridged = [...new Set([...addresses.map(({ address }) => address), ...fixed])].slice(
+      0,
+      ADDRESSES_MAX,
+    )
+    const paths = nics.flatMap(({ kind, network = '' }, card): GuestPath[] => {
+      if (kind === 'user') return [{ kind, card }]
+      if (kind === 'network') return [{ kind, network }]
+      const isFirst = nics.findIndex((each) => each.kind === kind) === card
+      return isFirst ? bridged.map((address) => ({ kind, address })) : []
+    })
+    let first: Failure | undefined
+    const attempt = (path: GuestPath, next: (socket: GuestSocket | undefined) => void): void =>
+      guests.dial(guest, path, port, (outcome) => {
+        if (!outcome.ok) first ??= outcome.failure
+        next(outcome.ok ? outcome.value : undefined)
+      })
+    const noPath = unreachable(guest, port, nics.length === 0 ? 'no-card' : 'no-address')
+    firstFound(paths, attempt, (socket) => done(socket === undefined ? failed(first ?? noPath) : ok(socket)))
+  })
+}
+
+export const unreachable = ({ name: vm }: { readonly name: string }, port: number, why: string): Failure => ({
+  code: 'GUEST_UNREACHABLE',
+  vm,
+  what: `port ${port}`,
+  why,
+})

@@ -1,0 +1,74 @@
+/** Finds and runs the programs that networks need, each for a bounded time. */
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { delimiter, isAbsolute, join } from 'node:path'
+import { GodwitError } from '../../../../protocols/errors.ts'
+
+/** Each program with the Debian package that contains it. */
+export const PACKAGES = {
+  ip: 'iproute2',
+  bridge: 'iproute2',
+  tc: 'iproute2',
+  nft: 'nftables',
+  dnsmasq: 'dnsmasq-base',
+  wg: 'wireguard-tools',
+  'wireguard-go': 'wireguard-go',
+  nsenter: 'util-linux',
+  unshare: 'util-linux',
+  setpriv: 'util-linux',
+  perl: 'perl-base',
+  sleep: 'coreutils',
+  sh: 'dash',
+} as const
+
+export type Program = keyof typeof PACKAGES
+
+/** Searched before PATH, which may lack them, or have an npm package's `nft`. */
+const SYSTEM_FOLDERS = ['/usr/local/sbin', '/usr/sbin', '/sbin']
+/** 10,000 routes load in a second; a busy small host may take many times that. */
+const RUN_MS = 30_000
+/** Enough for the routes of a full /16 as JSON. */
+const OUTPUT_BYTES_MAX = 32 * 1024 * 1024
+/** The peer's own environment may hold secrets. */
+export const ENVIRONMENT = { PATH: process.env['PATH'], LC_ALL: 'C' }
+
+export const findProgram = (program: Program): string | undefined =>
+  [...SYSTEM_FOLDERS, ...(process.env['PATH'] ?? '').split(delimiter)]
+    .filter((folder) => isAbsolute(folder) && !folder.includes('node_modules'))
+    .map((folder) => join(folder, program))
+    .find((path) => existsSync(path))
+
+/** @throws GodwitError TOOL_MISSING */
+export function pathOf(program: Program): string {
+  const path = findProgram(program)
+  if (path !== undefined) return path
+  throw new GodwitError({ code: 'TOOL_MISSING', tool: program, package: PACKAGES[program] })
+}
+
+/**
+ * Resolves with the standard output. `input` arrives through a socket, which a program can read as `-` but cannot open as /dev/stdin.
+ *
+ * @param before The command that runs it, such as nsenter with its arguments.
+ * @throws GodwitError TOOL_MISSING; NETWORK_SETUP unless it ends with status 0.
+ */
+export function run(
+  program: Program,
+  args: readonly string[],
+  input = '',
+  before: readonly string[] = [],
+): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const [file = '', ...words] = [...before, pathOf(program), ...args]
+    const bounds = { timeout: RUN_MS, killSignal: 'SIGKILL', maxBuffer: OUTPUT_BYTES_MAX } as const
+    const child = execFile(file, words, { ...bounds, env: ENVIRONMENT }, (error, stdout, stderr) => {
+      if (error === null) return resolve(stdout)
+      const said = stderr.trim().replaceAll(/\s+/g, ' ').slice(0, 300)
+      reject(setupFailure(program, said || `it ended with ${error.signal ?? error.code}`))
+    })
+    // It may end before it has read its input.
+    child.stdin?.on('error', () => {}).end(input)
+  })
+}
+
+export const setupFailure = (program: Program, why: string): GodwitError =>
+  new GodwitError({ code: 'NETWORK_SETUP', program, why })

@@ -1,0 +1,93 @@
+/** The port to the routers (router.ts). It loads the adapter once there is a plan, or a router of an earlier process. */
+import { createHmac, createPrivateKey, createPublicKey } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { failureOf } from '../../../../protocols/errors.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { Routers } from '../router.ts'
+import type { Taps } from '../taps.ts'
+import type { LinuxRouters } from './routers.ts'
+import type { Underlay } from './underlay.ts'
+
+/** A start may come before the plan that has its card. */
+const PLAN = { withinMs: 10_000, lookMs: 50 }
+/** Before the 32 bytes of an X25519 key, in PKCS #8. */
+const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex')
+
+type Terms = {
+  readonly peer: PeerId
+  /** The peer's secret. */
+  readonly seed: Uint8Array
+  readonly underlay: Underlay
+}
+
+export function routersOnDemand({
+  peer,
+  seed,
+  underlay,
+}: Terms): Routers & Taps & { close(): Promise<void> } {
+  // Not in the data folder, which dnsmasq may not enter. Like the routers, it is gone after a boot.
+  const folder = `/run/godwit-routers-${peer}`
+  const secretOf = (network: string): Buffer =>
+    createHmac('sha256', seed).update(`laptops ${network}`).digest()
+  let linux: LinuxRouters | undefined
+  let loading: Promise<LinuxRouters> | undefined
+  const load = async (): Promise<LinuxRouters> => {
+    const adapter = await import('./routers.ts')
+    const laptopSecret = (network: string): string => secretOf(network).toString('base64')
+    return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay }))
+  }
+  const pathsTo: Taps['pathsTo'] = (vm) => linux?.pathsTo(vm) ?? []
+  return {
+    apply(plans, done) {
+      if (plans.length > 0 || existsSync(folder)) loading ??= load()
+      answer(linux?.apply(plans) ?? loading?.then((loaded) => loaded.apply(plans)) ?? Promise.resolve(), done)
+    },
+    steer(network, address, to) {
+      const steer = ({ routers }: LinuxRouters): void => routers.get(network)?.steer(address, to)
+      if (linux === undefined) loading?.then(steer, () => {})
+      else steer(linux)
+    },
+    probe: (network, probe, done) =>
+      answer(
+        import('./probe.ts').then(({ probeFrom }) =>
+          probeFrom(linux?.routers.get(network)?.namespace, probe),
+        ),
+        done,
+      ),
+    removeAll: (done) => answer(loading?.then((loaded) => loaded.removeAll()) ?? Promise.resolve(), done),
+    laptopKey(network) {
+      const key = createPrivateKey({
+        key: Buffer.concat([PKCS8, secretOf(network)]),
+        format: 'der',
+        type: 'pkcs8',
+      })
+      return createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(-32).toString('base64')
+    },
+    faults: () => linux?.faults() ?? [],
+    close: async () => (await loading?.catch(() => undefined))?.close(),
+    tapOf: (vm, network) => planned(async () => (await linux?.serving(vm, network, false))?.tapOf(vm)),
+    vethOf: (vm, network) => planned(async () => (await linux?.serving(vm, network, true))?.vethOf(vm)),
+    pathsTo,
+    counters: () => [...(linux?.routers.values() ?? [])].map((router) => router.counters()).join(''),
+  }
+}
+
+async function planned<T>(look: () => Promise<T | undefined>): Promise<T> {
+  const deadline = performance.now() + PLAN.withinMs
+  while (performance.now() < deadline) {
+    const tap = await look()
+    if (tap !== undefined) return tap
+    await sleep(PLAN.lookMs)
+  }
+  throw new Error(
+    'this host knows no such network, or the VM has no address in it: see `godwit network list`',
+  )
+}
+
+const answer = <T>(work: Promise<T>, done: Done<T>): void =>
+  void work.then(
+    (value) => done(ok(value)),
+    (error: unknown) => done(failed(failureOf(error))),
+  )

@@ -1,0 +1,151 @@
+/** All routers of a host on Linux. One pass at a time makes them match their plans: after a change, and every few seconds for repairs. */
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { GodwitError } from '../../../../protocols/errors.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { whyMalformed } from '../render/plan-check.ts'
+import type { RouterFault, RouterPlan } from '../router.ts'
+import type { CardPath } from '../taps.ts'
+import { Forwarding } from './host-network.ts'
+import { whyNoRouters } from './needs.ts'
+import { run, setupFailure } from './programs.ts'
+import { LinuxRouter, type RouterTerms } from './router.ts'
+
+/** Such a pass only reads /proc. */
+const REPAIR_MS = 2_000
+/** Between two looks for tables that the host's firewall has flushed, each of which starts a program. */
+const TABLES_MS = 10_000
+
+export class LinuxRouters {
+  readonly routers = new Map<string, LinuxRouter>()
+  readonly #terms: RouterTerms
+  readonly #forwarding: Forwarding
+  #faults: readonly { readonly network: string; readonly error: Error }[] = []
+  #malformed: readonly { readonly network: string; readonly error: Error }[] = []
+  #running: Promise<void> = Promise.resolve()
+  #next: Promise<void> | undefined
+  #timer: NodeJS.Timeout | undefined
+  #tablesMs = performance.now()
+  #isClosed = false
+  #sparesGuests = true
+
+  constructor(terms: RouterTerms) {
+    this.#terms = terms
+    this.#forwarding = new Forwarding(join(terms.folder, 'forwarding'))
+    const found = existsSync(terms.folder) ? readdirSync(terms.folder, { withFileTypes: true }) : []
+    for (const each of found) if (each.isDirectory()) this.#routerOf(each.name)
+  }
+
+  /** A router whose plan is malformed keeps the one that it has. */
+  async apply(plans: readonly RouterPlan[]): Promise<void> {
+    for (const [id, router] of this.routers) if (!plans.some((plan) => plan.id === id)) router.want(undefined)
+    this.#malformed = plans.flatMap((plan) => {
+      const why = whyMalformed(plan)
+      if (why !== undefined) return [{ network: plan.name, error: setupFailure('ip', why) }]
+      this.#routerOf(plan.id).want(plan)
+      return []
+    })
+    await this.#pass()
+    const [fault] = [...this.#malformed, ...this.#faults]
+    if (fault !== undefined) throw fault.error
+  }
+
+  removeAll(): Promise<void> {
+    this.#sparesGuests = false
+    return this.apply([])
+  }
+
+  faults(): RouterFault[] {
+    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({
+      network,
+      why: error.message.slice(0, 380),
+    }))
+  }
+
+  /** The router that has made the card's device; undefined while no plan has the card. */
+  async serving(vm: VmId, network: string, isVeth: boolean): Promise<LinuxRouter | undefined> {
+    const router = this.routers
+      .values()
+      .find(({ plan }) => plan?.name === network && plan.cards.some((card) => card.vm === vm))
+    if (router === undefined) return undefined
+    router.prepare(vm, isVeth)
+    await this.#pass()
+    const [tap, fault] = [router.tapOf(vm), this.#faults.find((each) => each.network === network)]
+    if (tap === undefined && fault !== undefined) throw fault.error
+    return router
+  }
+
+  pathsTo(vm: VmId): CardPath[] {
+    return [...this.routers.values()].flatMap(
+      ({ plan, wiring }) =>
+        plan?.cards
+          .filter((card) => card.vm === vm)
+          .map(({ address }) => ({ address, network: plan.name, localAddress: wiring.dialer })) ?? [],
+    )
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#running
+    clearTimeout(this.#timer)
+    for (const router of this.routers.values()) router.close()
+  }
+
+  #routerOf(id: string): LinuxRouter {
+    const taken = [...this.routers.values()].map(({ wiring }) => wiring.host)
+    const router = this.routers.get(id) ?? new LinuxRouter(id, this.#terms, taken, () => void this.#pass())
+    this.routers.set(id, router)
+    return router
+  }
+
+  /** Resolves after a pass that has begun after the call. */
+  #pass(): Promise<void> {
+    return (this.#next ??= this.#running =
+      this.#running.then(async () => {
+        this.#next = undefined
+        clearTimeout(this.#timer)
+        if (this.#isClosed) return
+        await this.#converge()
+        if (this.routers.size > 0 || existsSync(this.#terms.folder))
+          this.#timer = setTimeout(() => void this.#pass(), REPAIR_MS).unref()
+      }))
+  }
+
+  async #converge(): Promise<void> {
+    const faults: { network: string; error: Error }[] = []
+    let prepared: Promise<string | undefined> | undefined
+    for (const [id, router] of this.routers) {
+      const { plan } = router
+      try {
+        if (plan !== undefined) await router.converge(plan, await (prepared ??= this.#prepareHost()))
+        else if ((await router.remove(this.#sparesGuests)) && router.plan === undefined)
+          this.routers.delete(id)
+      } catch (error) {
+        faults.push({ network: plan?.name ?? id, error: error as Error })
+      }
+    }
+    try {
+      if (this.routers.size === 0 && (await this.#forwarding.restore()))
+        rmSync(this.#terms.folder, { recursive: true, force: true })
+    } catch (error) {
+      faults.push({ network: 'its last network', error: error as Error })
+    }
+    this.#faults = faults
+  }
+
+  /** @returns The host's tables, when it is time to look at them. */
+  async #prepareHost(): Promise<string | undefined> {
+    const { folder } = this.#terms
+    if (!existsSync(folder)) {
+      const lack = whyNoRouters()
+      if (lack !== undefined) throw new GodwitError(lack)
+      mkdirSync(folder, { recursive: true })
+      chmodSync(folder, 0o711)
+    }
+    const isDue = performance.now() - this.#tablesMs > TABLES_MS
+    if (isDue) this.#tablesMs = performance.now()
+    const tables = isDue ? await run('nft', ['list', 'tables', 'ip']) : undefined
+    await this.#forwarding.turnOn(tables)
+    return tables
+  }
+}

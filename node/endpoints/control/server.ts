@@ -1,0 +1,266 @@
+/**
+ * A control socket: one for operators, and one for viewers if they have a group. File permissions (mode 0660) decide who may open which,
+ * and the role of a socket what its clients may ask (node/rpc/roles.ts). The socket file of a killed peer is replaced;
+ * if a peer answers on it, this one does not start. A file that is deleted is made again.
+ *
+ * A client that asks nothing gives way to a new one when there are CLIENTS_MAX: commands that hang elsewhere must not keep
+ * an operator out. One that waits for an answer stays.
+ */
+import { once } from 'node:events'
+import { chmodSync, existsSync, rmSync } from 'node:fs'
+import { connect, createServer, type Server, type Socket } from 'node:net'
+import { dirname } from 'node:path'
+import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { whyUnbounded } from '../../../protocols/json-bounds.ts'
+import { REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
+import type { Channel } from '../../../protocols/transport.ts'
+import { closedToViewers, mayAsk, operationOf, type Role } from '../../rpc/roles.ts'
+import { isMethod } from '../../rpc/operations.ts'
+import type { Log } from '../../base/log.ts'
+import { answer } from './answer.ts'
+import { joinChannel } from './frame-socket.ts'
+import type { Peer } from './peer.ts'
+import {
+  type Answer,
+  ANSWER_BYTES_MAX,
+  CLIENTS_MAX,
+  CONNECT,
+  CONTROL_MAJOR,
+  lines,
+  parseLine,
+  REQUEST_BYTES_MAX,
+  REQUESTS_MAX,
+  STREAMS_MAX,
+} from './protocol.ts'
+import { giveToGroup, shareWithGroup } from './socket-group.ts'
+import { makeFolder } from '../../../storage/files/folders.ts'
+
+export type ControlServer = {
+  /** Refuses new requests, and still answers earlier ones. */
+  drain(): void
+  close(): Promise<void>
+  /** Whether that client is joined to a guest. */
+  isStream(socket: Socket): boolean
+  /** Serves a client that has connected over the network. `refuses` is asked about each request first. */
+  adopt(socket: Socket, refuses: Refuses, ask: Peer['ask']): void
+}
+
+type Refuses = (method: string, params: unknown) => Failure | undefined
+
+type Serving = {
+  readonly socket: string
+  readonly peer: Peer
+  /** Name of the peer, for its hello. */
+  readonly name: string
+  readonly version: string
+  readonly log: Log
+  /** Default: operator. */
+  readonly role?: Role
+  /** The Unix group that may open it; empty: by the rule of socket-group.ts. */
+  readonly group?: string
+  readonly refuses?: Refuses
+}
+
+type Client = { readonly socket: Socket; waiting: number; idleSinceMs: number }
+
+/** All connections. A stream does not count as a client: it neither keeps one out nor is closed for one. */
+type Connections = {
+  readonly clients: Map<Socket, Client>
+  readonly streams: Set<Socket>
+  isDraining: boolean
+}
+
+const SOCKET_MODE = 0o660
+const OTHERS = 0o117
+const PROBE_MS_MAX = 1_000
+/** Between looks at the socket file. */
+const LOOK_MS = 1_000
+
+/** @throws GodwitError DATA_LOCKED if a peer answers on that socket, IO if it cannot be created. */
+export async function serveControl(serving: Serving): Promise<ControlServer> {
+  const { log, socket: path } = serving
+  await refuseWhenLive(path)
+  const connections: Connections = { clients: new Map(), streams: new Set(), isDraining: false }
+  const open = async (): Promise<Server> => {
+    const server = createServer((socket) => accept(socket, serving, connections))
+    await listen(server, serving)
+    return server
+  }
+  const file = keepFile(await open(), open, serving)
+  log.debug({ socket: path }, 'control socket is open')
+  return {
+    drain: () => {
+      connections.isDraining = true
+    },
+    isStream: (socket) => connections.streams.has(socket),
+    adopt: (socket, refuses, ask) =>
+      accept(socket, { ...serving, refuses, peer: { ...serving.peer, ask } }, connections),
+    close: async () => {
+      connections.isDraining = true
+      const closed = file.close()
+      for (const socket of [...connections.clients.keys(), ...connections.streams]) socket.destroySoon()
+      await closed
+    },
+  }
+}
+
+/** Listens again when the socket file is deleted. If another process has put its own there, that one stays. */
+function keepFile(
+  first: Server,
+  open: () => Promise<Server>,
+  { log, socket: path }: Serving,
+): { close(): Promise<void> } {
+  let server = first
+  let reopening: Promise<void> | undefined
+  const reopen = async (): Promise<void> => {
+    // Closed first, because closing a server removes the file of that name. Its connections go on.
+    server.close()
+    try {
+      server = await open()
+      log.warn({ socket: path }, 'the control socket was deleted, and is made again')
+    } catch (error) {
+      log.warn(
+        { socket: path, why: String(error) },
+        'the control socket was deleted, and cannot be made again',
+      )
+    }
+  }
+  const timer = setInterval(() => {
+    // Without its folder, the whole data folder is gone: a new one would hide that.
+    if (reopening !== undefined || existsSync(path) || !existsSync(dirname(path))) return
+    reopening = reopen().finally(() => (reopening = undefined))
+  }, LOOK_MS)
+  timer.unref()
+  return {
+    async close() {
+      clearInterval(timer)
+      await reopening
+      if (server.listening) await new Promise<void>((resolve) => server.close(() => resolve()))
+    },
+  }
+}
+
+function accept(socket: Socket, serving: Serving, connections: Connections): void {
+  const { clients, streams } = connections
+  const idle = clients.size < CLIENTS_MAX ? undefined : longestIdle(clients.values())
+  // Silently: its next request finds the connection closed, and opens another.
+  if (idle !== undefined) {
+    clients.delete(idle.socket)
+    idle.socket.destroy()
+  }
+  if (clients.size >= CLIENTS_MAX) {
+    socket.on('error', () => {})
+    const failure: Failure = { code: 'PEER_BUSY', peer: serving.name, what: 'control clients' }
+    say(socket, { id: 0, ok: false, failure })
+    socket.destroySoon()
+    return
+  }
+  const client: Client = { socket, waiting: 0, idleSinceMs: performance.now() }
+  clients.set(socket, client)
+  socket.on('close', () => {
+    clients.delete(socket)
+    streams.delete(socket)
+  })
+  serve(client, serving, connections)
+}
+
+function longestIdle(clients: Iterable<Client>): Client | undefined {
+  let found: Client | undefined
+  for (const client of clients)
+    if (client.waiting === 0 && client.idleSinceMs < (found?.idleSinceMs ?? Infinity)) found = client
+  return found
+}
+
+function serve(client: Client, serving: Serving, connections: Connections): void {
+  const { socket } = client
+  const { log, name, peer, role = 'operator', version } = serving
+  const refuse = (id: number, failure: Failure): void => say(socket, { id, ok: false, failure })
+  const take = (text: string): void => {
+    const said = parseLine(text)
+    if (said === undefined) return refuse(0, { code: 'USAGE', why: 'each line must be a JSON object' })
+    const id = Number.isSafeInteger(said['id']) ? Number(said['id']) : 0
+    const unbounded = whyUnbounded(said, REQUEST_KEYS_MAX)
+    if (unbounded !== undefined) return refuse(id, { code: 'USAGE', why: `the request ${unbounded}` })
+    const { hello } = said
+    if (hello !== undefined) {
+      const { protocol } = { ...hello } as { protocol?: unknown }
+      if (protocol === CONTROL_MAJOR) return
+      refuse(0, { code: 'UNSUPPORTED', what: `control protocol ${JSON.stringify(protocol)?.slice(0, 16)}` })
+      return socket.destroySoon()
+    }
+    if (connections.isDraining) return refuse(id, { code: 'STOPPING', peer: name })
+    if (client.waiting >= REQUESTS_MAX) return refuse(id, { code: 'PEER_BUSY', peer: name, what: 'requests' })
+    const method = operationOf(typeof said['method'] === 'string' ? said['method'] : '', said['params'])
+    if (isMethod(method) && !mayAsk(role, method))
+      return refuse(id, { code: 'ROLE_NEEDED', what: method, why: closedToViewers(method) ?? '' })
+    const refused = serving.refuses?.(method, said['params'])
+    if (refused !== undefined) return refuse(id, refused)
+    if (method === CONNECT && connections.streams.size >= STREAMS_MAX)
+      return refuse(id, { code: 'PEER_BUSY', peer: name, what: 'consoles' })
+    client.waiting++
+    void answer(peer, log, method, said['params']).then((outcome) => {
+      client.waiting--
+      client.idleSinceMs = performance.now()
+      const asOf = new Date().toISOString()
+      if (!outcome.ok) return say(socket, { id, ...outcome })
+      if (method !== CONNECT) return say(socket, { id, ok: true, value: outcome.value ?? null, asOf })
+      if (socket.destroyed) return (outcome.value as Channel).close()
+      say(socket, { id, ok: true, value: {}, asOf })
+      connections.clients.delete(socket)
+      connections.streams.add(socket)
+      socket.off('data', read)
+      joinChannel(socket, outcome.value as Channel)
+    })
+  }
+  const read = lines(REQUEST_BYTES_MAX, take, () => {
+    refuse(0, { code: 'FRAME_TOO_LARGE', bytes: REQUEST_BYTES_MAX + 1, bytesMax: REQUEST_BYTES_MAX })
+    socket.destroySoon()
+  })
+  socket.on('data', read)
+  // The client has closed its end.
+  socket.on('error', () => socket.destroy())
+  write(socket, { hello: { version, protocol: CONTROL_MAJOR, peer: name } })
+}
+const say = (socket: Socket, line: Answer): void => write(socket, line)
+
+function write(socket: Socket, line: object): void {
+  if (socket.destroyed || !socket.writable) return
+  // A client that does not read is disconnected, so that its answers do not fill the memory.
+  if (socket.writableLength > ANSWER_BYTES_MAX) return void socket.destroy()
+  socket.write(`${JSON.stringify(line)}\n`)
+}
+
+async function refuseWhenLive(path: string): Promise<void> {
+  const live = await new Promise<boolean>((resolve) => {
+    const socket = connect(path)
+    const end = (answers: boolean): void => {
+      socket.destroy()
+      resolve(answers)
+    }
+    socket.setTimeout(PROBE_MS_MAX, () => end(true))
+    socket.on('connect', () => end(true))
+    socket.on('error', () => end(false))
+  })
+  if (live) throw new GodwitError({ code: 'DATA_LOCKED', folder: dirname(path) })
+}
+
+async function listen(server: Server, { group = '', log, socket: path }: Serving): Promise<void> {
+  try {
+    makeFolder(dirname(path), 0o700)
+    rmSync(path, { force: true })
+    // The umask is set because any user could connect between bind and chmod.
+    const umask = process.umask(OTHERS)
+    try {
+      server.listen(path)
+    } finally {
+      process.umask(umask)
+    }
+    await once(server, 'listening')
+    chmodSync(path, SOCKET_MODE)
+    const problem = group === '' ? shareWithGroup(path) : giveToGroup(path, group)
+    if (problem !== undefined)
+      log.warn({ socket: path, group }, `the members of the group cannot use the socket: ${problem}`)
+  } catch (error) {
+    throw new GodwitError(failureOf(error), { cause: error })
+  }
+}

@@ -1,0 +1,122 @@
+/**
+ * The certificate of the status endpoint. Its files are looked at every few seconds, so a renewed one is used without a restart. While
+ * they are wrong, the last good one stays in use, and `problem` names what is wrong: a peer never stays away because of them.
+ */
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
+import { readFileSync, statSync } from 'node:fs'
+import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+
+export type CertificateFiles = {
+  readonly certFile: string
+  readonly keyFile: string
+  /** Between two looks at the files. */
+  readonly lookMs?: number
+}
+export type Pair = { readonly cert: string; readonly key: string }
+
+type Ports = {
+  readonly files: CertificateFiles
+  /** Called with each new pair. */
+  readonly use: (pair: Pair) => void
+  /** Called when the problem changes; empty: there is none. */
+  readonly problem: (text: string) => void
+}
+
+/** Two reads of file data; a renewal is used about this soon. */
+const LOOK_MS = 5_000
+/** A certificate with its chain has a few KiB. */
+const FILE_BYTES_MAX = 1024 * 1024
+
+export function keepCertificate({ files, problem, use }: Ports): { stop(): void } {
+  let seen = ''
+  let current: { readonly certificate: X509Certificate; readonly path: string } | undefined
+  let reported = ''
+  const look = (): void => {
+    let wrong = ''
+    try {
+      const version = [files.certFile, files.keyFile].map(versionOf).join()
+      if (version !== seen) {
+        const pair = readPair(files)
+        use(pair)
+        current = { certificate: new X509Certificate(pair.cert), path: files.certFile }
+        seen = version
+      }
+    } catch (error) {
+      wrong = describeFailure(failureOf(error))
+    }
+    if (wrong === '' && current !== undefined)
+      wrong = outOfDate(current.certificate, current.path, Date.now())
+    if (wrong === reported) return
+    reported = wrong
+    problem(wrong)
+  }
+  look()
+  const timer = setInterval(look, files.lookMs ?? LOOK_MS)
+  timer.unref()
+  return { stop: () => clearInterval(timer) }
+}
+
+/** Follows links, which renewals replace. */
+function versionOf(path: string): string {
+  const { ino, mtimeMs, size } = statSync(path)
+  return `${ino} ${mtimeMs} ${size}`
+}
+
+const wrong = (path: string, why: string): never => {
+  throw new GodwitError({ code: 'CERTIFICATE', path, why })
+}
+
+/** @throws GodwitError CERTIFICATE or IO, which name the file. */
+export function readPair({ certFile, keyFile }: CertificateFiles): Pair {
+  const cert = readPem(certFile)
+  const key = readPem(keyFile)
+  if (!cert.includes('-----BEGIN CERTIFICATE-----'))
+    wrong(
+      certFile,
+      /PRIVATE KEY-----/.test(cert)
+        ? 'it has a private key and no certificate'
+        : 'it has no certificate in PEM form',
+    )
+  if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(key))
+    wrong(
+      keyFile,
+      certFile === keyFile
+        ? 'it has no private key; name its file in http.keyFile'
+        : 'it has no private key in PEM form',
+    )
+  const certificate = parsed(certFile, () => new X509Certificate(cert))
+  const secret = privateKeyOf(keyFile, key)
+  if (!certificate.checkPrivateKey(secret))
+    wrong(certFile, `its first certificate does not belong to the key in ${keyFile}`)
+  return { cert, key }
+}
+
+function privateKeyOf(path: string, pem: string): KeyObject {
+  if (/ENCRYPTED/.test(pem)) return wrong(path, 'the key has a passphrase; openssl pkey removes it')
+  return parsed(path, () => createPrivateKey(pem))
+}
+
+function parsed<T>(path: string, parse: () => T): T {
+  try {
+    return parse()
+  } catch {
+    return wrong(path, 'it is damaged')
+  }
+}
+
+/** Editors on Windows begin a file with a mark that OpenSSL does not skip. */
+function readPem(path: string): string {
+  if (statSync(path).size > FILE_BYTES_MAX) wrong(path, 'it is too large')
+  return readFileSync(path, 'utf8').replace(/^\uFEFF/, '')
+}
+
+function outOfDate({ validFrom, validTo }: X509Certificate, path: string, nowMs: number): string {
+  const [from, to] = [new Date(validFrom), new Date(validTo)]
+  const why =
+    nowMs > to.getTime()
+      ? `it expired at ${to.toISOString()}`
+      : nowMs < from.getTime()
+        ? `it is valid from ${from.toISOString()}, and the clock of this host shows ${new Date(nowMs).toISOString()}`
+        : ''
+  return why === '' ? '' : describeFailure({ code: 'CERTIFICATE', path, why })
+}

@@ -1,0 +1,86 @@
+/** Asks the peer for what the page shows. */
+import type { Outcome } from '../../../protocols/outcome.ts'
+import type { StatusView } from '../../rpc/views.ts'
+import type { History, PageData } from './page/data.ts'
+import { shownWithSites } from '../../base/text.ts'
+import type { Answer, Method } from '../../rpc/operations.ts'
+import { eventOf, fleetOf, fleetSiteOf, hostOf, jobOf, linkOf, siteOf, tunnelOf, vmOf } from './page-items.ts'
+
+export type Ask = (method: string, params: object) => Promise<Outcome<unknown>>
+
+/** As many as fit beside the map. */
+const EVENTS = 12
+
+/** Of Raft and of single steps: an operator finds them with `godwit events`. */
+const DETAILS: ReadonlySet<string> = new Set(['leader-elected', 'leader-changed', 'move-phase', 'vm-held'])
+/** The newest value of a history changes all the time, and an answer for 300 VMs has 90 KB. */
+const HISTORY_MS = 10 * 60_000
+
+/** Answers with undefined while the peer does not. */
+export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
+  const history = historyReader(ask)
+  const list = async <M extends Method>(method: M, params: object = {}): Promise<Answer<M>> => {
+    const outcome = await ask(method, params)
+    return (outcome.ok ? outcome.value : []) as Answer<M>
+  }
+  return async () => {
+    const [status, sites, links, tunnels, fleets, fleetSites, peers, vms, jobs, events] = await Promise.all([
+      ask('status', {}),
+      list('site.list'),
+      list('links'),
+      list('tunnel.list'),
+      list('fleet.list'),
+      list('fleet.sites'),
+      list('peer.list'),
+      list('vm.list'),
+      list('job.list'),
+      list('events', { limit: 5 * EVENTS }),
+    ])
+    if (!status.ok) return undefined
+    const { peer, problems, site, survival } = status.value as StatusView
+    const nowMs = Date.now()
+    const past = history()
+    const trouble = events.findLast(({ level }) => level === 'warn' || level === 'error')
+    return {
+      asOf: new Date(nowMs).toISOString(),
+      peer,
+      site,
+      problems: problems.map(shownWithSites),
+      ...(survival && { survival: survival.lines }),
+      sites: sites.filter(({ peers }) => peers > 0).map(siteOf),
+      links: links.map(linkOf),
+      ...(tunnels.length > 0 && { tunnels: tunnels.map(tunnelOf) }),
+      ...(fleets.length > 0 && { fleets: fleets.map(fleetOf), fleetSites: fleetSites.map(fleetSiteOf) }),
+      hosts: peers.map(hostOf),
+      vms: vms.map((vm) => vmOf(vm, nowMs)),
+      jobs: jobs
+        .filter(
+          ({ kind, state }) => state === 'running' && !['drain', 'move-batch', 'rebalance'].includes(kind),
+        )
+        .map(jobOf),
+      events: events
+        .filter(({ code }) => !DETAILS.has(code))
+        .slice(-EVENTS)
+        .toReversed()
+        .map(eventOf),
+      ...(trouble !== undefined && { lastTrouble: eventOf(trouble) }),
+      ...(past !== undefined && { history: past }),
+    }
+  }
+}
+
+/** It comes from all hosts, so no page waits for it: what was heard last is shown meanwhile. */
+function historyReader(ask: Ask): () => History | undefined {
+  let known: History | undefined
+  let askedMs = -Infinity
+  const hear = (outcome: Outcome<unknown>): void => {
+    if (outcome.ok) known = (outcome.value as { readonly vms: History }).vms
+  }
+  return () => {
+    if (performance.now() - askedMs > HISTORY_MS) {
+      askedMs = performance.now()
+      void ask('history', {}).then(hear)
+    }
+    return known
+  }
+}

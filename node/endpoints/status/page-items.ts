@@ -1,0 +1,108 @@
+/**
+ * What the page needs of each answer. Values are rounded to what can be seen, so that few of them change: a page on a slow link is sent
+ * only changes.
+ */
+import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../../rpc/views.ts'
+import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
+import type { TunnelView } from '../../rpc/operations/tunnels.ts'
+import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
+import { sizeOf } from '../../vm/vm-marks.ts'
+
+const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
+  Object.fromEntries(keys.map((key) => [key, item[key]])) as Pick<T, K>
+
+const digits = <T extends number | null>(value: T, count: number) =>
+  (value === null ? null : Number(value.toPrecision(count))) as T extends null ? null : number
+const hundredths = (value: number | null): number | null =>
+  value === null ? null : Math.round(value * 100) / 100
+
+export const siteOf = (site: SiteView) =>
+  pick(
+    site,
+    'id',
+    'name',
+    'self',
+    'peers',
+    'peersAlive',
+    'vms',
+    'outOfSightSince',
+    'missingVoters',
+    'metered',
+  )
+
+export const linkOf = (link: LinkView) => ({
+  id: `${link.a} ${link.b}`,
+  ...pick(link, 'a', 'b', 'state', 'since', 'loss'),
+  rttMs: digits(link.rttMs, 2),
+  aToB: digits(link.aToB, 2),
+  bToA: digits(link.bToA, 2),
+  limit: digits(link.limit, 2),
+})
+
+export const tunnelOf = (tunnel: TunnelView) => ({
+  ...pick(tunnel, 'id', 'peer', 'site', 'use', 'path', 'via'),
+  rttMs: digits(tunnel.rttMs, 2),
+  bytes: digits(tunnel.use === 'relay' ? tunnel.udpBytes : tunnel.sentBytes + tunnel.receivedBytes, 2),
+})
+
+export const fleetOf = (fleet: FleetView) => ({
+  id: fleet.name,
+  ...pick(fleet, 'state', 'why', 'stable', 'candidate', 'wave', 'waves', 'total', 'updated'),
+})
+
+export const fleetSiteOf = ({ changes, conflicts, contact, state, ...site }: FleetSiteView) => ({
+  ...pick(site, 'id', 'fleet', 'site', 'revision', 'why'),
+  state: `${contact === 'reachable' ? state : contact.replace('-', ' ')}${conflicts > 0 ? ', with conflicts' : changes > 0 ? ', changed there' : ''}`,
+})
+
+export const hostOf = (peer: PeerView) => ({
+  ...pick(peer, 'id', 'name', 'site', 'vms', 'draining', 'outOfSightSince', 'diskBytes'),
+  ...(peer.state === 'asleep' && { isAsleep: true }),
+  cpuLoad: hundredths(peer.cpuLoad),
+  memoryUsed: hundredths(peer.memoryUsed),
+  diskFreeBytes: digits(peer.diskFreeBytes, 3),
+  diskUsedDaily: peer.diskUsedDaily.map(Math.round),
+  // The trend differs by minutes each time.
+  diskFullAt: peer.diskFullAt === null ? null : `${peer.diskFullAt.slice(0, 13)}:00:00.000Z`,
+})
+
+export const vmOf = (vm: VmView, nowMs: number) => ({
+  ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
+  ...sizeOf(vm),
+  ...(vm.safeAt !== undefined && { safeAt: vm.safeAt }),
+  ...(vm.health && { health: vm.health.state }),
+  ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
+  ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),
+  /** When its state was last reported; null while that is current. It does not change until the next report. */
+  seenAt: vm.stale ? new Date(Math.round((nowMs - vm.ageMs) / 10_000) * 10_000).toISOString() : null,
+})
+
+const amountsOf = ({ doneBytes, totalBytes }: Pick<JobView, 'doneBytes' | 'totalBytes'>) => ({
+  doneBytes: digits(doneBytes, 3),
+  totalBytes: digits(totalBytes, 3),
+})
+
+export const jobOf = (job: JobView) => ({
+  ...pick(job, 'id', 'kind', 'subject', 'peer', 'phase', 'expectedStandstillMs', 'standstillRangeMs'),
+  ...pick(job, 'site', 'fromPeer', 'toSite', 'toPeer', 'waitsFor', 'waitsForBudget', 'cancelsAt'),
+  ...amountsOf(job),
+  ...(job.step && { step: { ...job.step, ...amountsOf(job.step) } }),
+  bytesPerSecond: digits(job.bytesPerSecond, 2),
+  etaSeconds: digits(job.etaSeconds, 2),
+})
+
+/** The cause stands on a line of its own. */
+export function eventOf({ at, cause, id, peer, place, site, text }: EventView) {
+  const end = `: ${cause}`
+  return {
+    id,
+    at,
+    /** Of the peer that reports it. */
+    site,
+    peer,
+    /** It happened elsewhere. */
+    isSeen: place !== undefined,
+    text: cause !== '' && text.endsWith(end) ? text.slice(0, -end.length) : text,
+    cause,
+  }
+}

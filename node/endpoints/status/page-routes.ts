@@ -1,0 +1,94 @@
+/**
+ * The page, and the stream that keeps it up to date. The page is sent with its tables filled, so it can be read without JavaScript. Its
+ * policy allows only its own script and style, by their hashes.
+ */
+import { hash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import type { Context, Hono } from 'hono'
+import { compress } from 'hono/compress'
+import { streamSSE } from 'hono/streaming'
+import type { Failure } from '../../../protocols/errors.ts'
+import { jsonText } from '../../base/text.ts'
+import { type Ask, pageReader } from './page-data.ts'
+import { changesBetween } from './page/changes.ts'
+import { FIRST_LOOK, type PageData } from './page/data.ts'
+import { draw } from './page/parts.ts'
+
+/** Between two looks. Readers share them, so many cost little more than one. */
+const LOOK_MS = 2_000
+/** Pages that are open at once; each holds a connection. */
+const READERS_MAX = 64
+
+type Fail = (c: Context, failure: Failure) => Response
+
+export function servePage(app: Pick<Hono, 'get' | 'use'>, ask: Ask, fail: Fail): void {
+  const html = readFileSync(new URL('page.html', import.meta.url), 'utf8')
+  const headers = { 'content-security-policy': policyOf(html), 'referrer-policy': 'no-referrer' }
+  const look = shared(pageReader(ask), LOOK_MS / 2)
+  // Tables of 300 VMs have 200 KB, and a tenth of that compressed.
+  app.use('/', compress())
+  app.get('/', async (c) => {
+    const data = await look()
+    return c.html(data === undefined ? html : filled(html, data), 200, headers)
+  })
+
+  let readers = 0
+  app.get('/live', (c) => {
+    if (c.req.method === 'HEAD') return c.body(null, 200, { 'content-type': 'text/event-stream' })
+    if (readers >= READERS_MAX) return fail(c, { code: 'PEER_BUSY', peer: 'this peer', what: 'open pages' })
+    readers++
+    return streamSSE(c, async (stream) => {
+      try {
+        let sent: PageData | undefined
+        // A write waits for a reader on a slow link, who then gets fewer and larger changes.
+        while (!stream.aborted && !stream.closed) {
+          const data = await look()
+          if (data !== undefined) {
+            const message =
+              sent === undefined
+                ? { event: 'state', data: jsonText(data) }
+                : { event: 'changes', data: jsonText(changesBetween(sent, data)) }
+            await stream.writeSSE(message)
+            sent = data
+          }
+          await stream.sleep(LOOK_MS)
+        }
+      } finally {
+        readers--
+      }
+    })
+  })
+}
+
+export function filled(html: string, data: PageData): string {
+  const parts = new Map(draw(data, { ...FIRST_LOOK, isStill: true }))
+  return html.replace(/(<\w+ id="([a-z-]+)"[^>]*>)(<\/)/g, (whole, begin: string, id: string, end: string) =>
+    parts.has(id) ? begin + (parts.get(id) ?? '') + end : whole,
+  )
+}
+
+function policyOf(html: string): string {
+  const hashOf = (tag: string): string => {
+    const [, text = ''] = new RegExp(`<${tag}>([\\s\\S]*?)</${tag}>`).exec(html) ?? []
+    return `'sha256-${hash('sha256', text, 'base64')}'`
+  }
+  return [
+    "default-src 'none'",
+    `script-src ${hashOf('script')}`,
+    `style-src ${hashOf('style')}`,
+    "connect-src 'self'",
+    "base-uri 'none'",
+    "form-action 'none'",
+    "frame-ancestors 'none'",
+  ].join('; ')
+}
+
+/** Calls within this time share one answer. */
+function shared<T>(read: () => Promise<T>, forMs: number): () => Promise<T> {
+  let last: { readonly atMs: number; readonly value: Promise<T> } | undefined
+  return () => {
+    if (last === undefined || performance.now() - last.atMs > forMs)
+      last = { atMs: performance.now(), value: read() }
+    return last.value
+  }
+}

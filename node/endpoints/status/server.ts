@@ -1,0 +1,206 @@
+/**
+ * The HTTP server of the status endpoint. It answers health checks itself, to anyone. Other requests need a token where the peer says
+ * so; app.ts is loaded at the first of them, to save the memory on peers that only a supervisor watches.
+ */
+import { once } from 'node:events'
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http'
+import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
+import { type AddressInfo, isIP } from 'node:net'
+import { describeFailure, type Failure, failureOf, GodwitError, nextStep } from '../../../protocols/errors.ts'
+import { isLoopback } from '../../base/config/loopback.ts'
+import { errorEnvelope } from '../control/envelope.ts'
+import type { Peer } from '../control/peer.ts'
+import type { Log } from '../../base/log.ts'
+import { jsonText } from '../../base/text.ts'
+import { CHALLENGES, tokenOf } from './bearer.ts'
+import { type CertificateFiles, keepCertificate } from './certificate.ts'
+import { boundConnections } from './connections.ts'
+import { HEADERS } from './headers.ts'
+
+export type StatusServer = {
+  /** `http://address:port`, with TLS `https://address:port` */
+  readonly address: string
+  /** `/readyz` fails from now on; requests are still answered. */
+  drain(): void
+  close(): Promise<void>
+}
+
+const CONNECTIONS_MAX = 256
+const HEADERS_MS_MAX = 5_000
+/** For a whole request, and for a client that does not read. */
+const REQUEST_MS_MAX = 10_000
+/** How often Node enforces these timeouts; its default is 30 s. */
+const LOOK_MS = 1_000
+const HEADER_BYTES_MAX = 8 * 1024
+const OPTIONS = {
+  maxHeaderSize: HEADER_BYTES_MAX,
+  headersTimeout: HEADERS_MS_MAX,
+  requestTimeout: REQUEST_MS_MAX,
+  connectionsCheckingInterval: LOOK_MS,
+}
+/** Between looks at the tokens of answers in progress. */
+const ACCESS_LOOK_MS = 2_000
+/** Between lines about requests with an invalid token. */
+const REFUSALS_MS = 60_000
+
+type Serving = {
+  readonly address: string
+  readonly peer: Peer
+  readonly log: Log
+  /** With them the endpoint speaks TLS, and nothing else. */
+  readonly tls?: CertificateFiles | undefined
+  /** Names under which a proxy serves it. */
+  readonly hosts?: readonly string[]
+}
+
+/** @throws GodwitError ADDRESS_IN_USE or IO */
+export async function serveStatus({ address, hosts = [], peer, log, tls }: Serving): Promise<StatusServer> {
+  const [, host = '', port = ''] = /^\[?([^\]]*)\]?:(\d+)$/.exec(address) ?? []
+  let draining = false
+  let loading: Promise<RequestListener> | undefined
+  const load = (): Promise<RequestListener> => {
+    loading ??= import('./app.ts').then(({ listener }) => listener({ peer, log }))
+    return loading
+  }
+  const loopback = isLoopback(host)
+  const note = refusalNotes(log)
+  /** With the token of each. A stream of events ends soon after its token does. */
+  const answering = new Map<ServerResponse, string | undefined>()
+  const looking = setInterval(() => {
+    for (const [response, token] of answering) if (peer.access(token) !== 'allowed') response.destroy()
+  }, ACCESS_LOOK_MS)
+  looking.unref()
+  const answer: RequestListener = (req, res) => {
+    // DNS rebinding: a page of another site whose name resolves to loopback still sends that name. It has no token.
+    const named = hostOf(req)
+    const isKnown = isLoopback(named) || hosts.some((each) => each.toLowerCase() === named)
+    if (loopback && !isKnown && peer.access(undefined) === 'allowed') return misdirected(res, named)
+    if (health(req, res, !draining && peer.ready() ? undefined : `not ready${because(peer)}\n`)) return
+    const token = tokenOf(req.headers.authorization)
+    const access = peer.access(token)
+    if (access === 'invalid') note(req.socket.remoteAddress ?? '')
+    if (access !== 'allowed') return refuse(req, res, { code: 'VIEWER_REFUSED', why: access })
+    answering.set(res, token)
+    res.on('close', () => answering.delete(res))
+    load().then(
+      (handle) => handle(req, res),
+      (error: unknown) => {
+        log.error({ error: String(error) }, 'the status endpoint could not be loaded')
+        res.writeHead(500).end()
+      },
+    )
+  }
+  const server =
+    tls === undefined
+      ? createServer(OPTIONS, answer)
+      : createTlsServer({ ...OPTIONS, handshakeTimeout: HEADERS_MS_MAX }, answer)
+  server.setTimeout(REQUEST_MS_MAX)
+  const closeConnections = boundConnections(server, CONNECTIONS_MAX)
+  const bound = await listen(server, host, Number(port), address)
+  // A connection that cannot be accepted must not end the peer.
+  server.on('error', (error) => log.warn({ why: error.message }, 'the status endpoint has lost a connection'))
+  const certificate =
+    tls &&
+    keepCertificate({
+      files: tls,
+      use: (pair) => {
+        ;(server as TlsServer).setSecureContext(pair)
+        log.info({ file: tls.certFile }, 'the status endpoint has a new certificate')
+      },
+      problem: (text) => {
+        peer.httpProblem(text)
+        if (text !== '') log.error({}, `the status endpoint: ${text}`)
+      },
+    })
+  return {
+    address: `${tls === undefined ? 'http' : 'https'}://${isIP(host) === 6 ? `[${host}]` : host}:${bound.port}`,
+    drain: () => {
+      draining = true
+    },
+    close: () =>
+      new Promise((resolve) => {
+        clearInterval(looking)
+        certificate?.stop()
+        server.close(() => resolve())
+        closeConnections()
+      }),
+  }
+}
+
+/** Answers /healthz and /readyz; false for any other path. */
+function health({ method, url }: IncomingMessage, res: ServerResponse, unready: string | undefined): boolean {
+  if (method !== 'GET' && method !== 'HEAD') return false
+  const path = url?.replace(/\?.*/, '')
+  if (path !== '/healthz' && path !== '/readyz') return false
+  const readiness = unready === undefined ? ([200, 'ready\n'] as const) : ([503, unready] as const)
+  const [status, text] = path === '/healthz' ? [200, 'ok\n'] : readiness
+  res.writeHead(status, { ...HEADERS, 'content-type': 'text/plain; charset=UTF-8' }).end(text)
+  return true
+}
+
+function because(peer: Peer): string {
+  const why = peer.unready?.()
+  return why === undefined ? '' : `: ${why}`
+}
+
+/** A person reads the sentence, a program the same envelope as for any other failure. */
+function refuse({ headers }: IncomingMessage, res: ServerResponse, failure: RefusedViewer): void {
+  const isPerson = headers.accept?.includes('text/html') === true
+  const text = isPerson
+    ? `${describeFailure(failure)}: ${nextStep(failure) ?? ''}\n`
+    : jsonText(errorEnvelope(failure, ''))
+  res
+    .writeHead(failure.why === 'unknown' ? 503 : 401, {
+      ...HEADERS,
+      ...(failure.why !== 'unknown' && { 'www-authenticate': CHALLENGES }),
+      'content-type': isPerson ? 'text/plain; charset=UTF-8' : 'application/json',
+    })
+    .end(text)
+}
+type RefusedViewer = Failure & { code: 'VIEWER_REFUSED' }
+
+function misdirected(res: ServerResponse, host: string): void {
+  const name = /^[\w.:-]{1,253}$/.test(host) ? host : 'NAME'
+  res
+    .writeHead(421, { ...HEADERS, 'content-type': 'text/plain; charset=UTF-8' })
+    .end(
+      `This endpoint listens on loopback and asks for no token, so it does not answer to the name ${name}: any web page could read it that way.\n` +
+        `Behind a proxy, add "http.hosts: [${name}]" to the configuration of the peer, or create a token: godwit token create --role viewer\n`,
+    )
+}
+
+/** Logs the address that sends invalid tokens, and never the token. */
+function refusalNotes(log: Log): (from: string) => void {
+  let count = 0
+  let loggedMs = -Infinity
+  return (from) => {
+    count++
+    if (performance.now() - loggedMs < REFUSALS_MS) return
+    loggedMs = performance.now()
+    log.warn({ from, requests: count }, 'the status endpoint refused an invalid token')
+    count = 0
+  }
+}
+
+const hostOf = ({ headers }: IncomingMessage): string =>
+  (headers.host ?? '')
+    .toLowerCase()
+    .replace(/\.?(:\d+)?$/, '')
+    .replace(/^\[(.*)\]$/, '$1')
+
+async function listen(server: Server, host: string, port: number, address: string): Promise<AddressInfo> {
+  await once(server.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {
+    const failure =
+      error.code === 'EADDRINUSE'
+        ? { code: 'ADDRESS_IN_USE' as const, address }
+        : { ...failureOf(error), path: address }
+    throw new GodwitError(failure, { cause: error })
+  })
+  return server.address() as AddressInfo
+}

@@ -1,0 +1,205 @@
+/**
+ * Which backups a name means. A VM that the mesh has goes by its present name and site, and any other by those of its newest backup.
+ * VMs that had one name one after the other, in one site and project, count as one.
+ *
+ * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown.
+ */
+import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Backup } from '../../../storage/backup/backups.ts'
+import { listed } from '../../base/text.ts'
+import type { FoundVm, Named } from '../../rpc/call.ts'
+import type { Choice } from '../../rpc/operations/points.ts'
+import { projectOf } from '../../state/projects.ts'
+import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../../toolkit/lookup.ts'
+import { choose } from '../points/catalog.ts'
+import { backupsOf, next } from './backup-jobs.ts'
+
+/** A VM that has backups, the oldest first. `site` is empty if it is unknown. */
+type Saved = Named & {
+  readonly backups: readonly Backup[]
+  readonly newest: Backup
+  readonly exists: boolean
+}
+type Asked = Choice & { readonly name: string; readonly path: string }
+
+const WHAT = 'backup of a VM'
+
+/** An older peer records no site. Then the mesh's log tells it, unless the backup is of another mesh. */
+export const siteOfBackup = (context: Context, { point, site }: Backup): string =>
+  site ?? homeNameOf(context, point.vm) ?? ''
+
+/** For commands that only read: the backups of every VM that has or had this name. Without a name, all. */
+export function matching(
+  context: Context,
+  all: readonly Backup[],
+  path: string,
+  typed: string | undefined,
+): Outcome<Backup[]> {
+  if (typed === undefined) return ok([...all])
+  const { name, site } = splitName(typed)
+  const isThere = (vm: Saved): boolean =>
+    site === undefined || [site, ''].includes(vm.site) || vm.backups.some((each) => each.site === site)
+  const vms = savedVms(context, all).filter((vm) => isThere(vm) && wasNamed(vm, name))
+  if (vms.length > 0) return ok(backupsIn(all, vms))
+  return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check: `godwit backup list ${path}` })
+}
+
+/** For commands that change something: the backups of one VM. */
+export function ofOneVm(
+  context: Context,
+  all: readonly Backup[],
+  { name: typed, path, point }: Asked,
+): Outcome<Backup[]> {
+  const { name, site: typedSite } = splitName(typed)
+  const found = findVm(context, typed)
+  const present = found.ok ? found.value : undefined
+  const isOwn = present?.name === typed && present.siteId === context.config.identity.site
+  const site = isOwn ? present.site : typedSite
+  const saved = savedVms(context, all)
+  const near = saved.filter(
+    (vm) => vm.site === (site ?? vm.site) || (vm.site === '' && typedSite === undefined),
+  )
+  const own = saved.filter((vm) => present !== undefined && isEarlierSelf(vm, present))
+  const tries = [
+    near.filter((vm) => vm.id === name),
+    saved.filter((vm) => own.includes(vm) || (vm.name === name && near.includes(vm))),
+    // A former name counts only while no other VM has it.
+    present === undefined ? near.filter((vm) => wasNamedAtItsSite(vm, name)) : [],
+  ]
+  const vms = tries.find((each) => each.length > 0) ?? []
+  // The whole id of a backup tells its VM, which may also be a twin of the one that is named.
+  const withPoint = saved
+    .filter((vm) => vms.includes(vm) || (present !== undefined && isSameMachine(vm.id, present.id)))
+    .filter(({ backups }) => backups.some((each) => each.point.id === point?.toUpperCase()))
+  if (withPoint.length === 1) return ok(backupsIn(all, withPoint))
+  if (vms.length === 0) {
+    const namesakes = saved.filter((vm) => wasNamed(vm, name))
+    const siteless = namesakes.filter((vm) => vm.site === '')
+    if (siteless.length > 0) return indistinct(typed, path, siteless)
+    const moved = namesakes.findLast(
+      (vm) => vm.site !== site && vm.backups.some((each) => each.site === site),
+    )
+    if (moved !== undefined && present === undefined) {
+      const check = `the same command with ${moved.exists ? fullNameOf(moved) : moved.id}: it has moved to ${moved.site}, and its backups go with it`
+      return failed({ code: 'NOT_FOUND', what: 'vm', name: typed, check })
+    }
+    const others = `; those named ${name} are of ${listed(namesakes.map(fullNameOf))}`
+    const check = `godwit backup list ${path}${namesakes.length > 0 ? others : ''}`
+    return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
+  }
+  const renamed = site === undefined ? saved.filter((vm) => wasNamesakeElsewhere(vm, name, vms)) : []
+  if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(vms)))
+    return ok(backupsIn(all, vms))
+  if (own.length > 0 && site !== undefined) return ok(backupsIn(all, own))
+  // The first choice is the advice, and must not send an operator to another site's VM.
+  const isFar = ({ backups }: Saved): number =>
+    Number(backups.every((each) => each.site !== context.config.identity.siteName))
+  const meant = [...vms, ...renamed].toSorted((a, b) => isFar(a) - isFar(b))
+  const choices = [...new Set(meant.map(fullNameOf))].slice(0, CHOICES_MAX)
+  if (choices.length === 1 || vms.some((vm) => vm.site === '')) return indistinct(typed, path, vms)
+  return failed({ code: 'AMBIGUOUS', what: 'VM with backups', name: typed, choices })
+}
+
+/** By name or id, by time, or the newest. */
+export function chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Outcome<Backup> {
+  const found = ofOneVm(context, all, asked)
+  if (!found.ok) return found
+  // A VM that has come back may have older backups than a namesake which was deleted meanwhile.
+  const present = findVm(context, asked.name)
+  const own = found.value.filter(({ point }) => present.ok && isSameMachine(point.vm, present.value.id))
+  const isNewest = asked.point === undefined && asked.atMs === undefined
+  const candidates = isNewest && own.length > 0 ? own : found.value
+  const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
+  const chosen = choose({ name: asked.name, points, missing: [] }, asked)
+  if (chosen.ok) return ok(found.value.find(({ point }) => point.id === chosen.value.id) as Backup)
+  const { failure } = chosen
+  return failure.code === 'NO_POINT' ? failed({ ...failure, place: asked.path }) : chosen
+}
+
+/** `site`: where its VM is or last was; empty if that is unknown. `twins`: the VMs of its machine that have backups. */
+export type Chosen = { readonly backup: Backup; readonly site: string; readonly twins: readonly VmId[] }
+
+/** Without a choice it fails if a record is damaged that may be newer: the operator would get an older state than the newest unawares. */
+export function findBackup(context: Context, asked: Asked, done: Done<Chosen>): void {
+  backupsOf(context).list(
+    asked.path,
+    undefined,
+    next(done, ({ backups, unreadable }) => {
+      const chosen = chooseBackup(context, backups, asked)
+      if (!chosen.ok) return done(chosen)
+      const { id, vm } = chosen.value.point
+      const newer = unreadable.find((record) => {
+        const [, of = '', point = ''] = record.split('/')
+        return isSameMachine(of, vm) && point > id
+      })
+      if (newer !== undefined && asked.point === undefined && asked.atMs === undefined) {
+        const why = `${newer} has changed; --point ${id} names the one before it`
+        return done(failed({ code: 'BACKUP_DAMAGED', place: asked.path, why }))
+      }
+      const twins = savedVms(context, backups).filter((each) => isSameMachine(each.id, vm))
+      const { site } = twins.find((each) => each.id === vm) as Saved
+      done(ok({ backup: chosen.value, site, twins: twins.map((each) => each.id) }))
+    }),
+  )
+}
+
+/** In the order of their first backups. */
+function savedVms(context: Context, all: readonly Backup[]): Saved[] {
+  const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
+  const lastSites = new Map(all.flatMap(({ point, site }) => (site ? [[machineOf(point.vm), site]] : [])))
+  return [...Map.groupBy(all, ({ point }) => point.vm)].map(([id, backups]) => {
+    const newest = backups.at(-1) as Backup
+    const vm = present.get(id)
+    const site = vm?.site ?? homeNameOf(context, id) ?? newest.site ?? lastSites.get(machineOf(id)) ?? ''
+    return { id, name: vm?.name ?? newest.point.name, site, backups, newest, exists: vm !== undefined }
+  })
+}
+
+const wasNamed = (vm: Saved, name: string): boolean =>
+  vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
+
+/** Only names from the VM's present site count: if harbour/db has moved to hill and is named books, hill/db does not mean it. */
+const wasNamedAtItsSite = (vm: Saved, name: string): boolean =>
+  vm.backups.some(({ point, site = vm.site }) => point.name === name && site === vm.site)
+
+/** Whether it has backups under this name from a site of none of those VMs. It may have got another name since, as in a recovery. */
+const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): boolean =>
+  vms.every(({ id }) => !isSameMachine(id, vm.id)) &&
+  vm.backups.some(
+    ({ point, site }) => point.name === name && site !== undefined && vms.every((each) => each.site !== site),
+  )
+
+/** The VM itself, or a twin whose place it has taken. A site that is cut off does not know that its VM has a fork elsewhere. */
+function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
+  const isForkElsewhere = vm.site !== present.site && isCreatedAfter(vm.id, present.id)
+  return vm.id === present.id || (!vm.exists && !isForkElsewhere && isSameMachine(vm.id, present.id))
+}
+
+function isSuccession(vms: readonly Saved[]): boolean {
+  // The id of a VM tells which site created it, although not that site's name.
+  const owners = new Set(
+    vms.map(({ id, newest, site }) => `${site || siteIdOfVm(id)} ${projectOf(newest.point)}`),
+  )
+  const follows = (vm: Saved, before: Saved): boolean =>
+    !before.exists && vm.backups.every(({ point }) => point.atMs >= before.newest.point.atMs)
+  return owners.size === 1 && vms.slice(1).every((vm, at) => follows(vm, vms[at] as Saved))
+}
+
+function backupsIn(all: readonly Backup[], vms: readonly Saved[]): Backup[] {
+  const ids = new Set(vms.map(({ id }) => id))
+  return all.filter(({ point }) => ids.has(point.vm))
+}
+
+function indistinct(typed: string, path: string, vms: readonly Saved[]): Outcome<never> {
+  const lines = vms
+    .slice(0, CHOICES_MAX)
+    .map(
+      ({ id, newest, site }) =>
+        `${id} (${site || 'site not recorded'}, until ${new Date(newest.point.atMs).toISOString()})`,
+    )
+  const why = `the backups do not tell which VM ${typed} is; name one by its id: ${lines.join(', ')}`
+  return failed({ code: 'USAGE', why, next: `godwit backup list ${path} ${splitName(typed).name} -o wide` })
+}

@@ -1,0 +1,186 @@
+/**
+ * The leader of a site with several hosts plans once for each step of the load, and soon after its log has changed. It needs no other site.
+ *
+ *   steps ──mode auto, within its hours and budget──▶ a plan in the log (../moves/plans/plans.ts); no round until that has ended
+ *     └──▶ advice in the log, which every peer of the site shows and an operator may accept
+ *
+ * Invariant: a round that finds the causes of the standing advice again writes nothing, neither to the log nor to the journal.
+ */
+import type { Timer } from '../../../protocols/clock.ts'
+import { PLACEMENT } from '../../../protocols/features.ts'
+import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
+import { Tasks } from '../../base/tasks.ts'
+import type { Snapshot } from '../../placement/planner/snapshot.ts'
+import { reasonText } from '../../placement/planner/steps.ts'
+import { causeOf, causesOf, clip, idOf, movesIn, recommendationOf } from '../../placement/policy/advice.ts'
+import { movesLeft, pausedBy } from '../../placement/policy/past-moves.ts'
+import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
+import type { Advice } from '../../state/policies.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
+import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
+
+/** After a change of the log: commands come in bursts, and a new leader has to hear from its hosts. */
+const SETTLE_MS = 10_000
+/** Changes make a leader plan for no more than one part in this many of its time. */
+const IDLE_TIMES = 20
+/** A notice stays until the load is this much of its threshold, so that load around it is reported once. */
+const HYSTERESIS = 0.9
+
+export const adviceOf = ({ agreement: { site }, balance }: Context): Advice | undefined =>
+  site.level < PLACEMENT ? balance.advice : site.state.advice
+
+export class BalanceLoop {
+  readonly #context: Context
+  readonly #tasks: Tasks
+  #next: Timer | undefined
+  #isPlanning = false
+  #tookMs = 0
+
+  constructor(context: Context) {
+    this.#context = context
+    this.#tasks = new Tasks(context.ports.clock)
+  }
+
+  /** Agreed state, or the leader, has changed. */
+  update(): void {
+    if (this.#isNeeded())
+      return this.#tasks.soon('round', Math.max(SETTLE_MS, IDLE_TIMES * this.#tookMs), () => this.#round())
+    Object.assign(this.#context.balance, { load: undefined, advice: undefined })
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** The last round of a site that has lost its VMs or hosts withdraws its advice. */
+  #isNeeded(): boolean {
+    const { role, state } = this.#context.agreement.site
+    return role === 'leader' && (state.advice !== undefined || hostsOfSite(this.#context).length > 1)
+  }
+
+  #round(): void {
+    const context = this.#context
+    const { clock } = context.ports
+    this.#next?.cancel()
+    if (!this.#isNeeded()) return
+    const { stepMs } = policyOf(context.agreement.site.state)
+    // A timer may be a little early.
+    this.#next = this.#tasks.after(stepMs - ((clock.wallMs() - RECORDED_MS) % stepMs) + 100, () =>
+      this.#round(),
+    )
+    if (this.#isPlanning) return this.update()
+    if (!context.isReady() || planInProgress(context) !== undefined) return
+    const startedMs = clock.nowMs()
+    this.#isPlanning = true
+    round(context, () => {
+      this.#isPlanning = false
+      this.#tookMs = Math.min(clock.nowMs() - startedMs, stepMs / IDLE_TIMES)
+    })
+  }
+}
+
+function round(context: Context, done: () => void): void {
+  const { site } = context.agreement
+  const policy = policyOf(site.state)
+  const { coldMoves: movesCold, mode, planner, sleep } = policy
+  if (hostsOfSite(context).length < 2 || (!sleep && Object.keys(site.state.vms).length === 0))
+    return advise(context, undefined, done)
+  const isOutdated = (): boolean =>
+    !context.isReady() ||
+    site.role !== 'leader' ||
+    policyOf(site.state) !== policy ||
+    planInProgress(context) !== undefined
+  const start = ({ steps }: Proposal): void =>
+    startSteps(context, steps, { movesCold, policy: site.state.policies?.at(-1)?.version ?? 0 }, done)
+  survey(context, [], (snapshot) =>
+    propose(
+      context,
+      snapshot,
+      { ...planner, noticeAbove: HYSTERESIS * planner.noticeAbove },
+      movesCold,
+      (whole) => {
+        if (isOutdated()) return done()
+        const hold = (held: string): void => advise(context, adviceFor(context, snapshot, whole, held), done)
+        if (mode !== 'auto' || whole.steps.length === 0) return hold('')
+        const [held, movesMax] = [whyHeld(context), movesLeft(site.state, context.ports.clock.wallMs())]
+        if (held !== undefined) return hold(held)
+        if (movesIn(whole.steps) <= movesMax) return start(whole)
+        propose(context, snapshot, { ...planner, movesMax }, movesCold, (part) => {
+          if (isOutdated()) done()
+          else if (part.steps.length > 0) start(part)
+          else hold(`the budget has ${movesMax} of ${policy.movesPerDay} moves a day left`)
+        })
+      },
+    ),
+  )
+}
+
+function whyHeld({ agreement: { site }, config, ports }: Context): string | undefined {
+  const [policy, nowMs] = [policyOf(site.state), ports.clock.wallMs()]
+  if (!isOpen(policy, () => config.limits.wallTime(nowMs))) return `the policy has hours: ${policy.hours}`
+  const job = pausedBy(site.state, nowMs)
+  return job && `job ${job} did not succeed, and a pause follows that`
+}
+
+function adviceFor(
+  context: Context,
+  snapshot: Snapshot,
+  { cold, steps, unmet }: Proposal,
+  held: string,
+): Advice | undefined {
+  const {
+    agreement,
+    balance: { fault },
+    ports,
+  } = context
+  const standing = adviceOf(context)
+  const known = new Set(standing?.notices.map(causeOf))
+  const { noticeAbove } = policyOf(agreement.site.state).planner
+  const faults = unmet.flatMap(({ goal, reason }) => {
+    // A broken rule is a problem of its own.
+    if (goal === 'rules') return []
+    const text = reasonText(reason)
+    if (steps.some(({ why }) => causeOf(why) === causeOf(text))) return []
+    return reason.code === 'load' && reason.percent <= 100 * noticeAbove && !known.has(causeOf(text))
+      ? []
+      : text
+  })
+  const notices = [...new Set(faults).values().take(ADVICE_NOTICES_MAX - cold.length), ...cold].map(clip)
+  if (steps.length + notices.length === 0 && fault === '') return undefined
+  const causes = causesOf(snapshot, steps)
+  if (standing?.causes === causes) return { ...standing, held, notices, fault }
+  return {
+    causes,
+    atMs: Math.floor(ports.clock.wallMs()),
+    steps: steps.slice(0, REBALANCE_STEPS_MAX),
+    held,
+    notices,
+    fault,
+  }
+}
+
+const keyOf = (advice: Advice | undefined): string | undefined =>
+  advice && JSON.stringify([advice.causes, advice.held, advice.fault, advice.notices.map(causeOf).sort()])
+
+function advise(context: Context, advice: Advice | undefined, done: () => void): void {
+  const { agreement, balance, config, ports } = context
+  const before = adviceOf(context)
+  if (keyOf(advice) === keyOf(before)) return done()
+  const report = (): void => {
+    const [site, known] = [config.identity.siteName, new Set(before?.notices.map(causeOf))]
+    const recommended = advice && recommendationOf(agreement.site.state, advice)
+    if (recommended && idOf(advice?.steps) !== idOf(before?.steps))
+      ports.events.record('balance-recommended', { site, steps: recommended.steps, first: recommended.first })
+    for (const why of advice?.notices ?? [])
+      if (!known.has(causeOf(why))) ports.events.record('balance-notice', { site, why })
+    if (advice === undefined) ports.events.record('balance-settled', { site })
+    done()
+  }
+  if (agreement.site.level >= PLACEMENT)
+    return agreement.proposeSite({ kind: 'site-advice', ...(advice && { advice }) }, (outcome) =>
+      outcome.ok ? report() : done(),
+    )
+  balance.advice = advice
+  report()
+}

@@ -1,0 +1,203 @@
+/** `godwit plan` and `godwit rebalance`. An operator's request is bound by neither the hours nor the budget of the policy. */
+import { failed, must, ok } from '../../../protocols/outcome.ts'
+import { listed } from '../../base/text.ts'
+import type { Host } from '../../placement/filters.ts'
+import type { Goal } from '../../placement/planner/policy.ts'
+import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
+import { GAIN_UNITS, reasonText } from '../../placement/planner/steps.ts'
+import { causesOf, idOf, movesIn } from '../../placement/policy/advice.ts'
+import { policyOf } from '../../placement/policy/site-policy.ts'
+import { NO_SIZE } from '../../placement/planner/pieces.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { AddedHost, BalanceView } from '../../rpc/operations/balance.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
+import { findPeer } from '../../toolkit/lookup.ts'
+import { reachableHosts } from '../placement/reachable-hosts.ts'
+import { atNamedLeader } from '../../toolkit/ask-site.ts'
+import { hostsOfSite } from '../placement/load.ts'
+import { MOVES_MAX, planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
+
+/** A new leader of 256 hosts reads a day of their load first. */
+const timeoutMs = 55_000
+/** Steps, and faults, that fit into one answer. */
+const SHOWN_MAX = 1_024
+
+type Wishes = Omit<Params<'balance.plan'>, 'site'>
+type Planned = Proposal & { readonly snapshot: Snapshot; readonly notes: readonly string[] }
+
+export const REBALANCE = {
+  'balance.plan'(context, call) {
+    const { params, done } = call
+    const [first = params.added[0]?.like] = params.without
+    // A host of another site means that site.
+    const site = params.site ?? (first === undefined ? undefined : must(findPeer(context, first)).site)
+    atNamedLeader(context, { ...call, params: { ...params, site } }, { timeoutMs }, () =>
+      planFor(context, params, (planned) => done(ok(show(context, planned)))),
+    )
+  },
+
+  'balance.start': (context, call) =>
+    atNamedLeader(context, call, { timeoutMs, check: 'godwit job list' }, () => {
+      const { params, done } = call
+      const { site } = context.agreement
+      const busy = planInProgress(context)
+      if (busy !== undefined)
+        refuse({
+          code: 'BUSY',
+          vm: `site ${context.config.identity.siteName}`,
+          by: `${busy.kind} ${busy.id}`,
+        })
+      planFor(context, { ...params, added: [], without: [], spreads: true }, (planned) => {
+        const { advice } = site.state
+        const { accept = idOf(planned.steps) } = params
+        const stands =
+          advice?.causes === causesOf(planned.snapshot, planned.steps) &&
+          movesIn(advice.steps) <= (params.movesMax ?? Infinity)
+        const steps = [planned.steps, ...(stands ? [advice.steps] : [])].find((each) => idOf(each) === accept)
+        if (steps === undefined)
+          return done(
+            failed({
+              code: 'STALE',
+              what: 'what godwit plan shows',
+              expected: accept,
+              found: idOf(planned.steps) || 'no steps',
+            }),
+          )
+        const view = show(context, { ...planned, steps })
+        if (steps.length === 0) return done(ok(view))
+        startSteps(context, steps, { movesCold: params.cold || policyOf(site.state).coldMoves }, (started) =>
+          done(started.ok ? ok({ ...view, ...started.value }) : started),
+        )
+      })
+    }),
+} satisfies Handlers
+
+/** @throws GodwitError if a host is unknown */
+function planFor(context: Context, wishes: Wishes, done: (planned: Planned) => void): void {
+  const { coldMoves, planner, sleep } = policyOf(context.agreement.site.state)
+  const lost = wishes.without.map((typed) => hostNamed(context, typed))
+  const added = wishes.added.map((each, at) => imagined(context, each, at))
+  const usual = { ...planner, movesMax: wishes.movesMax ?? planner.movesMax }
+  const even = {
+    ...usual,
+    restMs: 0,
+    goals: [...planner.goals.filter((goal) => goal !== 'power'), 'evenness' as const],
+  }
+  const takers = new Set([...hostsOfSite(context), ...added.map(({ id }) => id)])
+  survey(context, added, (real) => {
+    const hosts = real.hosts.map((host): SnapshotHost =>
+      lost.includes(host.id) ? { ...host, state: 'lost' } : host,
+    )
+    const snapshot = { ...real, hosts }
+    const used = new Set(real.vms.map(({ host }) => host))
+    const empty = hosts.filter(({ id, state }) => state === 'awake' && takers.has(id) && !used.has(id))
+    const cold = wishes.cold || coldMoves
+    propose(context, snapshot, wishes.even ? even : usual, cold, (needed) => {
+      const end = (proposal: Proposal, ...notes: string[]): void => done({ ...proposal, snapshot, notes })
+      if (wishes.even || needed.steps.length > 0 || lost.length > 0 || (sleep && added.length === 0))
+        return end(needed)
+      propose(context, snapshot, even, cold, (spread) => {
+        const moves = movesIn(spread.steps)
+        const filled = empty
+          .filter(({ id }) => spread.steps.some(({ to }) => to === id))
+          .map(({ name }) => name)
+        if (moves === 0) return end(empty.length > 0 ? spread : needed)
+        if (added.length > 0) return end(spread)
+        if (filled.length > 0 && wishes.spreads)
+          return end(spread, `the VMs are spread, because none runs on ${listed(filled)}`)
+        end(
+          needed,
+          `godwit rebalance${filled.length > 0 ? '' : ' --even'} would spread the VMs, with ${moves} ${moves === 1 ? 'move' : 'moves'}`,
+        )
+      })
+    })
+  })
+}
+
+function hostNamed(context: Context, typed: string): string {
+  const { id } = must(findPeer(context, typed))
+  const why = `${typed} is no host of site ${context.config.identity.siteName}`
+  return id in context.agreement.site.state.hosts
+    ? id
+    : refuse({ code: 'USAGE', why, next: 'godwit peer list' })
+}
+
+function imagined(context: Context, added: AddedHost, at: number): Host {
+  const like = added.like === undefined ? undefined : hostNamed(context, added.like)
+  const model =
+    reachableHosts(context)
+      .sort((a, b) => b.capacity.memoryMiB - a.capacity.memoryMiB)
+      .find(({ id }) => id === (like ?? id)) ?? refuse({ code: 'USAGE', why: 'the site has no host yet' })
+  const { capacity, published, ...others } = model
+  const {
+    cpus = capacity.cpus,
+    diskBytes = capacity.diskBytes,
+    memoryMiB = capacity.memoryMiB,
+    name = `new-${at + 1}`,
+  } = added
+  const labels = { ...(like !== undefined && capacity.labels), ...added.labels }
+  return {
+    ...others,
+    ...(published?.abilities && { published }),
+    id: `new-${at}`,
+    name,
+    capacity: { ...capacity, cpus, diskBytes, memoryMiB, labels },
+    committed: { ...NO_SIZE },
+    vms: [],
+    available: true,
+    why: '',
+  }
+}
+
+function show(
+  context: Context,
+  { cold, notes, snapshot: { hosts, vms }, steps, unmet }: Planned,
+): BalanceView {
+  const { agreement, balance, config } = context
+  const names = new Map(hosts.map(({ id, name }) => [id, name]))
+  const unmeasured = hosts.filter(
+    ({ capacity, isUnmeasured, state }) => isUnmeasured && state === 'awake' && capacity.cpus > 0,
+  )
+  const { mode, planner } = policyOf(agreement.site.state)
+  const troubled = new Set(unmet.map(({ host }) => host))
+  const resting = vms.filter(
+    ({ host, restedMs = Infinity }) => restedMs < planner.restMs && troubled.has(host),
+  )
+  const untested = hosts.filter(
+    ({ id, state }) => state === 'awake' && agreement.site.state.sleep?.[id]?.isTested !== true,
+  )
+  const busy = planInProgress(context)
+  return {
+    site: config.identity.siteName,
+    id: idOf(steps),
+    mode,
+    steps: steps
+      .slice(0, SHOWN_MAX)
+      .map(({ costBytes, from = '', gain, goal, kind, name, to = '', why }) => ({
+        kind,
+        name,
+        from: names.get(from) ?? '',
+        to: names.get(to) ?? '',
+        goal,
+        reason: why,
+        gain,
+        gainUnit: GAIN_UNITS[goal as Goal],
+        costBytes,
+      })),
+    unmet: unmet.slice(0, SHOWN_MAX).map(({ goal, reason }) => ({ goal, reason: reasonText(reason) })),
+    notes: [
+      ...notes,
+      ...cold,
+      balance.fault,
+      busy && `${busy.kind} ${busy.id} is in progress`,
+      unmeasured.length > 0 && `no recent load is known of ${listed(unmeasured.map(({ name }) => name))}`,
+      planner.goals.includes('power') &&
+        untested.length > 0 &&
+        `awake until \`godwit peer sleep HOST --test\` succeeds: ${listed(untested.map(({ name }) => name))}`,
+      resting.length > 0 && `resting after a move: ${listed(resting.map(({ name }) => name))}`,
+      movesIn(steps) >= MOVES_MAX - 1 &&
+        `one job has up to ${MOVES_MAX} moves; the next one goes on from there`,
+    ].filter((note): note is string => Boolean(note)),
+  }
+}

@@ -1,0 +1,111 @@
+/** Plans for this site with all that its hosts know, and starts the steps as a job. For the leader's loop and for commands alike. */
+import { PLACEMENT } from '../../../protocols/features.ts'
+import { newUlid } from '../../../protocols/ids.ts'
+import { REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
+import { type Done, failed } from '../../../protocols/outcome.ts'
+import { listed } from '../../base/text.ts'
+import type { Host } from '../../placement/filters.ts'
+import { planning } from '../../placement/planner/plan.ts'
+import type { Policy } from '../../placement/planner/policy.ts'
+import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
+import type { Unmet } from '../../placement/planner/steps.ts'
+import { advisedSteps, jobSteps } from '../../placement/policy/advice.ts'
+import { policyOf } from '../../placement/policy/site-policy.ts'
+import { inSlices } from '../../placement/slices.ts'
+import type { Plan } from '../../state/plans.ts'
+import type { AdvisedStep } from '../../state/policies.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { store } from '../moves/plans/plans.ts'
+import { snapshotting } from '../placement/site-snapshot.ts'
+import { type Costs, readCosts } from '../moves/costs.ts'
+import { informed, mapVms } from '../placement/informed.ts'
+import { readLoad } from '../placement/load.ts'
+
+/** The rest is for the steps that wake hosts and put them to sleep. */
+export const MOVES_MAX = REBALANCE_STEPS_MAX - 16
+
+export type Proposal = {
+  readonly steps: readonly AdvisedStep[]
+  readonly unmet: readonly Unmet[]
+  /** A sentence about the guests that would move if they could keep running; or none. */
+  readonly cold: readonly string[]
+}
+
+/** `added`: hosts that the site does not have. */
+export function survey(context: Context, added: readonly Host[], done: (snapshot: Snapshot) => void): void {
+  const { agreement, balance, ports } = context
+  const { planner, stepMs } = policyOf(agreement.site.state)
+  readLoad(context, stepMs, planner.windowMs, balance.load, (load) => {
+    balance.load = load
+    inSlices(ports.clock, snapshotting(context, added), (snapshot) => informed(context, snapshot, done, load))
+  })
+}
+
+export const withCosts =
+  ({ priced, whyCold }: Costs, movesCold: boolean) =>
+  (vm: SnapshotVm): SnapshotVm =>
+    movesCold || whyCold(vm.id) === '' ? priced(vm) : { ...priced(vm), movesOnlyIfForced: true }
+
+/** The hosts are asked for costs only if a plan without them has a move, so a site at rest asks nothing. */
+export function propose(
+  context: Context,
+  snapshot: Snapshot,
+  terms: Policy,
+  movesCold: boolean,
+  done: (proposal: Proposal) => void,
+): void {
+  const { clock } = context.ports
+  const policy = { ...terms, movesMax: Math.min(terms.movesMax, MOVES_MAX) }
+  inSlices(clock, planning(snapshot, policy), (first) => {
+    const wanted = advisedSteps(snapshot, first)
+    if (wanted.every(({ kind }) => kind !== 'move'))
+      return done({ steps: wanted, unmet: first.unmet, cold: [] })
+    function* priced(costs: Costs): Generator<void, Proposal> {
+      const plan = yield* planning(yield* mapVms(snapshot, withCosts(costs, movesCold)), policy)
+      const held = movesCold
+        ? []
+        : wanted.filter(({ goal, subject }) => goal !== 'hosts' && costs.whyCold(subject) !== '')
+      const hosts = snapshot.hosts
+        .filter(({ id }) => held.some(({ from }) => from === id))
+        .map(({ name }) => name)
+      const cold = held
+        .slice(0, 1)
+        .map(
+          ({ subject }) =>
+            `VMs stay on ${listed(hosts)} because a move would restart them (${costs.whyCold(subject)}); rebalance --cold, or coldMoves in the policy, allows that`,
+        )
+      return { steps: advisedSteps(snapshot, plan), unmet: plan.unmet, cold }
+    }
+    readCosts(context, (costs) => inSlices(clock, priced(costs), done))
+  })
+}
+
+/** The job whose destinations another plan would not know of. */
+export const planInProgress = ({ agreement }: Context): Plan | undefined =>
+  Object.values(agreement.site.state.plans ?? {}).find(
+    ({ drains, endedMs, kind }) => endedMs === undefined && (kind === 'rebalance' || drains !== undefined),
+  )
+
+/** `policy`: its version, if no operator has asked for the steps. */
+export function startSteps(
+  context: Context,
+  steps: readonly AdvisedStep[],
+  { movesCold, policy }: { readonly movesCold: boolean; readonly policy?: number },
+  done: Done<{ job: string }>,
+): void {
+  const { agreement, config, ports } = context
+  const off = agreement.site.lacks(PLACEMENT)
+  if (off !== undefined) return done(failed(off))
+  const plan = {
+    id: newUlid(ports.clock.wallMs(), ports.dice),
+    kind: 'rebalance',
+    subject: config.identity.siteName,
+    terms: JSON.stringify({ mode: movesCold ? 'auto' : 'live' }),
+    isEager: true,
+    isStrict: false,
+    isForeign: false,
+    ...(policy !== undefined && { policy }),
+    steps: jobSteps(steps.slice(0, REBALANCE_STEPS_MAX)),
+  }
+  store(context, plan, done)
+}

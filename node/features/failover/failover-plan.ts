@@ -1,0 +1,328 @@
+/**
+ * Decides how the VM of a lost host comes back, and from which point or synchronous copy. It changes nothing.
+ *
+ *   its host   the log of its site             result
+ *   answers    any                             refused: the VM can move
+ *   is silent  arms the VM, and has a leader   refused: its standby takes it
+ *   is lost    can be written                  takeover: the same id under a new epoch, on another host of the site. Needs `--force`
+ *   is lost    lacks only that host's vote     the same, after a new generation of that log (failover-site.ts)
+ *   is lost    cannot, or lacks the VM         fork: a new VM, at a holder of the point. Also with `--as`
+ *
+ * Each is refused while a twin of the VM runs, such as an earlier fork.
+ */
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { TAKE_MS } from '../../../protocols/limits.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import { boundTo, type Circumstances } from '../../placement/groups.ts'
+import { isBySite } from '../../state/ties.ts'
+import { choose as chooseHost } from '../placement/choice.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
+import type { FailoverPlan } from '../../rpc/operations/failover.ts'
+import { homeOf, peersOfSite } from '../../state/mesh.ts'
+import { otherName } from '../../state/volumes.ts'
+import { restoredSpec } from '../../vm/changed-spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import {
+  connectedOf,
+  findTarget,
+  findVm,
+  fullNameOf,
+  uniqueNameOf,
+  hostAsleep,
+} from '../../toolkit/lookup.ts'
+import { showPeers } from '../mesh/show.ts'
+import { learnHosts } from '../placement/host-abilities.ts'
+import { isHostLost, showVms } from '../vms/list.ts'
+import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
+import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
+import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
+import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
+import { sleeperFor } from '../placement/sleep-placement.ts'
+
+type Order = Params<'vm.failover.plan'>
+type Target = { readonly site: string; readonly host: PeerId | undefined }
+/** `copyOf`: it is a synchronous copy, which was made from that point. */
+type Source = Found & { readonly copyOf?: Point }
+
+/** A host that was heard since then counts as answering. */
+const SILENT_MS = 2_000
+/** Membership declares a host of a small site lost within this time. */
+const LOST_MS = 10_000
+/** After this long a standby that has not taken an armed VM will not, so an operator may. */
+const TAKE_OVERDUE_MS = 3 * TAKE_MS
+
+export const FAILOVER_PLAN = {
+  'vm.failover.plan': (context, { params, done }) => planFailover(context, params, done),
+
+  ...FAILOVER_SITE,
+
+  'failover.place'(context, { params: { holders, only, point }, done }) {
+    learnHosts(context, specOf(point).placement, (abilities) => {
+      const vm = context.agreement.site.state.vms[point.vm]
+      if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: point.name }))
+      if (specOf(vm).policy === 'pinned') {
+        const next = `godwit vm set ${vm.name} --policy autonomous, or a fork with --as NAME`
+        return done(failed({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next }))
+      }
+      const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
+      const request = requestOf({ id: vm.id, name: vm.name, spec, disks: point.disks })
+      const hosts = withFreePorts(context, reachableHosts(context, abilities, vm.id), {
+        id: vm.id,
+        spec,
+      })
+      const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
+      const given: Circumstances = {
+        allows: (id) => id === (only ?? id),
+        preferred: holders,
+        followers: group.filter(({ host }) => isHostLost(context, host)),
+        isFailover: true,
+      }
+      chooseHost(context, request, hosts, given, (placed) => {
+        if (placed.ok) return done(ok({ host: placed.host }))
+        const next = request.devices
+          ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
+          : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
+        done(
+          failed(
+            sleeperFor(context, request, hosts, given) ?? {
+              code: 'NO_HOST',
+              vm: vm.name,
+              reasons: placed.reasons.slice(0, 64),
+              next,
+            },
+          ),
+        )
+      })
+    })
+  },
+} satisfies Handlers
+
+export function planFailover(context: Context, order: Order, done: Done<FailoverPlan>): void {
+  const { mesh } = context.agreement
+  const target = order.to === undefined ? ok(undefined) : findTarget(context, order.to)
+  if (!target.ok) return done(target)
+  findPoints(context, order.name, false, (found) => {
+    if (!found.ok) return done(found)
+    const id = found.value.vm
+    const listed = findVm(context, id)
+    const siteId = listed.ok ? listed.value.siteId : homeOf(mesh.state, id).site
+    const catalog = found.value
+    const planned: typeof done = (plan) => {
+      if (!plan.ok) return done(plan)
+      const name = fullNameOf(plan.value)
+      checkNoTwinRuns(context, { id, name }, (alone) =>
+        alone.ok ? checkForkName(context, plan.value, done) : done(alone),
+      )
+    }
+    askSite(context, { site: siteId, vm: id, silent: catalog.missing }, (homes) =>
+      decide(context, order, { id, siteId, catalog, homes, target: target.value }, planned),
+    )
+  })
+}
+
+/** Sites often have VMs of the same names. If the fork's host does not answer here, it checks the name when it makes the fork. */
+function checkForkName(context: Context, plan: FailoverPlan, done: Done<FailoverPlan>): void {
+  const { as, mode, name, site, to, toId, why } = plan
+  if (mode !== 'fork') return done(ok(plan))
+  const answered: Done<Answer<'vm.find'>> = (found) => {
+    if (!found.ok || found.value.vm?.name !== as) return done(ok(plan))
+    const other = otherName(name, site, (each) => each === as)
+    const next = `the same command with --as ${other}. It makes a fork on ${to}, because ${why}`
+    done(failed({ code: 'NAME_TAKEN', what: 'vm', name: as, next }))
+  }
+  context.rpc.call(toId, 'vm.find', { name: as }, answered, { timeoutMs: SEARCH_MS })
+}
+
+type Facts = {
+  readonly id: VmId
+  readonly siteId: string
+  readonly catalog: Catalog
+  readonly homes: readonly Home[]
+  readonly target: Target | undefined
+}
+
+function decide(context: Context, order: Order, facts: Facts, done: Done<FailoverPlan>): void {
+  const { catalog, homes, id, siteId, target } = facts
+  const vm = homes[0]?.vm ?? asListed(context, id)
+  const name = vm?.name ?? catalog.name
+  const silentMs = silenceOf(context, homes, vm?.host)
+  const refused = vm && whyNotYet(context, order, facts, vm, silentMs)
+  if (refused !== undefined) return done(failed(refused))
+  const staysHome = order.as === undefined && (target?.site ?? siteId) === siteId
+  // A site without a majority is recovered only with the answers of all its other peers.
+  const needsAll = staysHome && homes[0]?.isWritable === false
+  const needed = [target?.host ?? '', ...(needsAll ? peersOfSite(context.agreement.mesh.state, siteId) : [])]
+  const asleep = needed.find((peer) => context.observation.liveness.isAsleep(peer))
+  if (asleep !== undefined) return done(failed(hostAsleep(context, asleep, name)))
+  const survivor = staysHome ? survivorOf(context, siteId, homes, vm?.host) : undefined
+  const home = survivor ? { ...survivor, isWritable: true } : homes[0]
+  const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId
+  const why = whyFork(home, site, order)
+  const chosen = chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt)
+  if (!chosen.ok) return done(chosen)
+  const source = chosen.value
+  const host = vm ? uniqueNameOf(context, vm.host) : ''
+  const untilMs = context.ports.clock.wallMs() - (silentMs ?? 0)
+  const placed: Done<PeerId> = (to) => {
+    if (!to.ok) return done(to)
+    done(
+      ok({
+        name,
+        site,
+        host,
+        mode: why === '' ? 'takeover' : 'fork',
+        why,
+        as: order.as ?? name,
+        to: uniqueNameOf(context, to.value),
+        toId: to.value,
+        start: vm?.start ?? true,
+        point: viewing(context, catalog)(source),
+        isCopy: source.copyOf !== undefined,
+        ...(survivor && { recoversAt: survivor.peer }),
+        dependsOn: vm?.dependsOn ?? [],
+        silentSince: silentMs === undefined ? null : new Date(untilMs).toISOString(),
+        lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
+        missing: catalog.missing.filter((peer) => peer !== host),
+      }),
+    )
+  }
+  if (home !== undefined && why === '') return placeTakeover(context, home, source, target, placed)
+  placed(placeFork(context, source, target, home?.isWritable === true ? undefined : siteId))
+}
+
+/** Since any peer of its site has last heard from the host; else since this peer has missed it. */
+function silenceOf(context: Context, homes: readonly Home[], host: PeerId | undefined): number | undefined {
+  const heard = homes.flatMap(({ vm }) => (vm?.host === host ? (vm?.silentMs ?? []) : []))
+  if (heard.length > 0) return Math.min(...heard)
+  const since = showPeers(context).find(({ id }) => id === host)?.outOfSightSince ?? undefined
+  return since === undefined ? undefined : context.ports.clock.wallMs() - Date.parse(since)
+}
+
+function whyNotYet(
+  context: Context,
+  { as }: Order,
+  { catalog, homes }: Facts,
+  { armedAt, host, isHostLost: isLost, name }: NonNullable<Home['vm']>,
+  silentMs = 0,
+): Failure | undefined {
+  const hostName = uniqueNameOf(context, host)
+  // It was asked for its points a moment ago.
+  const isSilent = catalog.missing.includes(hostName) && silentMs >= SILENT_MS
+  if (!isLost && !isSilent) return hostAnswers(context, name, host)
+  const standby = homes.find(({ copy, isWritable, peer }) => peer === armedAt && isWritable && copy)
+  if (standby !== undefined && as === undefined && silentMs < TAKE_OVERDUE_MS)
+    return { code: 'FAILOVER_DUE', vm: name, standby: uniqueNameOf(context, standby.peer) }
+  const retryAfterMs = Math.max(SILENT_MS, LOST_MS - silentMs)
+  return isLost
+    ? undefined
+    : { code: 'HOST_SILENT', vm: name, host: hostName, afterMs: silentMs, retryAfterMs }
+}
+
+/** The newest synchronous copy, unless a point is newer or is asked for. That of an armed VM is the newest, whatever the clocks say. */
+function chooseSource(
+  catalog: Catalog,
+  homes: readonly Home[],
+  order: Order,
+  armedAt: PeerId | undefined,
+): Outcome<Source> {
+  const copies = homes.flatMap(({ copy, peer }): Source[] => {
+    if (copy === undefined) return []
+    const { atMs, id, point } = copy
+    const { cause, epoch, lineage, name, number, vm } = point
+    const bytes = point.disks.reduce((sum, disk) => sum + disk.bytes, 0)
+    const summary = { id, vm, name, epoch, number, atMs, cause, lineage, bytes, role: 'copy' }
+    return [{ ...summary, guest: 'running', holders: [{ peer, role: 'copy' }], copyOf: point }]
+  })
+  const point = choose(catalog, order)
+  if (order.point !== undefined) {
+    const named = copies.find(({ id }) => id === order.point)
+    return named === undefined ? point : ok(named)
+  }
+  const allowed = copies.filter(({ atMs }) => atMs <= (order.atMs ?? Infinity))
+  const armed = allowed.find(({ holders }) => holders[0]?.peer === armedAt)
+  const newer = allowed.filter(({ atMs }) => !point.ok || atMs > point.value.atMs)
+  const copy = armed ?? newer.toSorted((a, b) => b.atMs - a.atMs)[0]
+  return copy === undefined ? point : ok(copy)
+}
+
+export const hostAnswers = (context: Context, name: string, host: PeerId): Failure => ({
+  code: 'HOST_ALIVE',
+  vm: name,
+  host: uniqueNameOf(context, host),
+})
+
+/** As its site has last reported it. */
+function asListed(context: Context, vm: VmId): Home['vm'] {
+  const view = showVms(context).find(({ id }) => id === vm)
+  if (view === undefined) return undefined
+  const { hostId: host, name, wanted } = view
+  return { name, host, isHostLost: isHostLost(context, host), start: wanted === 'running' }
+}
+
+/** Empty for a takeover. */
+function whyFork(home: Home | undefined, site: string, { as }: Order): string {
+  if (home === undefined) return `site ${site} does not answer`
+  if (!home.isWritable) return `site ${site} has no majority`
+  if (home.vm === undefined) return `site ${site} no longer has the VM`
+  return as === undefined ? '' : '--as asks for one'
+}
+
+function placeTakeover(
+  context: Context,
+  home: Home,
+  found: Source,
+  target: Target | undefined,
+  done: Done<PeerId>,
+): void {
+  if (target !== undefined && target.site !== context.agreement.mesh.state.peers[home.peer]?.site) {
+    const next = `godwit vm failover ${found.name} --force, and then a move; or a fork, with --as NAME`
+    return done(failed({ code: 'USAGE', why: 'only a host of its own site takes a VM over', next }))
+  }
+  const holders = found.holders.map(({ peer }) => peer)
+  const { copyOf, name } = found
+  const only = copyOf === undefined ? target?.host : holders[0]
+  if (only !== undefined && only !== (target?.host ?? only)) {
+    const why = `the newest state of ${name} is its synchronous copy, which runs only on ${uniqueNameOf(context, only)}`
+    const next = `godwit vm failover ${name} --force, and then a move; or an older state, with --point`
+    return done(failed({ code: 'USAGE', why, next }))
+  }
+  const read = (next: Done<Point>): void => (copyOf ? next(ok(copyOf)) : readPoint(context, found, next))
+  read((point) => {
+    if (!point.ok) return done(point)
+    const params = { point: point.value, holders, ...(only && { only }) }
+    const answered: Done<Answer<'failover.place'>> = (placed) =>
+      done(placed.ok ? ok(placed.value.host) : placed)
+    context.rpc.call(home.peer, 'failover.place', params, answered, { timeoutMs: CHECK_MS })
+  })
+}
+
+/** Where the point is, or else on this peer. @param closed A site that cannot create a VM. */
+function placeFork(
+  context: Context,
+  { holders }: Found,
+  target: Target | undefined,
+  closed: string | undefined,
+): Outcome<PeerId> {
+  const { agreement, config } = context
+  if (target?.host !== undefined && target.site !== closed) return ok(target.host)
+  const peers = [
+    ...holders.map(({ peer }) => peer),
+    config.identity.peer,
+    ...connectedOf(context, target?.site ?? ''),
+  ]
+  const found = peers.find((peer) => {
+    const site = agreement.mesh.state.peers[peer]?.site
+    return site !== closed && site === (target?.site ?? site)
+  })
+  if (found !== undefined) return ok(found)
+  const site = target?.site ?? config.identity.site
+  return failed({
+    code: 'NO_LEADER',
+    group: `site/${agreement.mesh.state.sites[site]?.name ?? site}`,
+    afterMs: 0,
+  })
+}

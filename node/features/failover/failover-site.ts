@@ -1,0 +1,131 @@
+/**
+ * What the peers of a VM's site know for its failover, and how the survivor of two hosts makes the site's log writable again.
+ *
+ * Invariant: a peer starts a new generation only if the lost host and itself are all the voters, so no majority without it is left behind.
+ */
+import { printGeneration } from '../../../protocols/epoch.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { all, until } from '../../base/tasks.ts'
+import { successorLog } from '../../cluster/data-folder/recover.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import { isArmed } from '../../state/pair-status.ts'
+import { isUnheard } from '../../state/recovery.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { caughtUp } from '../mesh/raft-handlers.ts'
+import { isHostLost, isLostAtHost } from '../vms/list.ts'
+
+/** What a peer of the VM's site has answered. */
+export type Home = Answer<'failover.check'> & { readonly peer: PeerId }
+
+/** The peer that is asked reads its site's log, which may be electing a leader. */
+export const CHECK_MS = 15_000
+/** A single voter elects itself within an election timeout. */
+const LEAD_MS = 12_000
+
+export const FAILOVER_SITE = {
+  'failover.check'(context, { params, done }) {
+    caughtUp(context, 'site', (read) => {
+      const { site } = context.agreement
+      const [vm, copy] = [site.state.vms[params.name], context.pairs.copies.of(params.name)]
+      const known = vm && {
+        name: vm.name,
+        host: vm.host,
+        isHostLost: isLostAtHost(context, vm),
+        start: vm.wanted === 'running',
+        dependsOn: [...specOf(vm).dependsOn],
+        silentMs: silentMsOf(context, vm.host),
+        armedAt: isArmed(site.state, vm) ? vm.pair?.standby : undefined,
+      }
+      done(
+        ok({
+          isWritable: read.ok,
+          ...(known && { vm: known }),
+          ...(copy && { copy: { id: copy.id, atMs: Math.round(copy.atMs), point: copy.point } }),
+          ...(vm && mayRecover(context, vm.host) && { recoversFrom: site.appliedIndex }),
+        }),
+      )
+    })
+  },
+
+  'failover.recover'(context, { params, done }) {
+    const { agreement, config, ports } = context
+    const { mesh, site } = agreement
+    caughtUp(context, 'site', (read) => {
+      const vm = site.state.vms[params.name]
+      if (read.ok) return done(ok({}))
+      if (vm === undefined || !mayRecover(context, vm.host) || !isHostLost(context, vm.host))
+        return done(read)
+      const terms = { mesh: mesh.state, wallMs: ports.clock.wallMs() }
+      site.recover((owner, held) => successorLog(site.name, config.identity, owner, held, terms, ports.dice))
+      const generation = printGeneration(site.generation)
+      ports.events.record('log-recovered', {
+        group: site.name,
+        generation,
+        host: uniqueNameOf(context, vm.host),
+      })
+      const isWritable = (): boolean => site.role === 'leader' && !isUnheard(site.state, config.identity.peer)
+      until(ports.clock, LEAD_MS, isWritable, (is) =>
+        done(is ? ok({}) : failed({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })),
+      )
+    })
+  },
+} satisfies Handlers
+
+/** Asks the peers of a site, but not those that are named as `silent`. Those that can write its log come first. */
+export function askSite(
+  context: Context,
+  { site, vm, silent }: { readonly site: string; readonly vm: VmId; readonly silent: readonly string[] },
+  done: (homes: Home[]) => void,
+): void {
+  const { peer: self, site: own } = context.config.identity
+  const others = connectedOf(context, site).filter((peer) => !silent.includes(uniqueNameOf(context, peer)))
+  const peers = site === own ? [self, ...others] : others
+  const ask = (peer: PeerId, next: (homes: Home[]) => void): void => {
+    const answered: Done<Answer<'failover.check'>> = (outcome) =>
+      next(outcome.ok ? [{ ...outcome.value, peer }] : [])
+    context.rpc.call(peer, 'failover.check', { name: vm }, answered, { timeoutMs: CHECK_MS })
+  }
+  all(peers, ask, (homes) =>
+    done(homes.flat().toSorted((a, b) => Number(b.isWritable) - Number(a.isWritable))),
+  )
+}
+
+/** The peer with the newest log, if the site cannot be written without `lost`. A peer that is silent may know of other voters. */
+export function survivorOf(
+  { agreement }: Context,
+  site: string,
+  homes: readonly Home[],
+  lost: PeerId | undefined,
+): Home | undefined {
+  const isHeard = (peer: PeerId): boolean => peer === lost || homes.some((home) => home.peer === peer)
+  if (homes.some(({ isWritable }) => isWritable) || !peersOfSite(agreement.mesh.state, site).every(isHeard))
+    return undefined
+  return homes
+    .filter(({ recoversFrom }) => recoversFrom !== undefined)
+    .toSorted((a, b) => (b.recoversFrom ?? 0) - (a.recoversFrom ?? 0))[0]
+}
+
+function mayRecover({ agreement: { site }, config, unconfirmedGrants }: Context, lost: PeerId): boolean {
+  const { peer: self } = config.identity
+  const voters = votersOf(site.status().configuration).map(peerOf)
+  const isSound = (site.halted ?? site.unwritable ?? unconfirmedGrants.whyCatchingUp()) === undefined
+  return (
+    isSound &&
+    lost !== self &&
+    voters.includes(lost) &&
+    voters.every((peer) => peer === lost || peer === self)
+  )
+}
+
+/** Since this peer has last heard from a host, by Raft or by gossip; undefined if it has not since its start. */
+function silentMsOf({ agreement: { mesh, site }, observation }: Context, host: PeerId): number | undefined {
+  const ages = [site.contact.sinceMs(host), mesh.contact.sinceMs(host), observation.sample(host)?.ageMs]
+  const ms = Math.min(...ages.map((age) => age ?? Infinity))
+  return Number.isFinite(ms) ? Math.max(0, Math.round(ms)) : undefined
+}

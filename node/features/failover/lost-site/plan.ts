@@ -1,0 +1,266 @@
+/**
+ * Decides which VMs of a lost site come back in this peer's site: from which point, under which name, on which host, and in which order.
+ * It changes nothing. A drill has the same plan, so it fails for whatever would keep a VM from coming back.
+ */
+import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { NAME_LENGTH_MAX } from '../../../../protocols/limits.ts'
+import { type Done, failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import type { Point } from '../../../../protocols/points.ts'
+import { votersOf } from '../../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../../protocols/raft/member.ts'
+import { isQuorum } from '../../../../protocols/raft/quorum.ts'
+import { compare } from '../../../base/collections.ts'
+import { all } from '../../../base/tasks.ts'
+import { withBridges } from '../../moves/host/bridge-map.ts'
+import type { Host, Logs } from '../../../placement/filters.ts'
+import { hostsOf, requestOf } from '../../../placement/hosts.ts'
+import { boundTo, type Circumstances, placeMember, tiedAt } from '../../../placement/groups.ts'
+import { whyPortTaken } from '../../../placement/taken-ports.ts'
+import type { Params } from '../../../rpc/operations.ts'
+import type { RecoveryPlan, VmRecovery } from '../../../rpc/operations/lost-site.ts'
+import type { PointView } from '../../../rpc/operations/points.ts'
+import type { SiteState } from '../../../state/site.ts'
+import { inStartOrder } from '../../../vm/start-order.ts'
+import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import type { Context } from '../../../toolkit/context.ts'
+import { canAsk, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
+import { whyUnsupported } from '../../points/point-jobs.ts'
+import { showSites } from '../../mesh/show.ts'
+import { learnAbilities } from '../../placement/host-abilities.ts'
+import { reachableHosts } from '../../placement/reachable-hosts.ts'
+import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
+import { recoveredVms } from './recovered.ts'
+import { findRemains, type KnownVm, type Remains } from './remains.ts'
+import { homeOf } from '../../../state/mesh.ts'
+import { findSleeper } from '../../placement/sleep-placement.ts'
+
+export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
+  readonly site: { readonly id: string; readonly name: string }
+  /** The only host that may get VMs. */
+  readonly host: PeerId | undefined
+}
+/** A VM that is ready to come back. */
+export type Step = { readonly vm: VmRecovery; readonly point: Point; readonly spec: string }
+export type Plan = { readonly view: RecoveryPlan; readonly steps: readonly Step[]; readonly first?: Failure }
+
+type Replica = { readonly point: Point; readonly view: PointView; readonly holders: readonly PeerId[] }
+type Candidate = KnownVm & Replica & { readonly spec: string }
+
+/** Each search asks all peers. */
+const SEARCHES_AT_ONCE = 4
+/** Until the peers count a silent site as lost, also after a restart of this one. */
+const DOUBT_MS = 30_000
+const NO_PLAN = { why: '', as: '', to: '', toId: '', point: null, lostMs: null }
+
+export function planRecovery(context: Context, order: Order, done: Done<Plan>): void {
+  findRemains(context, order.site.id, (remains) => {
+    const refused = order.drill ? undefined : whyNotLost(context, order.site, remains)
+    if (refused !== undefined) return done(failed(refused))
+    const heardMs =
+      remains.answers === '' && remains.silentMs !== undefined
+        ? context.ports.clock.wallMs() - remains.silentMs
+        : undefined
+    const vms = remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
+    const search = (vm: KnownVm, next: Done<Replica>): void =>
+      findReplica(context, order, vm, (replica) => {
+        if (!replica.ok || order.drill) return next(replica)
+        checkNoTwinRuns(context, vm, (alone) => next(alone.ok ? replica : alone))
+      })
+    all(
+      vms,
+      search,
+      (replicas) =>
+        learnAbilities(context, (abilities) => {
+          const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
+          done(
+            ok(
+              planOf(context, order, { remains, heardMs, found, hosts: reachableHosts(context, abilities) }),
+            ),
+          )
+        }),
+      SEARCHES_AT_ONCE,
+    )
+  })
+}
+
+function whyNotLost(
+  context: Context,
+  { id, name: site }: Order['site'],
+  { answers }: Remains,
+): Failure | undefined {
+  if (answers !== '') return { code: 'SITE_ALIVE', site, peer: answers }
+  const view = showSites(context).find((each) => each.id === id)
+  const isLost = view?.peers === 0 || view?.outOfSightSince !== null
+  return isLost ? undefined : { code: 'SITE_JUST_SILENT', site, retryAfterMs: DOUBT_MS }
+}
+
+function findReplica(context: Context, { site }: Order, vm: KnownVm, done: Done<Replica>): void {
+  if (!vm.hasReplica)
+    return done(failed({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' }))
+  findPoints(context, vm.id, false, (found) => {
+    if (!found.ok) return done(found)
+    // During a drill the site's own hosts answer too.
+    const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
+      context.agreement.mesh.state.peers[peer]?.site !== site.id
+    const points = found.value.points
+      .map((point) => ({ ...point, holders: point.holders.filter(isElsewhere) }))
+      .filter(({ holders }) => holders.length > 0)
+    const chosen = choose({ ...found.value, points }, {})
+    if (!chosen.ok) return done(chosen)
+    readPoint(context, chosen.value, (read) => {
+      if (!read.ok) return done(read)
+      const refused = whyUnsupported(read.value)
+      if (refused !== undefined) return done(failed(refused))
+      const holders = chosen.value.holders.map(({ peer }) => peer)
+      done(ok({ point: read.value, view: viewing(context, found.value)(chosen.value), holders }))
+    })
+  })
+}
+
+type Findings = {
+  readonly remains: Remains
+  readonly heardMs: number | undefined
+  readonly found: readonly { readonly vm: KnownVm; readonly replica: Outcome<Replica> }[]
+  readonly hosts: readonly Host[]
+}
+
+function planOf(context: Context, order: Order, { found, heardMs, hosts, remains }: Findings): Plan {
+  const { agreement, config, ports } = context
+  const earlier = recoveredVms(context).filter(({ from }) => from === order.site.name)
+  const ready = found.flatMap(({ vm, replica }): Candidate[] =>
+    replica.ok ? [{ ...vm, ...replica.value, spec: withBridges(replica.value.point, order.bridges) }] : [],
+  )
+  // A point is a sign of life too.
+  const lastMs = heardMs && Math.max(heardMs, ...ready.map(({ point }) => point.atMs))
+  const names = new Map([
+    ...earlier.map(({ name, was }) => [was, name] as const),
+    ...namesOf(agreement.site.state, order.site.name, ready),
+  ])
+  const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
+  const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
+  const planned = inStartOrder(ready).map(({ holders, id, name, point, start, view, ...stored }): Step => {
+    const [as, { devices, ...old }] = [names.get(name) ?? name, specOf(stored)]
+    const spec = writeSpec({
+      ...old,
+      name: as,
+      dependsOn: old.dependsOn.map((each) => names.get(each) ?? each),
+    })
+    const lostMs = Math.max(0, Math.round((lastMs ?? ports.clock.wallMs()) - point.atMs))
+    const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
+    const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
+    const placed = hostFor(
+      context,
+      { site, mesh },
+      hosts.filter((host) => host.id === (order.host ?? host.id)),
+      record,
+      {
+        preferred: holders,
+        followers: boundTo(record, ready).filter((each) => site.vms[each.id] === undefined),
+      },
+    )
+    if (!placed.ok)
+      return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure) }, point, spec }
+    const host = placed.value
+    mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
+    site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
+    const why = devices ? `it comes without its devices: ${devices.join(', ')}` : ''
+    return { vm: { ...vm, state: 'ready', why, to: uniqueNameOf(context, host), toId: host }, point, spec }
+  })
+  const first = order.drill ? undefined : whatComesFirst(context, order.site)
+  const vms: VmRecovery[] = [
+    ...earlier.map(({ host, id, lostMs, name: as, start, was }) => ({
+      ...NO_PLAN,
+      ...({
+        id,
+        name: was,
+        state: 'recovered',
+        as,
+        to: uniqueNameOf(context, host),
+        toId: host,
+        start,
+        lostMs,
+      } as const),
+    })),
+    ...planned.map(({ vm }) => vm),
+    ...found.flatMap(({ vm: { id, name, start }, replica }) =>
+      replica.ok
+        ? []
+        : [
+            {
+              ...NO_PLAN,
+              id,
+              name,
+              start,
+              state: 'impossible',
+              why: describeFailure(replica.failure),
+            } as const,
+          ],
+    ),
+  ]
+  const view = {
+    site: order.site.name,
+    to: config.identity.siteName,
+    heardAt: lastMs === undefined ? null : new Date(lastMs).toISOString(),
+    isListed: remains.isListed,
+    first: first === undefined ? '' : describeFailure(first),
+    vms,
+    missing: [...remains.missing],
+  }
+  return { view, steps: planned.filter(({ vm }) => vm.state === 'ready'), ...(first && { first }) }
+}
+
+/** A VM whose name this site has already gets that of its old site added, or else the end of its id. */
+function namesOf(
+  { reservations, vms }: SiteState,
+  site: string,
+  ready: readonly Candidate[],
+): [string, string][] {
+  const here = new Set([...Object.values(vms), ...Object.values(reservations)].map(({ name }) => name))
+  const taken = new Set([...here, ...ready.map(({ name }) => name)])
+  return ready.map(({ id, name }) => {
+    if (!here.has(name)) return [name, name]
+    const added = `${name}-${site}`
+    const isFree = added.length <= NAME_LENGTH_MAX && !taken.has(added)
+    return [name, isFree ? added : `${name.slice(0, 52)}-${id.slice(-10).toLowerCase()}`]
+  })
+}
+
+/** One that holds the point, if the VM fits there. `site` has the VMs that were placed before it. */
+function hostFor(
+  context: Context,
+  { mesh, site }: Logs,
+  hosts: readonly Host[],
+  vm: Pick<SiteState['vms'][string], 'disks' | 'id' | 'name' | 'spec'>,
+  given: Circumstances,
+): Outcome<PeerId> {
+  const loads = new Map(hostsOf({ mesh, site }, vm.id).map((host) => [host.id, host]))
+  const loaded = hosts.map(({ available, published, why, ...host }): Host => {
+    const taken = available ? whyPortTaken(vm, host.id, Object.values(site.vms)) : why
+    return {
+      ...(loads.get(host.id) ?? host),
+      ...(published && { published }),
+      available: taken === undefined,
+      why: taken ?? '',
+    }
+  })
+  const request = { ...requestOf(vm), following: tiedAt(mesh, homeOf(mesh, vm.id).site) }
+  const placed = placeMember(request, loaded, { ...given, isFailover: true })
+  const asleep = placed.ok ? undefined : findSleeper(context, request, loaded, { ...given, isFailover: true })
+  if (asleep !== undefined) return ok(asleep)
+  return placed.ok
+    ? ok(placed.host)
+    : failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8) })
+}
+
+/** A VM changes its home only in the mesh's log. A member that is left has the newest copy of it. */
+function whatComesFirst(context: Context, site: Order['site']): Failure | undefined {
+  const { mesh } = context.agreement
+  const { configuration } = mesh.status()
+  const isLeft = (member: string): boolean => mesh.state.peers[peerOf(member)]?.site !== site.id
+  if (isQuorum(configuration, isLeft)) return undefined
+  const members = [...votersOf(configuration), ...configuration.learners].filter(isLeft).map(peerOf)
+  const peer = members.find((each) => canAsk(context, each)) ?? context.config.identity.peer
+  return { code: 'MESH_LOST', site: site.name, peer: uniqueNameOf(context, peer) }
+}

@@ -1,0 +1,97 @@
+/** What the removal of hosts has left behind, for `godwit status`: groups that can elect no leader, and sites without a host. */
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { peerOf } from '../../../../protocols/raft/member.ts'
+import type { Known, LostGroup } from '../../monitoring/problems/row.ts'
+import { siteGroupOf } from '../../../state/genesis.ts'
+import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
+import type { Context } from '../../../toolkit/context.ts'
+import { connectedOf, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { findKeepers } from '../../mesh/log-holders.ts'
+
+export function leftByRemovals(
+  context: Context,
+): Pick<Known, 'abandonedSites' | 'lostGroups' | 'unledSites'> {
+  const { state } = context.agreement.mesh
+  const lostGroups: LostGroup[] = []
+  const abandonedSites: string[] = []
+  const unledSites: string[] = []
+  for (const [id, removed] of Map.groupBy(Object.values(state.removed ?? {}), ({ site }) => site)) {
+    const site = state.sites[id]
+    if (site === undefined) continue
+    if (peersOfSite(state, id).length === 0) {
+      if (removed.some(({ orphans }) => orphans > 0)) abandonedSites.push(site.name)
+    } else if (!isLed(context, id)) {
+      const lost = lostGroupOf(context, site)
+      lostGroups.push(...lost)
+      const answers = id === context.config.identity.site || connectedOf(context, id).length > 0
+      if (answers || lost.length > 0) unledSites.push(site.name)
+    }
+  }
+  return { lostGroups, abandonedSites, unledSites }
+}
+
+/** Judges by the newest log that any peer has. @param done Gets no group if it is not lost, and undefined if that is unknown. */
+export function askIfLost(
+  context: Context,
+  name: string,
+  done: (lost: LostGroup[] | undefined) => void,
+): void {
+  findKeepers(context, siteGroupOf({ siteName: name }), (keepers, unheard) => {
+    const { peers, sites } = context.agreement.mesh.state
+    const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
+    const isHost = (peer: PeerId): boolean => siteOf(peer) === name
+    const silent = unheard.map((peer) => uniqueNameOf(context, peer))
+    const [newest] = keepers
+    if (newest !== undefined && !lacksMajority(context, newest.voters)) return done([])
+    // A host that has not answered may lead the site, with other voters than a copy knows of.
+    if (unheard.some(isHost) && !keepers.some(({ peer }) => isHost(peer))) return done(undefined)
+    // A host also has the entries that it has not applied yet.
+    const best =
+      keepers.find(
+        ({ generation, index, peer }) =>
+          isHost(peer) && generation === newest?.generation && index === newest.index,
+      ) ?? newest
+    done([
+      { name, silent, keeper: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } },
+    ])
+  })
+}
+
+const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
+  2 * voters.filter((peer) => isRemoved(agreement.mesh.state, peer)).length >= voters.length
+
+function isLed({ agreement, config, observation }: Context, site: string): boolean {
+  if (site === config.identity.site) return !agreement.site.freshness().stale
+  const seen = observation.digest(site)
+  const { author, missing } = seen?.digest ?? {}
+  return author !== undefined && !isRemoved(agreement.mesh.state, author) && !missing && !seen?.stale
+}
+
+/** Decides from local state whether the site's group has lost its majority. `status` uses this until `askIfLost` has an answer. */
+function lostGroupOf(
+  context: Context,
+  { id, name }: { readonly id: string; readonly name: string },
+): LostGroup[] {
+  const {
+    agreement,
+    config: { identity },
+    copies,
+    observation,
+  } = context
+  const isGone = (peer: PeerId): boolean => isRemoved(agreement.mesh.state, peer)
+  const seen = observation.digest(id)
+  const { author, hosts = [], missing } = seen?.digest ?? {}
+  const isOwn = id === identity.site
+  const log = isOwn ? agreement.site : copies.get(siteGroupOf({ siteName: name }))
+  const voters = log?.status().configuration.voters.map(peerOf) ?? []
+  const needed = missing ?? hosts.map((host) => host.id)
+  const isLost =
+    voters.length > 0 ? lacksMajority(context, voters) : needed.length > 0 && needed.every(isGone)
+  if (!isLost) return []
+  // The log of a host of the site is newer than a copy elsewhere.
+  if (author !== undefined && !isGone(author))
+    return [{ name, keeper: { site: name, name: nameOfPeer(context, author) } }]
+  return [
+    { name, keeper: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
+  ]
+}

@@ -1,0 +1,80 @@
+/**
+ * What became of each VM in a recovery or a drill. It is the result of the job, also of one that has failed: for a VM named web the keys
+ * `web.outcome`, `web.detail`, `web.on`, `web.time`, `web.lostMs` and `web.tookMs`.
+ */
+import { describeFailure } from '../../../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import type { VmRecovery } from '../../../rpc/operations/lost-site.ts'
+import type { Context } from '../../../toolkit/context.ts'
+import { cancelled, type PointJob } from '../../points/point-jobs.ts'
+import { showVms } from '../../vms/list.ts'
+import type { Plan } from './plan.ts'
+
+const DETAIL_LENGTH_MAX = 300
+/** In the error of the job. */
+const NAMES_MAX = 16
+
+export class Report {
+  readonly #context: Context
+  readonly #job: PointJob
+  readonly #site: string
+  readonly #beganMs: number
+  readonly #result: Record<string, string> = {}
+  readonly #failed = new Set<string>()
+
+  /** A VM without a replica was not protected, so it is listed, but fails nothing. */
+  constructor(context: Context, job: PointJob, { view }: Plan) {
+    this.#context = context
+    this.#job = job
+    this.#site = view.site
+    this.#beganMs = context.ports.clock.nowMs()
+    const shown = showVms(context)
+    const isHopeless = view.vms.every(({ state }) => state === 'impossible')
+    for (const vm of view.vms) {
+      const broken = shown.find(
+        ({ id, state, wanted }) => id === vm.id && state === 'failed' && wanted === 'running',
+      )
+      if (vm.state === 'recovered')
+        this.#set(
+          vm,
+          broken ? 'failed' : 'ok',
+          `was recovered before${broken ? `, and does not start: ${broken.why}` : ''}`,
+        )
+      if (vm.state === 'impossible')
+        this.#set(vm, vm.point !== null || isHopeless ? 'failed' : 'left', vm.why)
+    }
+  }
+
+  /** @param atMs When it was ready. */
+  add(vm: VmRecovery, outcome: Outcome<string>, atMs = this.#context.ports.clock.nowMs()): void {
+    if (!outcome.ok) return this.#set(vm, 'failed', describeFailure(outcome.failure))
+    this.#result[`${vm.name}.tookMs`] = `${Math.round(atMs - this.#beganMs)}`
+    this.#set(vm, 'ok', outcome.value)
+  }
+
+  end(): void {
+    const [job, site] = [this.#job, this.#site]
+    if (job.isCancelled()) return job.end(cancelled(`the recovery of ${site}`))
+    const names = [...this.#failed].slice(0, NAMES_MAX)
+    job.end(
+      names.length === 0
+        ? ok(this.#result)
+        : failed({ code: 'RECOVERY_INCOMPLETE', site, names, job: job.id }),
+    )
+  }
+
+  #set({ as, lostMs, name, point, to }: VmRecovery, outcome: 'ok' | 'failed' | 'left', detail: string): void {
+    const fields = {
+      outcome,
+      detail: detail.slice(0, DETAIL_LENGTH_MAX),
+      as,
+      on: to,
+      time: point?.at,
+      lostMs,
+    }
+    for (const [key, value] of Object.entries(fields))
+      if (value !== null && value !== undefined && value !== '') this.#result[`${name}.${key}`] = `${value}`
+    if (outcome === 'failed') this.#failed.add(name)
+    this.#context.jobs.progress(this.#job.id, { result: { ...this.#result } })
+  }
+}

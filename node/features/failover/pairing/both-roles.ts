@@ -1,0 +1,18 @@
+/** Synchronous copies and failover on this peer (docs/DESIGN.md, Failover): for its own VMs, and for those of other hosts. */
+import type { VmId } from '../../../../protocols/ids.ts'
+import { all } from '../../../base/tasks.ts'
+import type { Copies } from '../../../drivers/pairing.ts'
+import type { CopyMark } from '../../../vm/vm-marks.ts'
+import type { PairHost } from './host.ts'
+import type { Standby } from './standby.ts'
+
+export type Pairs = {
+  readonly host: PairHost
+  readonly standby: Standby
+  readonly copies: Copies
+  markOf(vm: VmId): CopyMark | undefined
+}
+
+/** Before the peer stops. `done` once it neither holds nor renews a lease, or after DISARM_STOP_MS. */
+export const disarm = ({ host, standby }: Pick<Pairs, 'host' | 'standby'>, done: () => void): void =>
+  all([host, standby], (half, next) => half.disarm(next), done)

@@ -1,0 +1,135 @@
+/**
+ * Brings the copy of one guest up to date, and pairs them.
+ *
+ *   ask the standby to open the copy ─┬─ open ─────▶ send the blocks that differ ─▶ paired ─▶ settle
+ *                                     └─ missing ──▶ note changed blocks for a new copy ─▶ make a point ─▶ ask again, with the point
+ *
+ * Invariant: blocks are noted from before the point is made, so the point and those blocks together are the disks.
+ */
+import type { Failure } from '../../../../protocols/errors.ts'
+import { newUlid, type PeerId } from '../../../../protocols/ids.ts'
+import { COPY_OPEN_MS } from '../../../../protocols/limits.ts'
+import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { Point } from '../../../../protocols/points.ts'
+import type { PairNote } from '../../../../storage/pair-records.ts'
+import { backoffMs } from '../../../base/tasks.ts'
+import type { CopyAddress } from '../../../drivers/pairing.ts'
+import type { HostPorts } from './ports.ts'
+
+/** Between attempts; doubles with each failure. */
+const AGAIN_MS = { first: 500, last: 15_000 }
+/** More doublings change nothing. */
+const FAILURES_MAX = 8
+/** Refusals in a row by a standby whose log is behind: 10 s of them. A log that cannot be written stays behind. */
+const STALE_MAX = 20
+
+export class CatchUp {
+  /** The copy that the standby is to have. */
+  copy: string | undefined
+  /** The standby's session, while the guest is paired with it. */
+  session: string | undefined
+  isSettled = false
+  /** Of the newest attempt, and since when they fail. */
+  failure: { readonly failure: Failure; readonly sinceMs: number } | undefined
+  readonly #ports: HostPorts
+  #seed: { readonly standby: PeerId; readonly point: Point } | undefined
+  #failures = 0
+  #stale = 0
+  #againMs = 0
+
+  constructor(ports: HostPorts, note: PairNote | undefined) {
+    this.#ports = ports
+    this.copy = note?.incarnation === ports.incarnation ? note.copy : undefined
+  }
+
+  get isDue(): boolean {
+    return this.#ports.clock.nowMs() >= this.#againMs
+  }
+
+  /** Another standby, or one that is back, gets an attempt at once. */
+  forgetFailures(): void {
+    this.failure = undefined
+    this.#failures = this.#stale = this.#againMs = 0
+  }
+
+  /** Takes the next step of the diagram above. `isWanted`: whether the note still asks for it. */
+  advance(note: PairNote, isWanted: () => boolean, answer: () => void): void {
+    const { links, rpc } = this.#ports
+    const { copy, epoch, n, standby = '', vm } = note
+    const done = this.#noting(answer)
+    if (copy === undefined || copy !== this.copy || copy !== links.of(vm)?.tracks)
+      return this.#makeSeed(note, done)
+    const point = this.#seed?.standby === standby ? this.#seed.point : undefined
+    rpc.call(
+      standby,
+      'pair.open',
+      { vm, epoch, n, copy, ...(point && { point }) },
+      (outcome) => {
+        if (!outcome.ok || !isWanted()) return done(outcome)
+        const { address, isMissing } = outcome.value
+        if (address !== undefined) this.#pair(note, address, done)
+        else if (isMissing) this.#makeSeed(note, done)
+        else done(outcome)
+      },
+      { timeoutMs: 2 * COPY_OPEN_MS },
+    )
+  }
+
+  settle({ standby = '', vm }: PairNote, answer: () => void): void {
+    const { session = '' } = this
+    const done = this.#noting(answer)
+    const settled: Done<unknown> = (outcome) => {
+      if (session !== this.session) return answer()
+      if (outcome.ok) this.forgetFailures()
+      else if (outcome.failure.code === 'STALE') this.session = undefined
+      this.isSettled = outcome.ok
+      done(outcome)
+    }
+    this.#ports.rpc.call(standby, 'pair.settle', { vm, session }, settled, { timeoutMs: 2 * COPY_OPEN_MS })
+  }
+
+  #makeSeed({ standby = '', vm }: PairNote, done: Done<unknown>): void {
+    const { clock, dice, links } = this.#ports
+    const copy = newUlid(Math.round(clock.wallMs()), dice)
+    this.#seed = undefined
+    links.track(vm, copy, (tracked) => {
+      if (!tracked.ok) return done(tracked)
+      this.#ports.seed(vm, (made) => {
+        if (!made.ok) return done(made)
+        this.copy = copy
+        this.#seed = { standby, point: made.value }
+        done(ok(undefined))
+      })
+    })
+  }
+
+  #pair({ vm }: PairNote, address: CopyAddress, done: Done<unknown>): void {
+    // From here on the driver forgets blocks that the copy has, so the point could not make another one.
+    this.#seed = undefined
+    this.session = address.session
+    this.isSettled = false
+    this.#ports.links.pair(vm, address, (paired) => {
+      if (!paired.ok) return done(paired)
+      const name = this.#ports.site.state.vms[vm]?.name ?? vm
+      this.#ports.events.record('copy-caught-up', { vm, name, bytes: paired.value })
+      done(paired)
+    })
+  }
+
+  /** A log that is behind at the standby for a moment, or a capture in progress, is no fault of the standby. */
+  #noting(answer: () => void): Done<unknown> {
+    return (outcome) => {
+      const nowMs = this.#ports.clock.nowMs()
+      this.#stale = !outcome.ok && outcome.failure.code === 'STALE' ? this.#stale + 1 : 0
+      if (outcome.ok) return answer()
+      const { failure } = outcome
+      const isFault = this.#stale > STALE_MAX || !['BUSY', 'CANCELLED', 'STALE'].includes(failure.code)
+      this.#againMs = nowMs + backoffMs(AGAIN_MS.first, AGAIN_MS.last, isFault ? this.#failures : 0)
+      if (isFault) {
+        this.#failures = Math.min(this.#failures + 1, FAILURES_MAX)
+        this.failure = { failure, sinceMs: this.failure?.sinceMs ?? nowMs }
+      }
+      answer()
+    }
+  }
+}

@@ -1,0 +1,256 @@
+/**
+ * The half of a pair that runs on the VM's host. It looks at each VM (paired-vm.ts), asks host-rules.ts for the next steps, and performs them.
+ *
+ *     leases.ts   renewals and fences      catch-up.ts   how a copy gets in sync      arming.ts   when a VM is armed
+ */
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { DISARM_STOP_MS, LEASE_RENEW_MS } from '../../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { pairNote, type PairNote } from '../../../../storage/pair-records.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { Tasks } from '../../../base/tasks.ts'
+import { pairOf, standbyOf } from '../../../state/pair-status.ts'
+import type { CopyMark } from '../../../vm/vm-marks.ts'
+import { IN_DOUBT, isForgotten, isFree, isInDoubt, type Sight, type Step, stepsOf } from './host-rules.ts'
+import { Leases } from './leases.ts'
+import { Notes } from './notes.ts'
+import { PairedVm, placedBy } from './paired-vm.ts'
+import type { HostPorts } from './ports.ts'
+
+/** After a step that has changed nothing. Far below a lease: a guest may be waiting for it. */
+const AGAIN_MS = 200
+
+export class PairHost {
+  readonly #ports: HostPorts
+  readonly #tasks: Tasks
+  readonly #notes: Notes<PairNote>
+  readonly #leases: Leases
+  readonly #vms = new Map<VmId, PairedVm>()
+  /** The last reported state of each VM's copy. */
+  readonly #marks = new Map<VmId, CopyMark>()
+  readonly #work = new SingleFlight()
+  #isStopping = false
+
+  constructor(ports: HostPorts) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.#notes = new Notes(ports.store, 'pair', pairNote)
+    this.#leases = new Leases(ports, this.#notes, this.#tasks, () => this.update())
+    ports.links.onChange(() => this.update())
+  }
+
+  /** Before the guests are found: their leases run. */
+  start(): void {
+    this.#tasks.nowAndEvery(LEASE_RENEW_MS, () => {
+      this.#leases.renew()
+      this.update()
+    })
+  }
+
+  /** Before the peer stops. `done` once no guest has a lease, or after DISARM_STOP_MS. */
+  disarm(done: () => void): void {
+    this.#isStopping = true
+    const isHeld = (): boolean =>
+      this.#notes.all().every(({ lease, vm }) => !lease && this.#ports.links.of(vm)?.isFenced !== true)
+    this.update()
+    this.#tasks.until(DISARM_STOP_MS, isHeld, done)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** A standby has connected, and may have missed renewals. */
+  renew(): void {
+    if (!this.#tasks.isStopped) this.#leases.renew()
+  }
+
+  update(): void {
+    this.#tasks.soon('update', 0, () => this.#update())
+  }
+
+  markOf(vm: VmId): CopyMark | undefined {
+    return this.#marks.get(vm)
+  }
+
+  /** Why no guest may start: it would write without its copy. */
+  whyNoStart(grant: Grant): string | undefined {
+    const { incarnation, self, site } = this.#ports
+    const [note, record] = [this.#notes.of(grant.vm), placedBy(site.state, grant, self)]
+    if (this.#isInDoubt(grant.vm)) return IN_DOUBT
+    if (isFree(note) && !isForgotten({ note, incarnation, agreed: record && pairOf(record) }))
+      return undefined
+    if (note?.lease === undefined) return 'its copy is being recorded as out of sync'
+    const standby = this.#ports.nameOf(note.lease.standby)
+    return `it is armed, so ${standby} may have taken it over: it waits for a majority of its site`
+  }
+
+  /** The standby that may take the VM when its lease ends. */
+  leasedFrom(vm: VmId): PeerId | undefined {
+    return this.#notes.of(vm)?.lease?.standby
+  }
+
+  /** Whether the VM waits for its standby or a majority, or will once its lease has ended. */
+  isWaiting(vm: VmId): boolean {
+    const note = this.#notes.of(vm)
+    return this.#isInDoubt(vm) || (note?.lease !== undefined && note.state !== 'armed')
+  }
+
+  /** An operator is sure that the standby has not taken the VM, and will not. Done at once unless it waits. */
+  force(vm: VmId, done: Done<void>): void {
+    const note = this.#isInDoubt(vm) ? this.#freshNote(vm) : this.#notes.of(vm)
+    if (note === undefined || !this.isWaiting(vm)) return done(ok(undefined))
+    const { lease, ...held } = note
+    this.#write(vm, held, (outcome) => {
+      const name = this.#ports.site.state.vms[vm]?.name ?? vm
+      const standby = lease === undefined ? 'its standby' : this.#ports.nameOf(lease.standby)
+      if (outcome.ok) this.#ports.events.record('vm-lease-forced', { vm, name, standby })
+      done(outcome)
+    })
+  }
+
+  /**
+   * For work that needs the guest without its copy. If it has none now, it gets none until the returned callback is called in place of
+   * `done`. Otherwise `done` gets BUSY, and the guest is unpaired for the caller's next attempt.
+   */
+  whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined {
+    const paired = this.#pairedOf(vm)
+    const isLinked = (this.#ports.links.of(vm)?.state ?? 'alone') !== 'alone'
+    if (isLinked || !isFree(this.#notes.of(vm))) {
+      paired.askAlone(why)
+      this.update()
+      done(failed({ code: 'BUSY', vm, by: 'its synchronous copy' }))
+      return undefined
+    }
+    const end = paired.keepAlone(why)
+    return (outcome) => {
+      end()
+      done(outcome)
+    }
+  }
+
+  #isInDoubt(vm: VmId): boolean {
+    const { incarnation, links, self, site } = this.#ports
+    return isInDoubt({ incarnation, link: links.of(vm), note: this.#notes.of(vm) }, site.state, self)
+  }
+
+  /** In place of a restored note: later than all terms that are known, and without a copy. */
+  #freshNote(vm: VmId): PairNote | undefined {
+    const { incarnation, site } = this.#ports
+    const epoch = this.#ports.grants().find((grant) => grant.vm === vm)?.epoch
+    const n = Math.max(this.#notes.of(vm)?.n ?? 0, site.state.vms[vm]?.pair?.n ?? 0) + 1
+    return epoch && { vm, epoch, n, state: 'behind', reserves: false, incarnation }
+  }
+
+  #pairedOf(vm: VmId): PairedVm {
+    const paired = this.#vms.get(vm) ?? new PairedVm(this.#ports, this.#notes.of(vm))
+    this.#vms.set(vm, paired)
+    return paired
+  }
+
+  #update(): void {
+    const { links, site } = this.#ports
+    if (!this.#ports.isReady()) return
+    const grants = new Map(this.#ports.grants().map((grant) => [grant.vm, grant]))
+    for (const [vm, grant] of grants) {
+      const record = site.state.vms[vm]
+      const isPaired = this.#notes.of(vm) ?? (record && standbyOf(record)) ?? this.#ports.wishOf(grant)
+      // A restored folder and a restored log may both be older than the pair of a guest that still runs.
+      const isFenced = links.of(vm)?.isFenced === true
+      if ((isPaired !== undefined || isFenced) && !this.#notes.isWriting(vm)) this.#advance(grant)
+    }
+    for (const vm of this.#vms.keys()) if (!grants.has(vm)) this.#vms.delete(vm)
+    for (const vm of this.#marks.keys()) if (!grants.has(vm)) this.#marks.delete(vm)
+    for (const { vm } of this.#notes.all())
+      if (!grants.has(vm) && links.of(vm) === undefined) this.#notes.write(vm, undefined, () => {})
+  }
+
+  #look(grant: Grant): Sight {
+    const { vm } = grant
+    return this.#pairedOf(vm).look(grant, this.#notes.of(vm), this.#leases, this.#isStopping)
+  }
+
+  #advance(grant: Grant): void {
+    const { vm } = grant
+    const sight = this.#look(grant)
+    const steps = stepsOf(sight)
+    if (steps[0]?.kind !== 'write') this.#report(grant)
+    for (const step of steps)
+      this.#work.run(`${step.kind} ${vm}`, (end) =>
+        this.#perform(step, sight, grant, () => {
+          end()
+          this.#tasks.soon('again', AGAIN_MS, () => this.#update())
+        }),
+      )
+  }
+
+  #perform(step: Step, { generation, note, vm }: Sight, grant: Grant, done: () => void): void {
+    const { links } = this.#ports
+    const { catchUp } = this.#pairedOf(vm)
+    if (step.kind === 'write') return this.#write(vm, step.note, done)
+    if (note === undefined) return done()
+    const { lease: _, incarnation: __, ...terms } = note
+    const isWanted = (): boolean =>
+      this.#notes.of(vm) === note &&
+      !this.#notes.isWriting(vm) &&
+      stepsOf(this.#look(grant)).some(({ kind }) => kind === 'pair')
+    switch (step.kind) {
+      case 'propose':
+        return this.#ports.propose({ kind: 'pair-set', ...terms, generation }, done)
+      case 'ask-waiver':
+        return this.#leases.askWaiver(vm, grant.epoch, done)
+      case 'lift-fence':
+        return links.fence(vm, undefined, done)
+      case 'unpair':
+        return this.#unpair(vm, done)
+      case 'pair':
+        return catchUp.isDue ? catchUp.advance(note, isWanted, done) : done()
+      case 'settle':
+        return catchUp.isDue ? catchUp.settle(note, done) : done()
+    }
+  }
+
+  /** The driver may be slow. Terms that were set meanwhile would count on a link that is about to end. */
+  #unpair(vm: VmId, done: () => void): void {
+    const paired = this.#pairedOf(vm)
+    paired.isUnpairing = true
+    this.#ports.links.unpair(vm, () => {
+      paired.isUnpairing = false
+      done()
+    })
+  }
+
+  #write(vm: VmId, note: PairNote, done: Done<void>): void {
+    const had = this.#notes.of(vm)?.lease
+    const written: Done<void> = (outcome) => {
+      done(outcome)
+      if (!outcome.ok) return
+      // Also that of a guest which the driver cannot take charge of.
+      if (had !== undefined && note.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
+      if (had === undefined && note.lease !== undefined) this.#leases.renew()
+      this.#ports.changed()
+      this.update()
+    }
+    this.#notes.write(vm, note, this.#tasks.guard(written))
+  }
+
+  #report({ name, vm }: Grant): void {
+    const [before, mark] = [this.#marks.get(vm), this.#pairedOf(vm).mark()]
+    if (mark === undefined) this.#marks.delete(vm)
+    else this.#marks.set(vm, mark)
+    if (JSON.stringify(before) === JSON.stringify(mark)) return
+    if (mark !== undefined && before?.state !== mark.state)
+      this.#ports.events.record(EVENTS[mark.state], { vm, name, standby: mark.at, why: mark.why })
+    this.#ports.changed()
+  }
+}
+
+const EVENTS = {
+  armed: 'vm-armed',
+  'in-sync': 'copy-in-sync',
+  disarming: 'vm-disarming',
+  'catching-up': 'copy-behind',
+  off: 'copy-behind',
+  'out-of-sync': 'copy-out-of-sync',
+} as const satisfies Record<CopyMark['state'], string>

@@ -1,0 +1,206 @@
+/** One VM of this host that has, or is to have, a synchronous copy: what host-rules.ts sees of it, and what operators see. */
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import {
+  ARM_AFTER_MS,
+  COPY_FAULT_MS,
+  LEASE_DISARM_MS,
+  LEASE_MS,
+  UNPROTECTED_WHY_MAX,
+} from '../../../../protocols/limits.ts'
+import type { Pair } from '../../../../protocols/pairs.ts'
+import type { PairNote } from '../../../../storage/pair-records.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import { pairOf } from '../../../state/pair-status.ts'
+import { generationOf } from '../../../state/recovery.ts'
+import type { SiteState, SiteVm } from '../../../state/site.ts'
+import type { CopyMark } from '../../../vm/vm-marks.ts'
+import { type Conditions, SOON, whyNotArmed } from './arming.ts'
+import { CatchUp } from './catch-up.ts'
+import { IN_DOUBT, isInDoubt, type Sight } from './host-rules.ts'
+import type { Leases } from './leases.ts'
+import type { HostPorts, Wish } from './ports.ts'
+import { StandbyChoice } from './standby-choice.ts'
+
+/** A caller that finds the guest paired asks again within this time. */
+const ASK_AGAIN_MS = 5_000
+
+export class PairedVm {
+  readonly catchUp: CatchUp
+  /** As of the newest `look`. */
+  sight: Sight | undefined
+  isUnpairing = false
+  readonly #ports: HostPorts
+  readonly #choice: StandbyChoice
+  /** Work that needs the guest without its copy: how much of it is in progress, and until when more is expected. */
+  readonly #alone = { why: '', count: 0, untilMs: 0 }
+  #calmSinceMs = Infinity
+  #isAutomatic = false
+  /** How it falls short of its spec, and since when. */
+  #fault = { kind: '', sinceMs: 0, since: '' }
+  /** Why the copy fell behind, until it has caught up. */
+  #whyBroken: string | undefined
+
+  constructor(ports: HostPorts, note: PairNote | undefined) {
+    this.#ports = ports
+    this.catchUp = new CatchUp(ports, note)
+    this.#choice = new StandbyChoice(ports, note?.standby)
+  }
+
+  askAlone(why: string): void {
+    Object.assign(this.#alone, { why, untilMs: this.#ports.clock.nowMs() + ASK_AGAIN_MS })
+  }
+
+  /** @returns What ends it. */
+  keepAlone(why: string): () => void {
+    Object.assign(this.#alone, { why, count: this.#alone.count + 1, untilMs: 0 })
+    return () => void this.#alone.count--
+  }
+
+  look(grant: Grant, note: PairNote | undefined, leases: Leases, isStopping: boolean): Sight {
+    const { incarnation, links, self, site } = this.#ports
+    const { catchUp } = this
+    const { epoch, vm } = grant
+    const [record, link, wish] = [placedBy(site.state, grant, self), links.of(vm), this.#ports.wishOf(grant)]
+    if (record !== undefined && this.#choice.update(record, wish, catchUp.failure?.sinceMs))
+      catchUp.forgetFailures()
+    if (link?.state !== 'paired') catchUp.isSettled = false
+    if (link?.state === 'broken') this.#whyBroken = link.why
+    else if (link?.state === 'paired') this.#whyBroken = undefined
+    const hasRoom =
+      wish?.isAutomatic === true && (record ? this.#choice.hasRoom(record) : note?.reserves === true)
+    const held = leases.of(vm)
+    this.#isAutomatic = wish?.isAutomatic === true
+    this.sight = {
+      vm,
+      epoch,
+      incarnation,
+      note,
+      generation: generationOf(site.state),
+      isPlaced: record !== undefined,
+      agreed: record && pairOf(record),
+      link,
+      standby: this.#choice.host,
+      copy: catchUp.copy,
+      reserves: hasRoom,
+      whyAlone: this.#whyAlone(grant, note, wish),
+      whyNotArmed: this.#whyNotArmed(
+        record,
+        wish,
+        { hasRoom, isStopping, isStandbyStopping: held?.isEnding === true, silentMs: leases.silentMs(vm) },
+        note,
+      ),
+      isSettled: catchUp.isSettled,
+      isFenced: held?.isFenced === true,
+      isWaived: held?.isWaived === true,
+      isInDoubt: isInDoubt({ incarnation, link, note }, site.state, self),
+      lacksDisks: this.#ports.lacksDisks?.(vm) === true,
+    }
+    return this.sight
+  }
+
+  /** Undefined for a VM that is to have no copy. */
+  mark(): CopyMark | undefined {
+    const { clock } = this.#ports
+    const mark = this.#state()
+    const isWell = mark?.state === 'in-sync' && !this.#isAutomatic
+    const kind = mark === undefined || isWell ? '' : FAULTS[mark.state]
+    if (kind !== this.#fault.kind)
+      this.#fault = { kind, sinceMs: clock.nowMs(), since: new Date(clock.wallMs()).toISOString() }
+    // A guest that is not disarmed by then is frozen.
+    const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
+    const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
+    return (
+      mark && {
+        ...mark,
+        ...(this.#isAutomatic && { isAutomatic: true }),
+        ...(lasts && { since: this.#fault.since }),
+      }
+    )
+  }
+
+  #state(): CopyMark | undefined {
+    const { sight } = this
+    if (sight?.isInDoubt === true) return { state: 'disarming', at: '', why: IN_DOUBT }
+    if (sight === undefined || (sight.whyAlone === NOT_WANTED && sight.note?.lease === undefined))
+      return undefined
+    const { agreed, link, note, standby = note?.lease?.standby } = sight
+    const at = standby === undefined ? '' : this.#ports.nameOf(standby)
+    const mark = (state: CopyMark['state'], why: string): CopyMark => ({
+      state,
+      at,
+      why: why.slice(0, UNPROTECTED_WHY_MAX),
+    })
+    if (note?.state === 'armed' && isSame(note, agreed)) return mark('armed', '')
+    if (note?.lease !== undefined && note.state !== 'armed')
+      return mark('disarming', `it needs ${at} or a majority of its site`)
+    if (note !== undefined && note.state !== 'behind') return mark('in-sync', sight.whyNotArmed ?? SOON)
+    if (link === undefined) return mark('off', 'its guest does not run')
+    if (standby === undefined) return mark('out-of-sync', this.#choice.why)
+    const [away, failure] = [this.#ports.whyAway(standby), this.catchUp.failure?.failure]
+    const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && whyFailing(at, failure))
+    if (fault !== undefined && link.state !== 'catching-up') return mark('out-of-sync', fault)
+    return mark('catching-up', this.#whyBroken ?? 'its copy is catching up')
+  }
+
+  #whyAlone({ vm }: Grant, note: PairNote | undefined, wish: Wish | undefined): string | undefined {
+    const { clock, links } = this.#ports
+    const link = links.of(vm)
+    if (wish === undefined) return NOT_WANTED
+    if (this.#alone.count > 0 || clock.nowMs() < this.#alone.untilMs) return this.#alone.why
+    const isUnsettled = link?.state === 'paired' && note?.state === 'behind'
+    const isEnding = this.isUnpairing && link?.state === 'paired'
+    const why = link?.whyUnable ?? this.#ports.whyAlone(vm)
+    return why ?? (isEnding || (isUnsettled && this.catchUp.session === undefined) ? REOPENED : undefined)
+  }
+
+  #whyNotArmed(
+    record: SiteVm | undefined,
+    wish: Wish | undefined,
+    known: Pick<Conditions, 'hasRoom' | 'isStandbyStopping' | 'isStopping' | 'silentMs'>,
+    note: PairNote | undefined,
+  ): string | undefined {
+    const { clock, self } = this.#ports
+    const { host } = this.#choice
+    const why = whyNotArmed({
+      ...known,
+      isAutomatic: wish?.isAutomatic === true,
+      isMoving: record?.move !== undefined,
+      standby: host === undefined ? 'no host' : this.#ports.nameOf(host),
+      whyHostAway: this.#ports.whyAway(self),
+      whyStandbyAway: host === undefined ? undefined : this.#ports.whyAway(host),
+      whyRuledOut: record && this.#choice.whyRuledOut(record),
+      whyUnprepared: this.#choice.whyUnprepared(),
+      whyNoMajority: this.#ports.whyNoMajority(),
+    })
+    const nowMs = clock.nowMs()
+    this.#calmSinceMs = why === undefined ? Math.min(this.#calmSinceMs, nowMs) : Infinity
+    if (why !== undefined || note?.state === 'armed') return why
+    return nowMs - this.#calmSinceMs >= ARM_AFTER_MS && this.#choice.hasAnswered() ? undefined : SOON
+  }
+}
+
+const FAULTS = {
+  armed: '',
+  off: '',
+  'in-sync': 'unarmed',
+  disarming: 'waits',
+  'catching-up': 'behind',
+  'out-of-sync': 'behind',
+} as const satisfies Record<CopyMark['state'], string>
+
+const REOPENED = 'its copy is opened again'
+const NOT_WANTED = 'it is to have no synchronous copy'
+
+const whyFailing = (standby: string, failure: Failure): string =>
+  failure.code === 'STALE'
+    ? `${standby} does not keep up with the log of its site; its disk may be full`
+    : describeFailure(failure)
+
+/** The VM's record, if it names this host under the epoch of the grant. */
+export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {
+  const record = vms[vm]
+  return record?.host === self && compareEpochs(record.epoch, epoch) === 0 ? record : undefined
+}
+
+const isSame = (note: PairNote, agreed: Pair | undefined): boolean => agreed?.n === note.n

@@ -1,0 +1,64 @@
+/**
+ * At a VM's host: whether its standby could start it. The standby is asked again and again (node/features/moves/start-here.ts), because its
+ * ports, bridges and images change without an entry in any log.
+ */
+import { hash } from 'node:crypto'
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import type { HostFacts } from '../../../observation/history/host-facts.ts'
+import type { Answer } from '../../../rpc/operations.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+
+/** For so long a VM may stay armed after its standby has lost something that it needs. */
+const ASK_MS = 3_000
+
+type Machine = { readonly boot: string; readonly host: Pick<HostFacts, 'addresses'> }
+type Ports = Machine & {
+  readonly clock: Clock
+  readonly rpc: Pick<Rpc, 'call'>
+  readonly userData: Pick<UserDataFiles, 'get'>
+}
+
+/** Equal for two peers that share the ports of one machine. */
+export const networkOf = ({ boot, host }: Machine): string =>
+  hash('sha256', JSON.stringify([boot, host.addresses()]))
+
+export class Readiness {
+  readonly #ports: Ports
+  readonly #vm: VmId
+  /** Earlier standbys stay in it, so that the copy does not alternate between two hosts that cannot start the VM. */
+  readonly #answers = new Map<PeerId, Answer<'pair.prepare'>>()
+  #dueMs = 0
+
+  constructor(ports: Ports, vm: VmId) {
+    this.#ports = ports
+    this.#vm = vm
+  }
+
+  /** The last answer of a host, if it has given one. */
+  of(host: PeerId): Answer<'pair.prepare'> | undefined {
+    return this.#answers.get(host)
+  }
+
+  /** Does nothing until the next question is due. A standby that is silent is noticed by its lease. */
+  ask(standby: PeerId): void {
+    const { clock, rpc, userData } = this.#ports
+    if (clock.nowMs() < this.#dueMs) return
+    this.#dueMs = Infinity
+    userData.get(this.#vm, (read) => {
+      const digest = read.ok && read.value !== undefined && { userData: hash('sha256', read.value) }
+      rpc.call(
+        standby,
+        'pair.prepare',
+        { vm: this.#vm, network: networkOf(this.#ports), ...digest },
+        (told) => {
+          this.#dueMs = clock.nowMs() + ASK_MS
+          if (told.ok) this.#answers.set(standby, told.value)
+          // An older standby is judged by what it publishes.
+          else if (told.failure.code === 'UNSUPPORTED') this.#answers.set(standby, {})
+        },
+      )
+    })
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * What a standby may do for one VM. Pure: standby.ts acts on the answers.
+ *
+ * The standby confirms the lease renewals of the VM's host, because it is the only peer that can take the VM over automatically.
+ * A renewal therefore needs no Raft leader, and goes on during an election.
+ *
+ * Invariant: it proposes a take only TAKE_MS after the last renewal that it confirmed, and after a bar on its disk refuses further ones.
+ */
+import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { TAKE_LED_MS, TAKE_MS } from '../../../../protocols/limits.ts'
+import type { StandbyNote } from '../../../../storage/pair-records.ts'
+import { isArmed, pairOf } from '../../../state/pair-status.ts'
+import { generationOf } from '../../../state/recovery.ts'
+import type { SiteState, SiteVm } from '../../../state/site.ts'
+
+export type Arming = { readonly epoch: Epoch; readonly n: number }
+
+export type Sight = {
+  readonly self: PeerId
+  readonly site: Pick<SiteState, 'recovery'>
+  /** How far the site's log is applied. */
+  readonly index: number
+  readonly record: SiteVm | undefined
+  /** Undefined also when it is from before the data folder was replaced. */
+  readonly note: StandbyNote | undefined
+  /** The id of this host's copy. */
+  readonly copy: string | undefined
+  /** Whether this host has a grant of the VM, which the log may have lost. */
+  readonly hasGrant: boolean
+  /** Since the last renewal that this host has confirmed, or else since its peer started. */
+  readonly silentMs: number
+  /** For how long the site's group has had a leader. */
+  readonly ledMs: number
+}
+
+const compare = (a: Arming, b: Arming): number => compareEpochs(a.epoch, b.epoch) || a.n - b.n
+
+export const isBarred = (bar: Arming | undefined, arming: Arming): boolean =>
+  bar !== undefined && compare(arming, bar) <= 0
+
+/** Without a note for that epoch this host may have taken the VM long ago. */
+export const mayRenew = (note: StandbyNote | undefined, arming: Arming): boolean =>
+  note !== undefined && compareEpochs(note.epoch, arming.epoch) === 0 && !isBarred(note.bar, arming)
+
+export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: Sight): boolean {
+  const pair = record && isArmed(site, record) ? record.pair : undefined
+  if (pair?.standby !== self || note === undefined || copy === undefined || pair.copy !== copy) return false
+  const isOwnBar = note.bar?.takes === copy && note.bar.isWaived !== true && compare(note.bar, pair) === 0
+  return (isOwnBar || mayRenew(note, pair)) && silentMs >= TAKE_MS && ledMs >= TAKE_LED_MS
+}
+
+/**
+ * Whether this host can promise never to take the VM under these terms. A take that it has proposed is void once it has left that
+ * generation of the log without a grant.
+ *
+ * @param highest The highest epoch of the VM in this host's log, grant and promise.
+ * @param holds The epoch of the asker's grant. A restore may have raised it since the lease; a take is over once it has no grant here.
+ */
+export function mayWaive(sight: Sight, arming: Arming, highest: Epoch | undefined, holds: Epoch): boolean {
+  if (isTaking(sight, arming) && !isOnlyForced(sight)) return false
+  return highest === undefined || compareEpochs(highest, sight.hasGrant ? arming.epoch : holds) <= 0
+}
+
+/** Whether this host may have proposed a take in this generation, under these terms or later ones. */
+export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
+  note?.bar?.takes !== undefined && note.bar.generation === generationOf(site) && isBarred(note.bar, arming)
+
+/** The log has the terms of the bar, or later ones, and they arm nothing: only an operator's force can still take the VM. */
+function isOnlyForced({ note, record, site }: Sight): boolean {
+  const [bar, pair] = [note?.bar, record && pairOf(record)]
+  if (bar === undefined || pair === undefined || compare(pair, bar) < 0) return false
+  return pair.state !== 'armed' || pair.generation !== generationOf(site)
+}
+
+/**
+ * Whether the copy may be deleted. A log that lacks the VM, or its terms, may have lost them in a recovery.
+ *
+ * @param isGone The VM was deleted, or has left the site; or it is on this host, and has its disks.
+ */
+export function isNeedless(
+  { hasGrant, index, ledMs, note, record, self, site }: Sight,
+  isGone: boolean,
+): boolean {
+  if (ledMs < TAKE_LED_MS || (note?.generation === generationOf(site) && index < note.index)) return false
+  if (isGone || record === undefined || record.host === self || hasGrant) return isGone
+  const pair = pairOf(record)
+  return (
+    pair !== undefined && pair.standby !== self && (pair.standby === undefined || pair.state !== 'behind')
+  )
+}

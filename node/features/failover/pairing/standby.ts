@@ -1,0 +1,340 @@
+/**
+ * The half of a pair that runs on the standby: it keeps the copy, renews the lease of the VM's host, and takes the VM when that has ended.
+ * standby-rules.ts decides.
+ *
+ *   bar further renewals, synced ─▶ close the copy ─▶ commit `pair-take` ─▶ the copy becomes the VM's disks (node/reconcile/actions.ts)
+ *
+ * Invariant: the copy is closed before the take is proposed, so the earlier guest completes no write after it, whatever its clock says.
+ */
+import { type DiskState, hasImages, imagesOf } from '../../../../protocols/disk-state.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { DISARM_STOP_MS } from '../../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { attachedTo, withoutMemory } from '../../../../protocols/points.ts'
+import { standbyNote, type StandbyNote } from '../../../../storage/pair-records.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { inOrder, oneByOne, Tasks } from '../../../base/tasks.ts'
+import type { Copy } from '../../../drivers/pairing.ts'
+import type { Answer, Params } from '../../../rpc/operations.ts'
+import { isArmed, pairOf } from '../../../state/pair-status.ts'
+import { generationOf } from '../../../state/recovery.ts'
+import type { SiteVm } from '../../../state/site.ts'
+import { inStartOrder } from '../../../vm/start-order.ts'
+import { NewCopies } from './new-copies.ts'
+import { Notes } from './notes.ts'
+import type { StandbyPorts } from './ports.ts'
+import {
+  type Arming,
+  isBarred,
+  isNeedless,
+  isTakeDue,
+  isTaking,
+  mayRenew,
+  mayWaive,
+  type Sight,
+} from './standby-rules.ts'
+import { brokenAtHost } from '../../../state/ties.ts'
+import { transition } from '../../../state/site-commands/transitions.ts'
+import { findTakenSpec } from './taken-spec.ts'
+
+/** Adds to the time of a failover. */
+const LOOK_MS = 250
+/** For the images of a change that waits. A standby has fetched them before, unless the change is only seconds old. */
+const OBTAIN_MS = 5_000
+
+export class Standby {
+  readonly #ports: StandbyPorts
+  readonly #tasks: Tasks
+  readonly #notes: Notes<StandbyNote>
+  readonly #new: NewCopies
+  readonly #work = new SingleFlight()
+  readonly #renewedMs = new Map<VmId, number>()
+  /** In force at once, before it is on disk. */
+  readonly #bars = new Map<VmId, Arming>()
+  readonly #startedMs: number
+  #ledSinceMs = Infinity
+  #isLooking = false
+  #isStopping = false
+
+  constructor(ports: StandbyPorts) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.#notes = new Notes(ports.store, 'standby', standbyNote)
+    this.#new = new NewCopies(ports, this.#tasks)
+    this.#startedMs = ports.clock.nowMs()
+  }
+
+  start(): void {
+    this.#watch()
+  }
+
+  /** Before the peer stops: without its vote the hosts may have no majority to disarm their VMs. */
+  disarm(done: () => void): void {
+    this.#isStopping = true
+    const isFree = (): boolean => !this.#notes.all().some(({ vm }) => this.#isArmed(vm))
+    this.#tasks.until(DISARM_STOP_MS, isFree, done)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** A peer that stops begins no lease. */
+  renew(leases: Params<'pair.renew'>['leases']): Answer<'pair.renew'> {
+    const isStopping = this.#isStopping
+    const renewed = leases
+      .filter(
+        (lease) => mayRenew(this.#noteOf(lease.vm), lease) && !isBarred(this.#bars.get(lease.vm), lease),
+      )
+      .filter(({ vm }) => !isStopping || this.#isArmed(vm))
+    for (const { vm } of renewed) this.#renewedMs.set(vm, this.#ports.clock.nowMs())
+    for (const { vm } of leases) if (this.#noteOf(vm) === undefined) this.#close(vm)
+    return { confirmed: renewed.map(({ vm }) => vm), isStopping }
+  }
+
+  /** `done` with whether this host will never take the VM under these terms. */
+  waive({ holds, vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
+    const [sight, note] = [this.#look(vm), this.#notes.of(vm)]
+    const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
+    if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
+      return done(ok(false))
+    // The bar of a forced take stays, because that may still be committed.
+    if (note === undefined || isTaking({ ...sight, note }, arming)) return done(ok(true))
+    // As in `open`: the epoch of a void take may be one that this log never gives.
+    const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
+    if (isVoid) this.#bars.delete(vm)
+    const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
+    const bar = { epoch, n, generation: generationOf(sight.site) }
+    this.#notes.write(vm, { ...note, bar }, (outcome) => done(outcome.ok ? ok(true) : outcome))
+  }
+
+  /** Opens the copy, which is first made from the point if it is missing. The VM's host asks again until it has an address. */
+  open(order: Params<'pair.open'>, done: Done<Answer<'pair.open'>>): void {
+    const { copies, incarnation, self, site } = this.#ports
+    const { copy, epoch, n, point, vm } = order
+    const record = site.state.vms[vm]
+    const pair = record && pairOf(record)
+    const isAgreed = pair?.n === n && pair.standby === self && pair.copy === copy && pair.state === 'behind'
+    if (record === undefined || !isAgreed || compareEpochs(pair.epoch, epoch) !== 0)
+      return done(failed({ code: 'STALE', what: `the pair of ${vm}`, expected: `${n}`, found: `${pair?.n}` }))
+    if (!this.#ports.isReady() || this.#work.isRunning(vm))
+      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
+    const isTrusted = this.#noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
+    if (copies.of(vm)?.id !== copy || !isTrusted) {
+      this.#watch()
+      return this.#new.make(vm, copy, point, record.host, (made) =>
+        made.ok && made.value === 'made'
+          ? this.open(order, done)
+          : done(made.ok ? ok({ isMissing: made.value === 'missing' }) : made),
+      )
+    }
+    // Later terms have made the take void that the bar was for.
+    const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
+    const position = { generation: generationOf(site.state), index: site.appliedIndex }
+    const forced = this.#notes.of(vm)?.bar
+    const isOpen = forced?.takes !== undefined && isBarred(forced, order)
+    // A take in a log that has given way is void. Its epoch may be later than any of this log, and would bar each lease.
+    const isVoid = isOpen && forced.generation !== position.generation && !this.#ports.hasGrant(vm)
+    if (isVoid) this.#bars.delete(vm)
+    const kept = isVoid ? { epoch, n, generation: position.generation } : isOpen ? forced : bar
+    this.#work.run(vm, (end) =>
+      this.#notes.write(vm, { vm, epoch, incarnation, ...position, bar: kept }, (written) => {
+        const opened: Done<Answer<'pair.open'>['address']> = (outcome) => {
+          end()
+          done(outcome.ok ? ok({ isMissing: false, address: outcome.value }) : outcome)
+        }
+        this.#watch()
+        if (written.ok) copies.open(vm, record.host, opened)
+        else opened(written)
+      }),
+    )
+  }
+
+  /** An operator takes the VM from its host, whatever its pair says. `done` once the log has it. */
+  takeByForce(vm: VmId, done: Done<void>): void {
+    const [record, copy] = [this.#ports.site.state.vms[vm], this.#ports.copies.of(vm)]
+    if (record === undefined || copy === undefined)
+      return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: vm }))
+    if (this.#work.isRunning(vm))
+      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
+    this.#take(record, copy, true, done)
+  }
+
+  /** Whether the disks of this grant are to be made from a copy. A recovery may have lost its origin. */
+  hasTaken({ disks, origin, vm }: Grant): boolean {
+    const [copy, bar] = [this.#ports.copies.of(vm), this.#notes.of(vm)?.bar]
+    if (copy === undefined || bar?.takes !== copy.id) return false
+    if (origin !== undefined) return origin.id === copy.id
+    return (
+      bar.generation !== generationOf(this.#ports.site.state) && hasImages(disks, imagesOf(copy.point.disks))
+    )
+  }
+
+  /** Turns the copy that was taken into the VM's disks. */
+  promote(grant: Grant, done: Done<void>): void {
+    const { copies } = this.#ports
+    const { name, vm } = grant
+    const copy = copies.of(vm)
+    if (copy === undefined || !this.hasTaken(grant)) {
+      const why = `the synchronous copy from which ${name} was to go on is not on this host`
+      return done(failed({ code: 'USAGE', why, next: `godwit vm restore ${name}` }))
+    }
+    this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))
+  }
+
+  /** A host without copies has no timer. */
+  #watch(): void {
+    if (this.#isLooking) return
+    this.#isLooking = true
+    const timer = this.#tasks.every(LOOK_MS, () => {
+      this.#update()
+      if (this.#notes.all().length > 0 || this.#ports.copies.all().length > 0 || this.#new.isBusy) return
+      timer.cancel()
+      this.#isLooking = false
+      this.#ledSinceMs = Infinity
+    })
+  }
+
+  #update(): void {
+    const { clock, copies, site } = this.#ports
+    this.#ledSinceMs = site.heardLeader() === '' ? Infinity : Math.min(this.#ledSinceMs, clock.nowMs())
+    if (!this.#ports.isReady()) return
+    this.#new.endAbandoned()
+    this.#ports.followTpms?.()
+    const due = copies.all().flatMap(({ vm }) => {
+      const sight = this.#look(vm)
+      const isGone = this.#ports.isGone(vm)
+      if (isNeedless(sight, isGone)) this.#work.run(vm, (end) => copies.remove(vm, end))
+      return sight.record !== undefined && !isGone && isTakeDue(sight) ? [sight.record] : []
+    })
+    // Until the log has its take, a VM that others depend on counts as running on the lost host.
+    if (due.length > 0)
+      this.#work.run('takes', (end) =>
+        oneByOne(inStartOrder(due), ({ id }, next) => this.#takeIfDue(id, next), end),
+      )
+    for (const { vm } of this.#notes.all()) if (copies.of(vm) === undefined) this.#forget(vm)
+  }
+
+  #takeIfDue(vm: VmId, done: () => void): void {
+    const [sight, copy] = [this.#look(vm), this.#ports.copies.of(vm)]
+    if (sight.record === undefined || copy === undefined || !isTakeDue(sight) || this.#work.isRunning(vm))
+      return done()
+    // A member of its group has come here since it was armed, so the log would refuse the take.
+    if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) return done()
+    this.#take(sight.record, copy, false, done)
+  }
+
+  #take(record: SiteVm, copy: Copy, force: boolean, done: Done<void>): void {
+    const { copies, events, incarnation, self, site } = this.#ports
+    const { epoch, host, id: vm, name } = record
+    const [n, generation] = [pairOf(record)?.n ?? 0, generationOf(site.state)]
+    const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
+    const before = this.#notes.of(vm)?.bar
+    // A force that fails must not turn into a take by lease: the VM's host may have gone on without the copy.
+    const isWaived =
+      isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
+    const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }
+    const times = { atMs: Math.round(this.#ports.clock.wallMs()), stateMs: Math.round(copy.atMs) }
+    const takeover = { from: this.#ports.nameOf(host), how: force ? 'copy' : 'lease', ...times } as const
+    const attached = attachedTo(withoutMemory(copy.point))
+    const origin = { id: copy.id, lineage: [], ...attached, isCopy: true, takeover }
+    const take = { vm, epoch, n, host: self, disks: copy.point.disks, origin, ...(force && { force }) }
+    const steps: ((next: Done<unknown>) => void)[] = [
+      (next) => this.#notes.write(vm, { ...note, bar }, next),
+      (next) => copies.close(vm, next),
+      (next) => {
+        const read = { ...record }
+        findTakenSpec(
+          site.state,
+          { record: read, copy, force },
+          this.#obtain.bind(this, copy, host),
+          (spec) => {
+            const entry = transition(
+              site,
+              { kind: 'pair-take', ...take },
+              { read, spec, revision: copy.point.revision },
+            )
+            this.#ports.propose(entry, (outcome) => {
+              if (outcome.ok && 'spec' in entry) events.record('vm-disks-of-copy', { vm, name })
+              next(outcome)
+            })
+          },
+        )
+      },
+    ]
+    this.#bars.set(vm, bar)
+    this.#work.run(vm, (end) =>
+      inOrder(
+        steps,
+        (step, next: Done<unknown>) => step(this.#tasks.guard(next)),
+        (outcome) => {
+          end()
+          const terms = { vm, name, from: this.#ports.nameOf(host) }
+          if (outcome.ok && force)
+            events.record('vm-copy-forced', { ...terms, at: new Date(copy.atMs).toISOString() })
+          else if (outcome.ok) events.record('vm-failed-over', terms)
+          done(outcome.ok ? ok(undefined) : outcome)
+        },
+      ),
+    )
+  }
+
+  #obtain({ point }: Copy, from: string, images: DiskState, done: (areHere: boolean) => void): void {
+    let areHere: boolean | undefined
+    const download = this.#ports.fetch(
+      { ...point, disks: [...images] },
+      from,
+      (outcome) => (areHere = outcome.ok),
+    )
+    this.#tasks.until(
+      OBTAIN_MS,
+      () => areHere !== undefined,
+      () => {
+        download.release()
+        done(areHere === true)
+      },
+    )
+  }
+
+  #forget(vm: VmId): void {
+    if (this.#work.isRunning(vm)) return
+    this.#notes.write(vm, undefined, (outcome) => {
+      if (outcome.ok) for (const each of [this.#renewedMs, this.#bars]) each.delete(vm)
+    })
+  }
+
+  /** A copy from before the data folder was replaced. Once it takes no write, the VM's host makes a new one. */
+  #close(vm: VmId): void {
+    const { copies } = this.#ports
+    if (copies.of(vm) !== undefined) this.#work.run(vm, (end) => copies.close(vm, end))
+  }
+
+  #isArmed(vm: VmId): boolean {
+    const { self, site } = this.#ports
+    const record = site.state.vms[vm]
+    return record !== undefined && isArmed(site.state, record) && record.pair?.standby === self
+  }
+
+  #noteOf(vm: VmId): StandbyNote | undefined {
+    const note = this.#notes.of(vm)
+    return note?.incarnation === this.#ports.incarnation ? note : undefined
+  }
+
+  #look(vm: VmId): Sight {
+    const { clock, copies, self, site } = this.#ports
+    const nowMs = clock.nowMs()
+    return {
+      self,
+      site: site.state,
+      index: site.appliedIndex,
+      record: site.state.vms[vm],
+      note: this.#noteOf(vm),
+      copy: copies.of(vm)?.id,
+      hasGrant: this.#ports.hasGrant(vm),
+      silentMs: nowMs - (this.#renewedMs.get(vm) ?? this.#startedMs),
+      ledMs: nowMs - this.#ledSinceMs,
+    }
+  }
+}

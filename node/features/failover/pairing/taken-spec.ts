@@ -1,0 +1,72 @@
+/**
+ * The spec with which a VM goes on from its synchronous copy. The point from which the copy was made says which volume and image each of
+ * its disks is. The VM's spec may be ahead of that, by changes that wait for a start or that the copy has missed.
+ *
+ * Invariant: no volume gets a blank disk in place of its data, or the data of another.
+ */
+import type { DiskState } from '../../../../protocols/disk-state.ts'
+import type { Copy } from '../../../drivers/pairing.ts'
+import { imagesToStart } from '../../../placement/start-needs.ts'
+import { pairOf } from '../../../state/pair-status.ts'
+import type { SiteState, SiteVm } from '../../../state/site.ts'
+import { recordNamed } from '../../../state/volumes.ts'
+import { changesFor, diskIn, plainly, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
+import { IMAGE_SLOT } from '../../../vm/runtimes.ts'
+import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+
+export type Take = { readonly record: SiteVm; readonly copy: Copy; readonly force: boolean }
+
+/** `done` with nothing if the VM keeps its spec. A change whose images only the lost host has would keep it from starting. */
+export function findTakenSpec(
+  site: SiteState,
+  take: Take,
+  obtain: (images: DiskState, done: (areHere: boolean) => void) => void,
+  done: (spec: string | undefined) => void,
+): void {
+  if (hasMissedChange(site, take)) return done(withDisksOfCopy(take))
+  const images = imagesToStart(take.record, take.copy.point.disks)
+  if (images.length === 0) return done(undefined)
+  obtain(images, (areHere) => done(areHere ? undefined : withDisksOfCopy(take)))
+}
+
+function hasMissedChange(site: SiteState, { copy, force, record }: Take): boolean {
+  const spec = specOf(record)
+  const pair = pairOf(record)
+  const isInSync = pair?.copy === copy.id && pair.state !== 'behind'
+  const waiting = [...changesFor(copy.point.disks, spec), ...(record.renewal?.disks ?? [])]
+  const detached = slotted({ disks: spec.removedDisks ?? [] }).filter(({ volume }) => volume !== undefined)
+  return [...slotted(spec), ...detached].some((disk) => {
+    const copied = diskIn(specOf(copy.point), disk.slot)
+    if (copied !== undefined) {
+      const isReplaced = waiting.some(({ image, slot }) => slot === disk.slot && image !== undefined)
+      return copied.volume !== disk.volume || (copied.image !== disk.image && !isReplaced)
+    }
+    if (disk.volume === undefined) return !isInSync && disk.media !== 'cdrom'
+    // Without a lease the VM's host may have made and filled the disk, whatever the log says of the copy.
+    return force && recordNamed(site, disk.volume) === undefined
+  })
+}
+
+/** The other hardware stays: a copy outlasts restarts, so its point may be much older than its data. */
+function withDisksOfCopy({ copy, record }: Take): string {
+  const { removedDisks: removed = [], ...present } = specOf(record)
+  const copied = specOf(copy.point)
+  const disks: SlottedDisk[] = []
+  const removedDisks = (copied.removedDisks ?? []).map(({ volume: _volume, ...gap }) => gap)
+  for (const { mountable, ...disk } of slotted(copied)) {
+    const kept = diskIn(present, disk.slot)
+    const gone = diskIn({ disks: removed }, disk.slot)
+    if (kept && kept.volume === disk.volume && kept.image === disk.image) disks.push(kept)
+    else if (gone && disk.volume !== undefined && (gone.volume ?? disk.volume) === disk.volume)
+      removedDisks.push(gone)
+    // Another kernel may have written to it since the point (node/vm/mountable.ts).
+    else disks.push({ ...disk, ...(mountable && present.isolation !== 'vm' && { mountable }) })
+  }
+  if (disks.length === 0) return writeSpec({ ...present, disks: copied.disks })
+  const hasOtherImage = diskIn(present, IMAGE_SLOT)?.image !== diskIn(copied, IMAGE_SLOT)?.image
+  return writeSpec({
+    ...present,
+    ...(hasOtherImage && copied.container && { container: copied.container }),
+    ...(removedDisks.length > 0 ? { disks, removedDisks } : { disks: plainly(disks) }),
+  })
+}

@@ -1,0 +1,59 @@
+/**
+ * Keeps the TPM's state and the UEFI variables of a copy as new as its disks, to within a second: without the key that the guest has stored
+ * since the copy was made, its disks may be unreadable. The standby asks, one request at a time, so an older state never replaces a newer one.
+ */
+import { hash } from 'node:crypto'
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import type { Copies, Copy } from '../../../drivers/pairing.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import { pairOf } from '../../../state/pair-status.ts'
+import type { SiteState } from '../../../state/site.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+
+/** Each request has the VM's host read 0.5 MiB from its cache. */
+const ASK_MS = 1_000
+
+type Ports = {
+  readonly clock: Clock
+  readonly copies: Copies
+  readonly rpc: Pick<Rpc, 'call'>
+  readonly site: { readonly state: SiteState }
+}
+
+/** @returns What the standby calls whenever it looks at its copies. */
+export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
+  const work = new SingleFlight()
+  /** Of the state that each copy has, by the copy's id. */
+  const digests = new Map<string, string>()
+  let dueMs = 0
+
+  /** A copy that is behind keeps the state that goes with its disks. */
+  const hostOf = (vm: VmId, copy: string): PeerId | undefined => {
+    const record = site.state.vms[vm]
+    const pair = record && specOf(record).tpm === true ? pairOf(record) : undefined
+    return pair?.copy === copy && pair.state !== 'behind' ? record?.host : undefined
+  }
+
+  const follow = ({ id, vm }: Copy, host: PeerId, done: () => void): void =>
+    rpc.call(host, 'vm.variables', { name: vm, unless: digests.get(id) }, (told) => {
+      if (!told.ok || told.value.variables === '' || hostOf(vm, id) !== host) return done()
+      const variables = Buffer.from(told.value.variables, 'base64')
+      copies.keepVariables(vm, id, variables, (kept) => {
+        if (kept.ok) digests.set(id, hash('sha256', variables))
+        done()
+      })
+    })
+
+  return () => {
+    if (clock.nowMs() < dueMs) return
+    dueMs = clock.nowMs() + ASK_MS
+    const all = copies.all()
+    for (const id of digests.keys()) if (!all.some((copy) => copy.id === id)) digests.delete(id)
+    for (const copy of all) {
+      const host = hostOf(copy.vm, copy.id)
+      if (host !== undefined) work.run(copy.vm, (done) => follow(copy, host, done))
+    }
+  }
+}

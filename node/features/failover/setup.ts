@@ -1,0 +1,301 @@
+/** Connects synchronous copies and failover (node/features/failover/pairing/) with the rest of the peer. */
+import { imagesOf } from '../../../protocols/disk-state.ts'
+import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
+import { PAIRS } from '../../../protocols/features.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { contentOf } from '../../../protocols/points.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { type Grant, replacedIn } from '../../../storage/records.ts'
+import type { Agreement } from '../../cluster/agreement/agreement.ts'
+import { majorityOf } from '../../cluster/agreement/site-majority.ts'
+import { WitnessContact } from '../../cluster/agreement/witness-contact.ts'
+import type { Observation } from '../../observation/observation.ts'
+import { PairHost } from './pairing/host.ts'
+import { keepCopy } from '../points/host/orphaned-copies.ts'
+import type { Pairs } from './pairing/both-roles.ts'
+import type { HostPorts, StandbyPorts, Wish } from './pairing/ports.ts'
+import { Standby } from './pairing/standby.ts'
+import { hostsOf, logsOf } from '../../placement/hosts.ts'
+import { placeCopy, whyNoTakeover } from '../../placement/place-copy.ts'
+import { readBytes, restoreUserData } from '../points/host/attachments.ts'
+import type { Points } from '../points/host/points.ts'
+import { holdersFor } from '../../state/replica-targets.ts'
+import type { Ports } from '../../ports.ts'
+import type { Vms } from '../../reconcile/vms.ts'
+import type { Rpc } from '../../rpc/rpc.ts'
+import { isRemoved, peersOfSite, refusesVms } from '../../state/mesh.ts'
+import { isWitness } from '../../state/site.ts'
+import { isSynchronous } from '../../vm/protection.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Images } from '../../parts/images.ts'
+import { placedBy } from './pairing/paired-vm.ts'
+import { whyResting } from '../../state/sleep.ts'
+import { tpmFollower } from './pairing/tpm-follower.ts'
+import { withSiteArchs } from '../../placement/architectures.ts'
+import { hardwareNeeded } from '../../placement/needs.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { Readiness } from './pairing/readiness.ts'
+import { imagesToStart, whyNoStart } from '../../placement/start-needs.ts'
+import { heldBy } from '../../state/inventory.ts'
+import { volumeIn } from '../../state/volumes.ts'
+import { cannotStart } from '../../vm/copy-advice.ts'
+import type { Copy } from '../../drivers/pairing.ts'
+import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
+
+type Dependencies = {
+  readonly self: PeerId
+  readonly site: string
+  readonly agreement: Agreement
+  readonly rpc: Rpc
+  readonly images: Pick<Images, 'pull' | 'retention'>
+  readonly vms: Vms
+  readonly points: Points
+  observation(): Pick<Observation, 'liveness' | 'sample'>
+  isBlocked(): boolean
+  /** Whether a move needs the guest for itself. */
+  isHandedOver(vm: VmId): boolean
+  /** The epoch under which a VM is at home in another site, or was deleted. */
+  endedUnder(vm: VmId): Epoch | undefined
+  changed(): void
+}
+
+/** Of the point from which a copy is made, at the VM's host. The standby keeps its images for as long as the copy. */
+const SEED_KEEP_MS = 86_400_000
+/** A standby with less free space cannot record a take, although its copy may still take writes to blocks that it has. */
+const STANDBY_FREE_BYTES_MIN = 1024 ** 2
+
+export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
+  const { agreement, self, vms } = deps
+  const { copies, links } = ports.drivers.pairing
+  const shared = {
+    ...ports,
+    self,
+    incarnation: replacedIn(ports.store)?.incarnation ?? 0,
+    site: agreement.site,
+    propose: agreement.proposeSite.bind(agreement),
+    nameOf: (peer: PeerId) => nameOf(deps, peer),
+    changed: () => deps.changed(),
+  }
+  const host = new PairHost({
+    ...shared,
+    isReady: () => vms.isStarted && !deps.isBlocked(),
+    lacksDisks: (vm) => vms.lacksDisks(vm),
+    links,
+    ...forHost(ports, deps),
+  })
+  ports.transport.watch((peer, isUp) => {
+    if (isUp && agreement.site.state.hosts[peer] !== undefined) host.renew()
+  })
+  // A grant that is being written may be that of a take.
+  const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
+  const remove = (vm: VmId, done: Done<void>): void => {
+    const copy = copies.of(vm)
+    if (copy !== undefined && mayBeLast(deps, copy)) return keepCopy(ports, copy, done)
+    const record = agreement.site.state.vms[vm]
+    const isNeeded = vms.grantOf(vm) !== undefined || record?.host === self || record?.move?.host === self
+    if (isNeeded) copies.remove(vm, done)
+    else ports.userData.remove(vm, () => copies.remove(vm, done))
+  }
+  deps.images.retention.register(() =>
+    heldBy(agreement.site.state, self).copies.map((vm) => {
+      const needed = imagesToStart(vm, copies.of(vm.id)?.point.disks ?? vm.disks)
+      return { kind: 'vm', name: vm.name, images: imagesOf(needed) }
+    }),
+  )
+  const standby = new Standby({
+    ...shared,
+    isReady,
+    copies: { ...copies, remove },
+    followTpms: tpmFollower({ ...shared, copies, rpc: deps.rpc }),
+    ...forStandby(ports, deps),
+  })
+  const markOfProcess = processMarks(ports, deps)
+  return { host, standby, copies, markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm) }
+}
+
+/** A container keeps its isolation until its next start, so it may lack a copy that its spec asks for. */
+function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['markOf'] {
+  const since = new WeakMap<Grant, string>()
+  return (vm) => {
+    const grant = deps.vms.grantOf(vm)
+    if (!grant || drivers.of(vm).pairing || !drivers.namedIn(grant).pairing || !wishOf(deps, grant))
+      return undefined
+    if (!since.has(grant)) since.set(grant, new Date(clock.wallMs()).toISOString())
+    const why = 'it was started without `isolation: vm`; restart or move it'
+    return { state: 'out-of-sync', at: '', why, since: since.get(grant) }
+  }
+}
+
+/** Whether the VM has gone without its host: another site has recovered it, or it was deleted and has left a volume in this copy. */
+function mayBeLast({ agreement, site }: Dependencies, { point, vm }: Copy): boolean {
+  const home = agreement.mesh.state.homes[vm]
+  if (home?.unsafe === true && home.site !== site) return true
+  const { vms, volumes = [] } = agreement.site.state
+  return (
+    vms[vm] === undefined &&
+    volumes.some(({ lostWith, name }) => lostWith?.vm === vm && volumeIn(point, name))
+  )
+}
+
+type OfHost =
+  | 'choose'
+  | 'grants'
+  | 'readinessOf'
+  | 'rpc'
+  | 'seed'
+  | 'whyAlone'
+  | 'isRemoved'
+  | 'whyAway'
+  | 'whyNoMajority'
+  | 'whyRuledOut'
+  | 'wishOf'
+
+function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
+  const { agreement, points, rpc, self, vms } = deps
+  const contact = new WitnessContact(agreement.siteGroup, ports)
+  const whySilent = (peer: PeerId): string | undefined => {
+    const state = peer === self ? 'alive' : deps.observation().liveness.stateOf(peer)
+    return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
+  }
+  const whyNoDisk = (host: PeerId): string | undefined => {
+    const sample = host === self ? undefined : deps.observation().sample(host)?.sample
+    if (sample?.unknownDisksFolder !== undefined) return LACKS_FOLDER
+    // A host that cannot measure its disk reports a size of 0.
+    const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
+    return diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN ? 'has a full disk' : undefined
+  }
+  const whyAway = (host: PeerId): string | undefined =>
+    refusesVms(agreement.mesh.state, host) ||
+    whyResting(agreement.site.state, host) ||
+    (whySilent(host) ?? whyNoDisk(host))
+  return {
+    rpc,
+    whyAway,
+    isRemoved: (host) => isRemoved(agreement.mesh.state, host),
+    readinessOf: (vm) => new Readiness({ ...ports, rpc }, vm),
+    grants: () => vms.grants(),
+    wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
+    whyAlone: (vm) => (deps.isHandedOver(vm) || vms.isHeld(vm) ? 'it is being moved' : undefined),
+    seed: (vm, done) => points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }, done),
+    choose(vm, wish, except) {
+      const record = agreement.site.state.vms[vm]
+      const all = hostsOf(logsOf(agreement), vm).map((host) => {
+        const why = whyAway(host.id) ?? ''
+        const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
+        return { ...host, published, available: why === '', why }
+      })
+      const hosts = withSiteArchs(all).filter(
+        ({ id }) => !except.includes(id) && !isRemoved(agreement.mesh.state, id),
+      )
+      return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
+    },
+    whyRuledOut(vm, standby) {
+      const record = agreement.site.state.vms[vm]
+      if (record === undefined) return undefined
+      const abilities = deps.observation().sample(standby)?.sample.abilities
+      // The VM may have got a TPM since its standby was chosen.
+      const lacking = abilities && hardwareNeeded(specOf(record), abilities)
+      if (lacking !== undefined) return lacking
+      const unable = whyNoStart(record, standby, abilities, logsOf(agreement))
+      if (unable !== undefined) return cannotStart(spelled(unable))
+      if (specOf(record).placement === undefined) return undefined
+      const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
+      return host && whyNoTakeover(record, { ...host, published: { abilities } })
+    },
+    whyNoMajority: () =>
+      whyNoMajority(deps, (peer) =>
+        peer === agreement.site.state.witness ? contact.hears(peer) : whySilent(peer) === undefined,
+      ),
+  }
+}
+
+/** The site must survive each single failure: without the host it commits the take, and without the standby the disarming. */
+function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): string | undefined {
+  const { mesh, site } = deps.agreement
+  const voters = votersOf(site.status().configuration).map(peerOf)
+  const { hosts, witness } = site.state
+  // The site's log goes on naming a witness that was removed from the mesh.
+  const remote = witness === undefined || isRemoved(mesh.state, witness) ? [] : [witness]
+  const all = new Set([...voters, ...peersOfSite(mesh.state, deps.site), ...remote])
+  const { lacks, silent } = majorityOf(
+    [...all].map((peer) => {
+      const kind = peer === witness ? 'remote-witness' : isWitness(hosts[peer]) ? 'witness' : 'host'
+      return { peer, kind, votes: voters.includes(peer), isUp: voters.includes(peer) && isUp(peer) }
+    }),
+  )
+  const names = (peers: readonly PeerId[]): string => peers.map((peer) => nameOf(deps, peer)).join(', ')
+  if (lacks === 'nothing') return undefined
+  if (all.size < 3) return 'its site has no witness'
+  if (lacks === 'silent-voters') return `${names(silent)} cannot vote now`
+  const drained = [...all].find((peer) => mesh.state.peers[peer]?.draining === true)
+  return drained === undefined
+    ? `its site has ${voters.length} of the 3 voters that it needs`
+    : `${names([drained])} is drained, and has no vote`
+}
+
+function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): Wish | undefined {
+  const rule = points.ruleOf(grant)
+  if (!isSynchronous(rule) || grant.deleting || agreement.site.level < PAIRS) return undefined
+  const preferred = (rule.replicas ?? []).flatMap((target) => {
+    const holders = holdersFor(agreement.mesh.state, target, { site, host: self })
+    return holders.ok ? holders.value.filter((peer) => agreement.site.state.hosts[peer] !== undefined) : []
+  })
+  return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
+}
+
+function forStandby(
+  ports: Ports,
+  { agreement, images, vms, ...deps }: Dependencies,
+): Pick<StandbyPorts, 'fetch' | 'hasGrant' | 'highestEpoch' | 'isGone' | 'unpack'> {
+  return {
+    fetch(point, from, done) {
+      const content = contentOf(point.disks, point)
+      const uses = imagesOf(content).map((image) => images.retention.use(image))
+      const pulled: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
+      const download = images.pull({ images: content, holders: [from] }, () => {}, pulled)
+      return {
+        release() {
+          download.cancel()
+          for (const use of uses) use.release()
+        },
+      }
+    },
+    unpack: ({ userData, variables, vm }, done) =>
+      ports.userData.get(vm, (own) =>
+        restoreUserData(ports, vm, own.ok && own.value !== undefined ? undefined : userData, (stored) =>
+          stored.ok ? readBytes(ports, variables, done) : done(stored),
+        ),
+      ),
+    // After a restore of the data folder, its guest may be the only trace of a take.
+    highestEpoch: (vm) =>
+      [
+        agreement.site.state.vms[vm]?.epoch,
+        vms.grantOf(vm)?.epoch,
+        vms.promiseOf(vm)?.epoch,
+        vms.machineOf(vm)?.epoch,
+      ]
+        .filter((epoch) => epoch !== undefined)
+        .toSorted(compareEpochs)
+        .at(-1),
+    hasGrant: (vm) => vms.grantOf(vm) !== undefined,
+    isGone(vm) {
+      const record = agreement.site.state.vms[vm]
+      const ended = deps.endedUnder(vm)
+      if (record === undefined) return ended !== undefined
+      // Another site has recovered the VM, and this site's log is about to drop it.
+      if (ended !== undefined && compareEpochs(ended, record.epoch) > 0) return true
+      const grant = vms.grantOf(vm)
+      return (
+        grant !== undefined &&
+        placedBy(agreement.site.state, grant, deps.self) !== undefined &&
+        vms.isAsGranted(vm) &&
+        ports.drivers.disks.has(vm)
+      )
+    },
+  }
+}
+
+const nameOf = ({ agreement: { mesh, site } }: Dependencies, peer: PeerId): string =>
+  site.state.hosts[peer]?.name ?? mesh.state.peers[peer]?.name ?? peer.slice(-8)

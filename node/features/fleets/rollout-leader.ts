@@ -1,0 +1,82 @@
+/** At the mesh's leader: judges each candidate, and commits the next step. It remembers nothing, so the next leader goes on at once. */
+import { STOPPED_BY_MAX } from '../../../protocols/limits.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { SingleFlight } from '../../base/single-flight.ts'
+import { Tasks } from '../../base/tasks.ts'
+import { listed } from '../../base/text.ts'
+import { candidateOf, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import type { MeshCommand } from '../../state/mesh-machine.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { survey } from './survey.ts'
+
+type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'> & {
+  readonly sites?: readonly string[]
+  readonly why?: string
+}
+
+/** Between two looks at the digests, while there is a candidate. */
+const LOOK_MS = 500
+
+export class RolloutLeader {
+  readonly #context: Context
+  readonly #tasks: Tasks
+  readonly #proposals = new SingleFlight()
+
+  constructor(context: Context) {
+    this.#context = context
+    this.#tasks = new Tasks(context.ports.clock)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  update(): void {
+    if (this.#rolling().length > 0) this.#tasks.soon('look', LOOK_MS, () => this.#look())
+  }
+
+  #rolling(): MeshFleet[] {
+    const { role, state } = this.#context.agreement.mesh
+    return role === 'leader' ? fleetsOf(state).filter(candidateOf) : []
+  }
+
+  #look(): void {
+    for (const fleet of this.#rolling()) {
+      const found = survey(this.#context, fleet)
+      const { sites = [], step = 'wait' } = found.verdict ?? {}
+      const why = found.sites.find(({ name }) => name === sites[0])?.report?.why ?? ''
+      if (step !== 'wait' && step !== 'stall')
+        this.#proposals.run(fleet.name, (done) => takeStep(this.#context, fleet, { step, sites, why }, done))
+    }
+    this.update()
+  }
+}
+
+/** Fails with FLEET_CHANGED if another step came first. */
+export function takeStep(
+  { agreement, ports: { clock, events } }: Context,
+  fleet: MeshFleet,
+  { sites = [], why = '', ...order }: Step,
+  done: Done<unknown>,
+): void {
+  const [{ name, steps, wave }, number, waves] = [fleet, newestNumber(fleet), candidateOf(fleet)?.waves ?? 0]
+  const cause = sites.length > 0 && {
+    sites: {
+      count: sites.length,
+      names: sites.slice(0, STOPPED_BY_MAX),
+      atMs: Math.round(clock.wallMs()),
+      why,
+    },
+  }
+  agreement.proposeMesh({ kind: 'fleet-step', name, number, steps, ...order, ...cause }, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const [{ step }, about] = [order, { fleet: name, revision: number }]
+    if (step === 'withdraw') events.record('revision-withdrawn', { ...about, sites: listed(sites) })
+    else if (step === 'pause') events.record('rollout-paused', { ...about, sites: listed(sites) })
+    else if (step === 'resume') events.record('rollout-resumed', about)
+    else if (step === 'promote' && wave < waves)
+      events.record('wave-opened', { ...about, wave: wave + 1, waves })
+    else events.record('revision-stable', about)
+    done(outcome)
+  })
+}

@@ -1,0 +1,224 @@
+/**
+ * What a site has changed on a VM of a fleet, and how that meets a new revision: a three-way merge of specs. Pure.
+ *
+ * No command records a change. It is whatever differs from the VM's *base*, the spec that the files alone would give it. An update
+ * *notes* each, so that it outlasts a revision that happens to have the same value.
+ *
+ * Invariants: a local change ends only by a lock or a reset. No disk is removed or shrinks, and only a system disk gets another image.
+ */
+import { isDeepStrictEqual as isSame } from 'node:util'
+import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import type { Member } from '../../../state/site-fleets.ts'
+import { diskIn, plainly, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
+import { vmSpec } from '../../../vm/spec-checks.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { withoutUserData } from '../../../vm/withheld-user-data.ts'
+import { merge } from '../../../vm/changed-spec.ts'
+import { whyNotChanged } from '../../../vm/hardware.ts'
+import { looksDerived } from '../../../drivers/network/mac.ts'
+
+/** `null`: the key is absent. `was`: what the files had when the change was made. */
+export type LocalChange = {
+  readonly key: string
+  readonly site: unknown
+  readonly files: unknown
+  readonly was: unknown
+}
+type Known = Pick<Member, 'has' | 'noted' | 'systems'>
+
+/** Merged key by key. Any other value is one. */
+const MAPS = ['container', 'container.env', 'labels', 'placement', 'protect']
+
+/** No operator sets these. */
+const UNCOMPARED = ['applied', 'cloudInit', 'removedDisks']
+
+export const baseOf = ({ has }: Pick<Member, 'has'>): VmSpec => specOf({ spec: has.base })
+
+export const isConflict = ({ files, site, was }: LocalChange): boolean =>
+  !isSame(files, was) && !isSame(files, site)
+
+export const isUnder = (keys: readonly string[], key: string): boolean =>
+  keys.some((each) => key === each || key.startsWith(`${each}.`))
+
+/** A lock or a reset cannot take back a disk, and other VMs may depend on a name. */
+export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], key)
+
+export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
+  const noted = JSON.parse(member.noted) as LocalChange[]
+  const inherited = inheritedMacs(member, spec)
+  const nics = spec.nics.map(({ mac, ...nic }, at) => (mac === inherited[at] ? nic : { ...nic, mac }))
+  const [base, own] = [flat(baseOf(member)), flat({ ...spec, nics })]
+  return [...new Set([...base.keys(), ...own.keys(), ...noted.map(({ key }) => key)])].flatMap((key) => {
+    const [site, files] = [own.get(key) ?? null, base.get(key) ?? null]
+    const note = noted.find((each) => each.key === key && isSame(each.site, site))
+    return note === undefined && isSame(site, files)
+      ? []
+      : [{ key, site, files, was: note ? note.was : files }]
+  })
+}
+
+/** By card. A VM that came back under a new id has the addresses of its old id in its spec. They stay, and are no change of the site. */
+function inheritedMacs(member: Known, { nics }: VmSpec): (string | undefined)[] {
+  const ofFiles = baseOf(member).nics
+  return nics.map(({ mac = '' }, at) =>
+    ofFiles[at] && ofFiles[at].mac === undefined && looksDerived(mac) ? mac : undefined,
+  )
+}
+
+export type Merged = {
+  /** Without its user data. */
+  readonly spec: VmSpec
+  readonly base: VmSpec
+  readonly noted: string
+  readonly dropped: readonly LocalChange[]
+}
+
+/**
+ * @param next Its disks with an image have their `source`.
+ * @param replace The slots that get the image of `next`.
+ * @param drops Keys for which `next` wins.
+ */
+export function merged(
+  member: Known,
+  own: VmSpec,
+  next: VmSpec,
+  replace: readonly number[],
+  drops: readonly string[],
+): Outcome<Merged> {
+  // The VM may have the new image already, if a recovery of the log has lost its update.
+  const known = { ...member, systems: [...member.systems, ...systemsIn(next, member.has.replace)] }
+  const taken = slotted(own).find(({ slot }) => replace.includes(slot) && !isSystem(known, own, slot))
+  if (taken !== undefined)
+    return failed({
+      code: 'USAGE',
+      why: `disk ${taken.slot} of ${own.name} is no system disk of the fleet, so it is not replaced`,
+    })
+  const changes = localChanges(member, own).filter(({ key }) => !isUnder(['disks'], key))
+  const dropped = changes.filter(({ key }) => isUnder(drops, key) && !isLasting(key))
+  const kept = changes.filter((each) => !dropped.includes(each))
+  const values = flat(next)
+  for (const { key, site } of kept) values.set(key, site)
+  const inherited = inheritedMacs(member, own)
+  const nics = values.get('nics') as VmSpec['nics']
+  values.set(
+    'nics',
+    nics.map((nic, at) => (inherited[at] ? { mac: inherited[at], ...nic } : nic)),
+  )
+  const base = baseOf(member)
+  // There is no way back to the host's kernel (node/vm/mountable.ts).
+  if (own.isolation === 'vm') values.set('isolation', 'vm')
+  const disks = mergedDisks(base, own, next, replace).map(({ mountable, ...disk }) =>
+    mountable && values.get('isolation') !== 'vm' ? { ...disk, mountable } : disk,
+  )
+  const removedDisks = own.removedDisks?.filter(({ slot }) => disks.every((disk) => disk.slot !== slot)) ?? []
+  const parsed = vmSpec.safeParse({
+    ...nested(values),
+    name: own.name,
+    ...(next.cloudInit && { cloudInit: withoutUserData(next).cloudInit }),
+    ...(removedDisks.length > 0 ? { disks, removedDisks } : { disks: plainly(disks) }),
+  })
+  if (!parsed.success) {
+    const [issue] = parsed.error.issues
+    return failed({
+      code: 'USAGE',
+      why: `the changes of ${own.name} do not fit the files: ${issue?.path.join('.')}: ${issue?.message}`,
+    })
+  }
+  const why = whyNotChanged(own, parsed.data)
+  if (why !== undefined) return failed({ code: 'USAGE', why })
+  return ok({
+    spec: parsed.data,
+    base: { ...next, disks: mergedDisks(base, base, next, replace) },
+    noted: JSON.stringify(kept),
+    dropped: dropped.map((each) => ({ ...each, files: values.get(each.key) ?? null })),
+  })
+}
+
+/**
+ * The spec from before an update, for the way back. A key that the site has since set to the revision's value no longer differs from the
+ * base, but it keeps that value like any other change.
+ */
+export function specBefore(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
+  const present = localChanges(member, own).map(({ key }) => key)
+  const matched = (JSON.parse(member.noted) as LocalChange[]).filter(({ key }) => !present.includes(key))
+  return withValuesOf(own, matched, specOf(before))
+}
+
+/** `spec` with the values that `source` has for the keys of these changes. */
+export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], spec: VmSpec): VmSpec {
+  if (changes.length === 0) return spec
+  const [values, given] = [flat(spec), flat(source)]
+  for (const { key } of changes) values.set(key, given.get(key) ?? null)
+  const { cloudInit, disks, removedDisks } = spec
+  return specOf({ spec: JSON.stringify({ ...nested(values), cloudInit, disks, removedDisks }) })
+}
+
+export const isSystem = ({ systems }: Known, spec: VmSpec, slot: number): boolean =>
+  systemsIn(spec, [slot]).some((each) => systems.includes(each))
+
+/** For `systems` of a member. */
+export const systemsIn = (spec: Pick<VmSpec, 'disks'>, replace: readonly number[]): string[] =>
+  slotted(spec).flatMap(({ image = '', slot }) =>
+    replace.includes(slot) ? `${slot} ${image}`.slice(0, 64) : [],
+  )
+
+export function mergedDisks(
+  base: VmSpec,
+  own: VmSpec,
+  next: VmSpec,
+  replace: readonly number[],
+): SlottedDisk[] {
+  const present = slotted(own).map((disk): SlottedDisk => {
+    const [was, wanted] = [diskIn(base, disk.slot), diskIn(next, disk.slot)]
+    if (was === undefined || wanted === undefined || (wanted.media ?? 'disk') !== (disk.media ?? 'disk'))
+      return disk
+    if (disk.media === 'cdrom') return disk.image === was.image && disk.image !== wanted.image ? wanted : disk
+    const sizeMiB = Math.max(disk.sizeMiB ?? 0, wanted.sizeMiB ?? 0)
+    const isNew = replace.includes(disk.slot) && disk.image !== wanted.image
+    const isAsFiles = disk.volume === was.volume && disk.mount === was.mount && disk.readOnly === was.readOnly
+    const use = isAsFiles && wanted.mount !== undefined && { mount: wanted.mount, readOnly: wanted.readOnly }
+    return {
+      ...(isNew ? wanted : disk),
+      ...use,
+      ...(sizeMiB > 0 && { sizeMiB }),
+      ...(wanted.bus !== was.bus && { bus: wanted.bus }),
+    }
+  })
+  // One that the base has was removed at the site.
+  return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]
+}
+
+/** The keys whose values differ. */
+export function keysBetween(one: VmSpec, other: VmSpec): string[] {
+  const [a, b] = [flat(one), flat(other)]
+  return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
+}
+
+function flat({ disks, ...spec }: VmSpec): Map<string, unknown> {
+  const values = new Map<string, unknown>()
+  const add = (key: string, value: unknown): void => {
+    const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
+    for (const [part, each] of inner) add(`${key}.${part}`, each)
+    // An empty rule is not the same as none.
+    if (inner.length === 0 && !['container', 'container.env', 'labels'].includes(key)) values.set(key, value)
+  }
+  for (const [key, value] of Object.entries(spec)) if (!UNCOMPARED.includes(key)) add(key, value)
+  for (const { mountable: _mark, slot, source: _source, ...disk } of slotted({ disks }))
+    values.set(`disks.${slot}`, disk)
+  return values
+}
+
+function nested(values: ReadonlyMap<string, unknown>): Record<string, unknown> {
+  let spec: unknown = {}
+  for (const [path, value] of values) {
+    const map = MAPS.findLast((each) => path.startsWith(`${each}.`))
+    const keys = map === undefined ? [path] : [...map.split('.'), path.slice(map.length + 1)]
+    if (value !== null && !isUnder(['disks'], path))
+      spec = merge(
+        spec,
+        keys.reduceRight<unknown>((inner, key) => ({ [key]: inner }), value),
+      )
+  }
+  return spec as Record<string, unknown>
+}

@@ -1,0 +1,101 @@
+/** What an operator can order for a fleet at one site, and what a fleet forbids. Pure. */
+import type { Failure } from '../../../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { projectOf } from '../../../state/projects.ts'
+import { fleetOfVm, type SiteFleet } from '../../../state/site-fleets.ts'
+import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { isLasting, isUnder, keysBetween } from './local-changes.ts'
+import {
+  adopted,
+  changesOf,
+  type Entry,
+  isRestored,
+  nameOf,
+  newMember,
+  placedIn,
+  reset,
+  settled,
+  targetOf,
+} from './members.ts'
+
+/** The next entry, until there is none. */
+type Order = (site: SiteState, fleet: SiteFleet, newVm: string) => Outcome<Entry | undefined>
+
+export const ORDERS = {
+  hold: (_, { head }) => ok(head.isHeld ? undefined : { head: { ...head, isHeld: true } }),
+
+  resume(site, fleet) {
+    const { failed: last, ...head } = fleet.head
+    // A stuck VM with other system disks would only fail its checks again. An empty digest makes the fleet update it.
+    const { member } =
+      placedIn(site, fleet).find((each) => each.member.phase === 'stuck' && isRestored(each)) ?? {}
+    if (member !== undefined) return ok({ member: { ...member, has: { ...member.has, digest: '' } } })
+    const stuck = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
+    if (stuck !== undefined) return ok({ member: { ...stuck, phase: 'checking' } })
+    return ok(head.isHeld || last ? { head: { ...head, isHeld: false } } : undefined)
+  },
+
+  reset(site, fleet, newVm) {
+    const target = targetOf(fleet.head)
+    const changed = placedIn(site, fleet).find(
+      (each) => isRestored(each) || changesOf(each).some(({ key }) => !isLasting(key)),
+    )
+    if (changed !== undefined) return reset(changed)
+    const gone = fleet.members.find(
+      ({ phase, vm }) => !site.vms[vm] && (phase !== 'creating' || deletedUnder(site, vm)),
+    )
+    return ok(
+      gone && target && { member: newMember(target, gone.index, newVm, gone.index >= fleet.head.count) },
+    )
+  },
+
+  adopt(site, fleet) {
+    const target = targetOf(fleet.head)
+    const taken = placedIn(site, fleet).map(({ member }) => member.index)
+    if (target === undefined) return ok(undefined)
+    for (let index = 0; index < target.count.max; index++) {
+      const known = fleet.members.find((each) => each.index === index && site.vms[each.vm])
+      const vm =
+        site.vms[known?.vm ?? ''] ??
+        Object.values(site.vms).find(({ name }) => name === nameOf(fleet.name, index))
+      if (vm === undefined || vm.deleting || taken.includes(index) || fleetOfVm(site, vm.id)) continue
+      if (specOf(vm).project !== target.spec.project)
+        return failed({
+          code: 'USAGE',
+          why: `${vm.name} is of project ${projectOf(vm)}, and fleet ${fleet.name} is not`,
+        })
+      return ok(known ? { member: { ...known, phase: 'done' } } : adopted(target, index, vm))
+    }
+    return ok(undefined)
+  },
+
+  release(site, fleet) {
+    const all = placedIn(site, fleet)
+    const busy = all.find(({ vm }) => vm.renewal !== undefined)
+    if (busy !== undefined) return failed({ code: 'BUSY', vm: busy.vm.name, by: 'its update' })
+    return ok(all[0] && settled(all[0].member, 'released'))
+  },
+} as const satisfies Record<string, Order>
+
+/** The project is always locked: the operators of the fleet's project decide what the VM runs. */
+export function whyLocked(site: SiteState, vm: SiteVm, next: VmSpec): Failure | undefined {
+  const fleet = fleetOfVm(site, vm.id)
+  if (fleet === undefined) return undefined
+  const locked = ['project', ...(targetOf(fleet.head)?.locked ?? [])]
+  const key = keysBetween(specOf(vm), next).find((each) => isUnder(locked, each))
+  const why = `fleet ${fleet.name} locks ${key} of ${vm.name}`
+  return key === undefined
+    ? undefined
+    : { code: 'USAGE', why, next: `change its files, or \`godwit fleet release ${fleet.name}\` at its site` }
+}
+
+/** Why the VM may not move to another site. */
+export function whyBound(site: SiteState, { id, name }: SiteVm): Failure | undefined {
+  const fleet = fleetOfVm(site, id)?.name
+  const next = `\`godwit fleet release ${fleet}\` at its site`
+  return fleet === undefined
+    ? undefined
+    : { code: 'MOVE_REFUSED', vm: name, why: `fleet ${fleet} keeps it at its site`, next }
+}

@@ -1,0 +1,327 @@
+/**
+ * What a site's leader does next for one fleet, and what it reports. Pure: node/features/fleets/site-fleet.ts performs the steps, and asks again.
+ *
+ *   fetch the images ─▶ wait for the hours ─▶ a candidate: ask the mesh ─▶ make a recovery point ─▶ one entry (members.ts) ─▶ checks
+ *
+ * Invariants: one VM is down at a time. A candidate begins only right after the mesh has confirmed it. What has failed is not tried again
+ * unasked. Nothing deletes a VM.
+ */
+import type { DiskState } from '../../../../protocols/disk-state.ts'
+import { describeFailure } from '../../../../protocols/errors.ts'
+import type { FleetReport, SiteFleetState } from '../../../../protocols/fleets.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import type { Outcome } from '../../../../protocols/outcome.ts'
+import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
+import { fleetOfVm, type Head, type Member, type SiteFleet } from '../../../state/site-fleets.ts'
+import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
+import { countOf } from './counts.ts'
+import { isConflict, isLasting, isUnder } from './local-changes.ts'
+import {
+  changesOf,
+  created,
+  type Entry,
+  graceOf,
+  isToRun,
+  nameOf,
+  newMember,
+  type Placed,
+  placedIn,
+  relabelled,
+  returned,
+  returnedAfresh,
+  settled,
+  spared,
+  type Target,
+  targetOf,
+  unchanged,
+  updated,
+} from './members.ts'
+import { recordNamed } from '../../../state/volumes.ts'
+import { afterReplacement } from './replaced-disks.ts'
+import { UNPROVEN } from '../../../state/fleet-troubles.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+
+/** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
+export type Trial = {
+  /** In all. */
+  readonly failingMs: number
+  /** Without a break; undefined while they do not pass. */
+  readonly passingMs: number | undefined
+  readonly why: string
+  /** The renewal that its host has carried out, and the disks of its snapshot. */
+  readonly renewed?: string | undefined
+  readonly saved?: DiskState | undefined
+  /** The renewal whose images its host has failed to download. */
+  readonly unfetched?: string | undefined
+}
+
+export type Facts = {
+  readonly site: string
+  readonly siteName: string
+  readonly time: () => WallTime
+  readonly newId: () => string
+  /** The mesh offers another revision than the target. */
+  readonly isOutdated: boolean
+  /** A moment ago the mesh's leader had the target open for this site. */
+  readonly isConfirmed: boolean
+  readonly isPaused: boolean
+  /** The site's log can keep for how long checks have failed. */
+  readonly keepsTrials: boolean
+  readonly loads: readonly number[]
+  /** Without a host: one that may get a new VM. */
+  hasImages(host: PeerId | undefined): boolean
+  pointOf(vm: SiteVm): DiskState | undefined
+  /** For how long a guest that the fleet has stopped was seen to run on; undefined once it is off. */
+  lingerMs(vm: SiteVm): number | undefined
+  trialOf(member: Member): Trial | undefined
+}
+
+export type Step =
+  | { readonly kind: 'commit'; readonly entry: Entry }
+  | { readonly kind: 'fetch'; readonly host: PeerId | undefined }
+  | { readonly kind: 'confirm' }
+  | { readonly kind: 'point'; readonly vm: SiteVm; readonly spec: string }
+  | { readonly kind: 'create'; readonly member: Member }
+  | { readonly kind: 'check'; readonly placed: Placed }
+
+type Progress = { readonly state: SiteFleetState; readonly why?: string; readonly step?: Step | undefined }
+type Scene = {
+  readonly site: SiteState
+  readonly fleet: SiteFleet
+  readonly all: readonly Placed[]
+  readonly facts: Facts
+}
+
+/** A new leader loses at most this much of a deadline. Each step is an entry, which also goes to the copies at other sites. */
+const trialStepMs = (deadlineMs: number): number => Math.max(5_000, deadlineMs / 60)
+
+const commit = (entry: Entry): Step => ({ kind: 'commit', entry })
+
+/** `upkeep` goes on whatever holds up the `update`. */
+export function stepsOf(
+  site: SiteState,
+  fleet: SiteFleet,
+  facts: Facts,
+): { upkeep: Map<string, Step | undefined>; update: Step | undefined; report: FleetReport } {
+  const [all, target, { head }] = [placedIn(site, fleet), targetOf(fleet.head), fleet]
+  const scene = { site, fleet, all, facts }
+  const upkeep = new Map(all.map((each) => [each.vm.name, upkeepOf(scene, each)]))
+  const count =
+    target && !head.target?.isPruned ? countOf(target.count, head.count, facts.loads, facts.time) : head.count
+  if (count !== head.count) upkeep.set('the count', commit({ head: { ...head, count } }))
+  const { step, ...progress } = progressOf(scene, target)
+  const changes = all.flatMap(changesOf)
+  const conflicts = changes.filter(isConflict).length
+  const counted = all.filter(({ member }) => member.index < (target?.count.max ?? 0))
+  const report = {
+    name: fleet.name,
+    revision: counted.length === 0 ? 0 : Math.min(...counted.map(({ member }) => member.has.revision)),
+    target: head.target?.revision ?? 0,
+    ...(head.failed &&
+      head.failed.revision > (head.target?.revision ?? 0) && {
+        why: `revision ${head.failed.revision} has failed here: ${head.failed.why}`,
+      }),
+    ...progress,
+    ...whyUnproven(progress, counted),
+    running: all.filter(({ vm }) => vm.wanted === 'running' || facts.lingerMs(vm) !== undefined).length,
+    ...(changes.length > 0 && { changes: changes.length }),
+    ...(conflicts > 0 && { conflicts }),
+  }
+  return { upkeep, update: count === head.count ? step : undefined, report }
+}
+
+/** A hold, or the wait for the next revision, must not hide a VM that may not work. */
+function whyUnproven({ state }: Progress, counted: readonly Placed[]): { why: string } | undefined {
+  if (state !== 'held' && state !== 'waiting') return undefined
+  const found = counted.find(
+    (each) => isToRun(each) && (each.member.phase === 'stuck' || (state === 'held' && isDown(each))),
+  )
+  return found && { why: `${found.vm.name} ${UNPROVEN} ${found.member.has.revision}` }
+}
+
+const isOnTrial = (placed: Placed): boolean =>
+  ['checking', 'baking', 'returning'].includes(placed.member.phase) &&
+  (isToRun(placed) || placed.vm.renewal !== undefined)
+
+const isDown = (placed: Placed): boolean =>
+  placed.member.phase === 'creating' || (isOnTrial(placed) && placed.member.phase !== 'baking')
+
+function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
+  const [{ facts }, { head }] = [scene, scene.fleet]
+  const { member, vm } = placed
+  const { before, has, phase } = member
+  if (phase === 'creating') return commit(created(placed))
+  if (vm.move !== undefined) return undefined
+  if (member.replaced !== undefined) return commit(afterReplacement(scene.site, head, placed, facts.newId()))
+  if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
+  if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
+    return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
+  // Its staff may repair a VM that is stuck. A hold also keeps the way back from undoing their work.
+  if (
+    vm.renewal === undefined &&
+    (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
+  )
+    return undefined
+  const { failingMs = 0, passingMs, renewed, saved, unfetched, why = '' } = facts.trialOf(member) ?? {}
+  if (saved !== undefined && before !== undefined && before.renewal === vm.renewal?.id)
+    return commit({ member: { ...member, before: { ...before, disks: [...saved], renewal: '' } } })
+  if (vm.renewal !== undefined && renewed === vm.renewal.id) {
+    const { renewal: _, ...change } = unchanged(vm)
+    return commit({ change })
+  }
+  if (unfetched !== undefined && unfetched === vm.renewal?.id && phase !== 'checking') {
+    const afresh = returnedAfresh(placed, facts.newId())
+    if (afresh !== undefined) return commit(afresh)
+  }
+  const isUnrecorded = failingMs - (member.failingMs ?? 0) >= trialStepMs(has.deadlineMs)
+  if (facts.keepsTrials && isUnrecorded && failingMs < has.deadlineMs && phase !== 'stuck')
+    return commit({ member: { ...member, failingMs: Math.round(failingMs) } })
+  if (passingMs !== undefined && (phase !== 'baking' || passingMs >= has.bakeMs))
+    return commit({ member: { ...member, phase: phase === 'checking' ? 'baking' : 'done' } })
+  if (passingMs !== undefined || failingMs < has.deadlineMs || phase === 'stuck' || head.isHeld)
+    return { kind: 'check', placed }
+  if (phase === 'returning') return commit({ member: { ...member, phase: 'stuck' } })
+  const failed = { revision: has.revision, digest: has.digest, why: `${vm.name}: ${why}`.slice(0, 300) }
+  return commit({ ...wayBack(scene, placed), head: { ...head, failed } })
+}
+
+function wayBack({ facts, site }: Scene, placed: Placed): Entry {
+  const back = returned(site, placed, facts.newId())
+  return back.ok ? back.value : settled(placed.member, 'stuck')
+}
+
+/** A later candidate that makes the same VM is a request to try again. */
+const hasFailed = ({ failed, target }: Head, { digest, revision }: Target): boolean =>
+  failed?.digest === digest && (failed.revision === revision || target?.isProven === true)
+
+function progressOf(scene: Scene, target: Target | undefined): Progress {
+  const { all, fleet } = scene
+  const { head } = fleet
+  if (head.isHeld) return { state: 'held' }
+  if (head.target?.isPruned === true) return pruning(scene, target)
+  if (target === undefined) return { state: 'fetching' }
+  if (all.some(({ member }) => member.replaced !== undefined)) return { state: 'updating' }
+  const counted = all.filter(({ member }) => member.index < target.count.max)
+  const why = head.failed?.why ?? ''
+  const isStuck = counted.some(
+    ({ member }) => member.phase === 'stuck' && member.has.digest !== head.failed?.digest,
+  )
+  const follower = all.find(
+    ({ member }) =>
+      member.before &&
+      member.has.revision === head.failed?.revision &&
+      member.has.digest === head.failed.digest,
+  )
+  if (hasFailed(head, target) || follower !== undefined) {
+    const step = follower && !all.some(isDown) ? commit(wayBack(scene, follower)) : undefined
+    return hasFailed(head, target)
+      ? { state: isStuck ? 'stuck' : 'failed', why, step }
+      : { state: 'updating', step }
+  }
+  const { failed, ...retried } = head
+  if (failed?.digest === target.digest) return { state: 'updating', step: commit({ head: retried }) }
+  const isBehind = (each: Placed): boolean =>
+    each.member.has.digest !== target.digest ||
+    changesOf(each).some(({ key }) => isUnder(target.locked, key) && !isLasting(key))
+  const same = counted.find((each) => !isBehind(each) && each.member.has.revision !== target.revision)
+  if (same !== undefined) return { state: 'updating', step: commit(relabelled(same.member, target)) }
+  if (all.some(isDown)) return { state: 'updating' }
+  // Those that run come first, because only they can show a fault.
+  const behind = counted.filter(isBehind)
+  const next = behind.find(isToRun) ?? behind[0]
+  const work = next === undefined ? creating(scene, target) : updating(scene, target, next)
+  if (work !== undefined) return work
+  if (counted.some(({ member }) => member.phase === 'stuck')) return { state: 'stuck', why }
+  if (counted.some(isOnTrial)) return { state: 'baking' }
+  const outside = findOutsider(scene, target)
+  const note = outside && { why: whyOutside(scene, target, outside) }
+  if (counted.length === 0) return { state: 'left', ...note }
+  const proven = counted.filter(({ member }) => member.phase === 'done').map(({ member }) => member)
+  if (proven.length === 0) return { state: 'stopped', ...note }
+  const returnable = proven.find(({ before }) => before !== undefined)
+  return { state: 'current', ...note, step: returnable && commit(settled(returnable, 'done')) }
+}
+
+/** A VM with the name of a member that was deleted, such as one that came back from its backup. */
+function findOutsider({ fleet, site }: Scene, target: Target): SiteVm | undefined {
+  const names = fleet.members
+    .filter(({ index, phase, vm }) => index < target.count.max && phase !== 'released' && !site.vms[vm])
+    .map(({ index }) => nameOf(fleet.name, index))
+  return Object.values(site.vms).find((vm) => names.includes(vm.name) && canAdopt(site, target, vm))
+}
+
+const canAdopt = (site: SiteState, target: Target, vm: SiteVm): boolean =>
+  !vm.deleting && specOf(vm).project === target.spec.project && !fleetOfVm(site, vm.id)
+
+function whyOutside({ facts, fleet, site }: Scene, target: Target, vm: SiteVm): string {
+  const adopt = `, or use \`godwit fleet adopt ${fleet.name} --site ${facts.siteName}\``
+  return `the site has its own VM ${vm.name}: rename it${canAdopt(site, target, vm) ? adopt : ''}`
+}
+
+function updating(scene: Scene, target: Target, placed: Placed): Progress {
+  const [{ facts }, { member, vm }] = [scene, placed]
+  if (!facts.hasImages(vm.host)) return { state: 'fetching', step: { kind: 'fetch', host: vm.host } }
+  const wait = waiting(scene, isToRun(placed) && member.phase !== 'stuck' ? target : undefined)
+  if (wait !== undefined) return wait
+  if (vm.move !== undefined) return { state: 'waiting', why: `${vm.name} is being moved` }
+  const point = facts.pointOf(vm)
+  return unlessBlocked(
+    updated(placed, target, facts.newId(), point ?? [], (name) => recordNamed(scene.site, name)),
+    (entry) =>
+      point === undefined ? { kind: 'point', vm, spec: entry.change.spec ?? vm.spec } : commit(entry),
+  )
+}
+
+/** The member is in the log before its VM, so a new leader creates no second one. */
+function creating(scene: Scene, target: Target): Progress | undefined {
+  const { facts, fleet, site } = scene
+  for (let index = 0; index < target.count.max; index++) {
+    const member = fleet.members.find((each) => each.index === index)
+    if (member && (member.phase !== 'creating' || site.vms[member.vm] || deletedUnder(site, member.vm)))
+      continue
+    const name = nameOf(fleet.name, index)
+    const own = Object.values(site.vms).find((vm) => vm.name === name)
+    if (own !== undefined) return { state: 'blocked', why: whyOutside(scene, target, own) }
+    if (!facts.hasImages(undefined)) return { state: 'fetching', step: { kind: 'fetch', host: undefined } }
+    const step: Step =
+      member?.has.revision === target.revision && member.has.digest === target.digest
+        ? { kind: 'create', member }
+        : commit({
+            member: newMember(target, index, `${facts.site}-${facts.newId()}`, index >= fleet.head.count),
+          })
+    return waiting(scene, undefined) ?? { state: 'updating', step }
+  }
+  return undefined
+}
+
+/** A VM that the site has changed is the site's own from then on. */
+function pruning(scene: Scene, last: Target | undefined): Progress {
+  const { all, facts, fleet, site } = scene
+  const own = fleet.members.flatMap(({ phase, vm }) =>
+    phase === 'released' ? (site.vms[vm]?.name ?? []) : [],
+  )
+  if (fleet.head.count === 0)
+    return all.every(({ member, vm }) => member.isSpare && facts.lingerMs(vm) === undefined)
+      ? {
+          state: 'pruned',
+          ...(own.length > 0 && { why: `released to the site, and not stopped: ${own.join(', ')}` }),
+        }
+      : { state: 'updating' }
+  const changed = all.find((each) => changesOf(each).length > 0)
+  const entry: Entry = changed ? settled(changed.member, 'released') : { head: { ...fleet.head, count: 0 } }
+  if (all.some(isDown)) return { state: 'updating' }
+  return waiting(scene, last) ?? { state: 'updating', step: commit(entry) }
+}
+
+function waiting({ facts, fleet }: Scene, hours: Pick<Target, 'window'> | undefined): Progress | undefined {
+  if (facts.isOutdated || (hours?.window && !isActive(hours.window, facts.time())))
+    return { state: 'waiting' }
+  if (fleet.head.target?.isProven === true) return undefined
+  if (facts.isPaused) return { state: 'waiting', why: 'its rollout does not go on' }
+  return facts.isConfirmed ? undefined : { state: 'waiting', step: { kind: 'confirm' } }
+}
+
+const unlessBlocked = <T>(outcome: Outcome<T>, step: (value: T) => Step): Progress =>
+  outcome.ok
+    ? { state: 'updating', step: step(outcome.value) }
+    : { state: 'blocked', why: describeFailure(outcome.failure) }

@@ -1,0 +1,103 @@
+/** Reads a fleet's table of sites, as spreadsheets save it. A cell is text: `007` and `1e3` stay as they are. */
+import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { decodeText } from '../../../base/text.ts'
+import {
+  type Cell,
+  isFilled,
+  NO_DATA,
+  type Row,
+  SEPARATORS,
+  split,
+  TOTALS,
+} from '../../../base/typed-table.ts'
+import { columnKey } from './template.ts'
+
+/** Cells by `columnKey`. */
+export type TableRow = ReadonlyMap<string, Cell>
+
+/** Headers of the column with the names of sites, by preference. */
+const NAME_COLUMNS = ['name', 'site', 'sitename']
+/** A title and remarks may stand above the header. */
+const HEADER_ROW_MAX = 50
+
+/** @param used Only these columns and `name` are returned. What the others hold does not matter. */
+export function readSiteTable(
+  bytes: Uint8Array,
+  file: string,
+  used: ReadonlySet<string>,
+): Outcome<TableRow[]> {
+  const fault = ({ column, line }: Omit<Cell, 'text'>, key: string, why: string): Outcome<never> =>
+    failed({ code: 'SPEC_INVALID', file, line, column, key, why })
+  const decoded = decodeText(bytes)
+  // Excel saves in the code page of its Windows, which the file does not name.
+  const text = `${typeof decoded === 'string' ? decoded : new TextDecoder().decode(bytes)}\n`.replaceAll(
+    /\r\n?/g,
+    '\n',
+  )
+  const widthOf = (separator: string): number =>
+    split(text, separator, HEADER_ROW_MAX).find(isHeader)?.length ?? 0
+  const all = split(
+    text,
+    SEPARATORS.reduce((best, each) => (widthOf(each) > widthOf(best) ? each : best)),
+  )
+  const start = all.findIndex(isHeader)
+  const header = all[start]
+  if (header === undefined || text.includes('\0'))
+    return fault(
+      { line: 1, column: 1 },
+      'header',
+      text.includes('\0')
+        ? 'is not text: save it as CSV UTF-8'
+        : 'needs the column name, with the names of sites',
+    )
+  const last = all.at(-1)?.at(-1)
+  if (last !== undefined && last.text !== '') return fault(last, 'row', 'this quote is never closed')
+  const keys = header.map((cell) => columnKey(cell.text))
+  const nameAt = NAME_COLUMNS.map((key) => keys.indexOf(key)).find((at) => at >= 0) ?? 0
+  const columns = [...keys.entries(), [nameAt, 'name'] as const].filter(
+    ([, key]) => key === 'name' || used.has(key),
+  )
+  const twice = columns.find(([at, key]) => keys.slice(0, at).includes(key))
+  if (twice !== undefined) return fault(header[twice[0]] as Cell, twice[1], 'another column has this name')
+  const rows: TableRow[] = []
+  const body = all
+    .slice(start + 1)
+    .map((row) => row.map((cell) => ({ ...cell, text: cell.text.trim() })))
+    .filter(
+      (row) =>
+        row.some(isFilled) && !isComment(row, nameAt) && row[nameAt]?.text !== header[nameAt]?.text.trim(),
+    )
+  if (TOTALS.test(body.at(-1)?.[nameAt]?.text ?? '')) body.pop()
+  for (const row of body) {
+    const extra = row.slice(header.length).find(isFilled)
+    if (extra !== undefined)
+      return fault(
+        extra,
+        'row',
+        `has more cells than the header's ${header.length}: a cell with the separator needs quotes`,
+      )
+    const cells = new Map(columns.map(([at, key]) => [key, row[at] ?? { ...(row.at(-1) as Cell), text: '' }]))
+    for (const [key, cell] of cells) {
+      const why = DAMAGED.find(([mark]) => mark.test(cell.text))?.[1]
+      if (why !== undefined) return fault(cell, key, why)
+      // How exports keep a spreadsheet from dropping leading zeros.
+      cells.set(key, { ...cell, text: cell.text.replace(/^="(.*)"$/, '$1') })
+    }
+    rows.push(cells)
+  }
+  return ok(rows)
+}
+
+const isHeader = (row: Row): boolean => row.some(({ text }) => NAME_COLUMNS.includes(columnKey(text)))
+
+/** `#17` in a first column that is not the name is a value. */
+const isComment = (row: Row, nameAt: number): boolean =>
+  NO_DATA.test(row[0]?.text ?? '') &&
+  !/^#[A-Z/0]+[!?]$|^#N\/A$/.test(row[0]?.text ?? '') &&
+  (nameAt === 0 || !row[nameAt]?.text)
+
+const DAMAGED: readonly (readonly [mark: RegExp, why: string])[] = [
+  [/\uFFFD/, 'is not UTF-8 text: save the table as CSV UTF-8'],
+  [/^#(N\/A|(REF|VALUE|DIV\/0|NUM|NULL)!|NAME\?)$/, 'is the error of a formula'],
+  [/^\d[.,]\d+E\+\d\d$/, 'the spreadsheet has rounded this number: format the column as text'],
+]

@@ -1,0 +1,119 @@
+/**
+ * At a site's leader: what it has seen of the VMs of one fleet, their checks and their load. A new leader takes the time of failed checks
+ * from the log. It begins a bake again, because it cannot know that the checks have held meanwhile.
+ */
+import type { VmId } from '../../../protocols/ids.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { LOAD_MS, LOADS_KEPT } from './rules/counts.ts'
+import { isStoppedByFleet, isToRun, type Placed } from './rules/members.ts'
+import type { Trial } from './rules/site-steps.ts'
+import { TRY_MS } from '../../drivers/guest-access/checks.ts'
+import type { Member } from '../../state/site-fleets.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { caughtUp } from '../mesh/raft-handlers.ts'
+
+/** The check that the site reaches the mesh's leader. It ends with the first pass: a cut after that is no fault of the revision. */
+const MESH = 'mesh'
+/** Between two answers. More is time in which the VM was not asked. */
+const GAP_MS_MAX = 30_000
+
+const ON: readonly string[] = ['starting', 'running', 'paused', 'asleep', 'stopping']
+
+export class Trials {
+  /** For `countOf`. */
+  loads: number[] = []
+  /** Since when guests that the fleet has stopped are not seen to be off. */
+  lingering = new Map<VmId, number>()
+  readonly #context: Context
+  /** By the index of the member. `atMs`: of the last answer, if that said something. */
+  readonly #trials = new Map<number, Trial & { readonly key: string; readonly atMs: number | undefined }>()
+  #cpu = { count: 0, atMs: -Infinity, used: new Map<VmId, { seconds: number; atMs: number }>() }
+
+  constructor(context: Context) {
+    this.#context = context
+  }
+
+  of(member: Member): Trial | undefined {
+    const trial = this.#trials.get(member.index)
+    if (trial?.key === this.#keyOf(member)) return trial
+    this.#trials.delete(member.index)
+    return undefined
+  }
+
+  check(placed: Placed, done: Done<unknown>): void {
+    const [{ member, vm }, { ports, rpc }] = [placed, this.#context]
+    const checks = member.has.checks.filter((check) => check !== MESH)
+    const key = this.#keyOf(member)
+    const note = ({
+      why,
+      ...told
+    }: Pick<Trial, 'renewed' | 'saved' | 'unfetched'> & { why?: string | undefined }): void => {
+      const { failingMs = member.failingMs ?? 0, passingMs, why: last = '' } = this.of(member) ?? {}
+      const nowMs = ports.clock.nowMs()
+      const gapMs = Math.min(GAP_MS_MAX, nowMs - (this.#trials.get(member.index)?.atMs ?? nowMs))
+      this.#trials.set(member.index, {
+        ...told,
+        key,
+        atMs: why === undefined ? undefined : nowMs,
+        failingMs: failingMs + (why ? gapMs : 0),
+        passingMs: why === '' ? (passingMs ?? -gapMs) + gapMs : undefined,
+        why: why || last,
+      })
+      done(ok(undefined))
+    }
+    const params = { name: vm.id, checks, ...(vm.renewal && { renewal: vm.renewal.id }) }
+    rpc.call(
+      vm.host,
+      'fleet.check',
+      params,
+      (told) => {
+        if (!told.ok) return note({})
+        if (!isToRun(placed)) return note({ ...told.value, why: undefined })
+        if (told.value.why !== '' || member.phase !== 'checking' || !member.has.checks.includes(MESH))
+          return note(told.value)
+        caughtUp(this.#context, 'mesh', (read) =>
+          note({ ...told.value, why: read.ok ? '' : 'the site does not reach the mesh' }),
+        )
+      },
+      { timeoutMs: 3 * TRY_MS },
+    )
+  }
+
+  noteStops(all: readonly Placed[]): void {
+    const { observation, ports } = this.#context
+    const isOn = ({ vm }: Placed): boolean =>
+      observation.sample(vm.host)?.sample.vms.some(({ id, state }) => id === vm.id && ON.includes(state)) ===
+      true
+    const late = all.filter(isStoppedByFleet).filter(isOn)
+    this.lingering = new Map(late.map(({ vm }) => [vm.id, this.lingering.get(vm.id) ?? ports.clock.nowMs()]))
+  }
+
+  /** From the samples of their hosts. A minute in which one of them was started or not seen counts for nothing. */
+  measure(all: readonly Placed[], count: number): void {
+    const { observation, ports } = this.#context
+    const [before, nowMs] = [this.#cpu, ports.clock.nowMs()]
+    if (count === before.count && nowMs - before.atMs < LOAD_MS) return
+    this.#cpu = { count, atMs: nowMs, used: new Map() }
+    let load = count === before.count ? 0 : NaN
+    for (const { vm } of all.filter(isToRun)) {
+      const seen = observation.sample(vm.host)
+      const seconds =
+        seen?.sample.vms.find(({ id, state }) => id === vm.id && state === 'running')?.cpuSeconds ?? NaN
+      const [now, was] = [{ seconds, atMs: nowMs - (seen?.ageMs ?? 0) }, before.used.get(vm.id)]
+      this.#cpu.used.set(vm.id, now)
+      const share =
+        was && now.atMs - was.atMs > LOAD_MS / 2
+          ? (1_000 * (seconds - was.seconds)) / (now.atMs - was.atMs)
+          : NaN
+      load += share >= 0 ? Math.min(1, share / agreedSpec(vm).cpus) : NaN
+    }
+    this.loads = Number.isNaN(load) ? [] : [...this.loads, load].slice(-LOADS_KEPT)
+  }
+
+  /** What was seen of other disks does not count. */
+  #keyOf({ has, phase, vm }: Member): string {
+    const origin = this.#context.agreement.site.state.vms[vm]?.origin?.id
+    return `${vm} ${origin} ${phase} ${has.revision} ${has.digest}`
+  }
+}

@@ -1,0 +1,120 @@
+/** What this host stores that no log lists, and that may be nowhere else: recovery points, disks that were set aside, and images. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { allVersions } from '../images/store/versions.ts'
+import { imagesToStart } from '../../placement/start-needs.ts'
+import type { Holding } from '../points/host/holdings.ts'
+import { inOrderFor } from '../../state/replica-targets.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { refusesVms } from '../../state/mesh.ts'
+import { isWitness } from '../../state/site.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { awakePeers } from '../sleep/site-needs.ts'
+
+/** `passing`: a point that a move, a restore or a synchronous copy has left behind, and that expires by itself. */
+export type Kind = 'image' | 'history' | 'passing' | 'replica' | 'kept'
+
+export type SoleCopy = {
+  readonly kind: Kind
+  readonly name: string
+  /** Undefined for disks that are no recovery point yet. */
+  readonly what: Params<'sleep.inherit'>['what'] | undefined
+  /** The hosts that could take it, in the order in which they are asked. */
+  readonly heirs: readonly PeerId[]
+}
+
+export const namesOf = (copies: readonly SoleCopy[]): string[] => [...new Set(copies.map(({ name }) => name))]
+
+export function findSoleCopies(context: Context, done: (copies: SoleCopy[]) => void): void {
+  const { agreement, config } = context
+  const heirs = awakePeers(context).filter(
+    (peer) =>
+      peer !== config.identity.peer &&
+      !isWitness(agreement.site.state.hosts[peer]) &&
+      refusesVms(agreement.mesh.state, peer) === '',
+  )
+  findImages(context, heirs, (images) =>
+    done([...images, ...pointsOf(context, heirs), ...unstoredOf(context)]),
+  )
+}
+
+/** Those of the site's catalog, and those that the next start of one of its VMs needs, which no heir has whole. */
+function findImages(
+  { agreement, ports, retention }: Context,
+  heirs: readonly PeerId[],
+  done: (copies: SoleCopy[]) => void,
+): void {
+  const { images, vms } = agreement.site.state
+  const needed = [
+    ...Object.values(vms).flatMap((vm) =>
+      imagesToStart(vm, vm.disks).map((each) => ({ ...each, name: `an image of ${vm.name}` })),
+    ),
+    ...allVersions(images).map(({ bytes, image, name }) => ({ bytes, image, name: `the image ${name}` })),
+  ]
+  const known = new Map(
+    needed.filter(({ image }) => ports.manifests.has(image)).map((each) => [each.image, each]),
+  )
+  retention.remoteCopies.find([...known.keys()], heirs, (elsewhere) => {
+    const rare = [...known.values()].filter(({ image }) => !elsewhere.has(image))
+    retention.remoteCopies.answer(
+      rare.map(({ image }) => image),
+      (here) => {
+        const sole = rare.filter((_, at) => !here.ok || here.value.held[at])
+        done(
+          sole.map(({ name, ...what }) => ({
+            kind: 'image',
+            name,
+            what,
+            heirs: inOrderFor(what.image, heirs),
+          })),
+        )
+      },
+    )
+  })
+}
+
+function pointsOf({ agreement, points }: Context, heirs: readonly PeerId[]): SoleCopy[] {
+  const { holdings } = points
+  return holdings.vms().flatMap((vm) => {
+    // Replicas go to the peer that their sender turns to, and are of no use on the VM's own host.
+    const others = inOrderFor(vm, heirs).filter((peer) => peer !== agreement.site.state.vms[vm]?.host)
+    const any = [...heirs.filter((peer) => !others.includes(peer)), ...others]
+    const isDeleted = points.isDeleted(vm)
+    return holdings.of(vm).flatMap((holding): SoleCopy[] => {
+      const { keepMs, point, role, storedMs } = holding
+      const kind = kindOf(holding)
+      if (kind === undefined || (isDeleted && role !== 'replica')) return []
+      const left = keepMs !== undefined && { keepMs: Math.max(0, storedMs + keepMs - holdings.uptimeMs()) }
+      return [
+        {
+          kind,
+          name: `${kind === 'kept' ? 'the kept disks' : 'the recovery points'} of ${point.name}`,
+          what: { point, role: role === 'replica' ? role : 'own', ...left },
+          heirs: role === 'replica' && others.length > 0 ? others : any,
+        },
+      ]
+    })
+  })
+}
+
+/** Undefined for the disks that a move has left: the VM has gone on from them. */
+function kindOf({ keepMs, point, role }: Holding): Kind | undefined {
+  if (role === 'kept') return point.cause === 'move' ? undefined : role
+  if (role === 'replica') return role
+  return point.snapshot !== undefined || point.cause === 'schedule' || keepMs === undefined
+    ? 'history'
+    : 'passing'
+}
+
+/** Disks become a point some seconds after they were set aside, unless the store is full. */
+function unstoredOf({ points, ports }: Context): SoleCopy[] {
+  const stored = new Set(points.holdings.ofCopies().map(({ copy }) => copy))
+  return ports.drivers.disks
+    .keptCopies()
+    .filter(({ content, name, vm }) => content.length === 0 && !stored.has(name) && !points.isDeleted(vm))
+    .map(({ point, vm }) => ({
+      kind: 'kept',
+      name: `the kept disks of ${point?.name ?? vm}`,
+      what: undefined,
+      heirs: [],
+    }))
+}

@@ -1,0 +1,134 @@
+/**
+ * The image catalog of this site: finds an image by what an operator typed, and shows images with what this peer holds
+ * of them.
+ */
+import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
+import { type Done, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { withoutSecrets } from '../../../protocols/url-secrets.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import type { HeldImage } from '../../../storage/records.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { agreedAge } from '../mesh/show.ts'
+import type { ImageView } from '../../rpc/views.ts'
+import type { SiteImage, SiteState } from '../../state/site.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { PublishedNow } from './store/publications.ts'
+import { describeOwner } from './store/references.ts'
+import { allVersions, nameOf, versionsOf } from './store/versions.ts'
+import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import { slotted } from '../../vm/disk-slots.ts'
+
+/** Images in the answer to another peer, when the beginning of an id fits many. */
+const FOUND_MAX = 16
+
+/** The images with that name or id, or whose id begins like that. NAME~1 is the version before NAME. */
+export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: string): SiteImage[] {
+  const name = nameOf(typed)
+  const named = Object.hasOwn(images, name) ? images[name] : undefined
+  if (named !== undefined)
+    return typed === name ? [named] : versionsOf(named).filter((each) => each.name === typed)
+  const found = allVersions(images).filter(
+    ({ image }) => image === typed || (typed.length >= PREFIX_MIN && image.startsWith(typed)),
+  )
+  // The same bytes may also have been imported as a disk.
+  return found.filter(
+    ({ container, image }) => container || !found.some((each) => each.container && each.image === image),
+  )
+}
+
+export function findImage({ agreement }: Context, typed: string): Outcome<SiteImage> {
+  const found = imagesNamed(agreement.site.state.images, typed)
+  return theOne('image', typed, [found], ({ name }) => name, imageOf)
+}
+
+export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
+
+export const IMAGE_CATALOG = {
+  /** Answers a peer of another site (search.ts). */
+  'image.find'({ agreement }, { params, done }) {
+    done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
+  },
+
+  'image.list'(context, { done }) {
+    const images = allVersions(context.agreement.site.state.images)
+    context.retention.held.list((held) => viewImages(context, images, held, done), images.map(imageOf))
+  },
+
+  'image.show'(context, { params, done }) {
+    const found = must(findImage(context, params.name))
+    context.retention.held.count(found.image, (held) =>
+      viewImages(context, [found], new Map(held.ok ? [[found.image, held.value]] : []), (outcome) =>
+        done(outcome.ok ? ok(outcome.value[0] as ImageView) : outcome),
+      ),
+    )
+  },
+} satisfies Handlers
+
+/**
+ * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has
+ * the name or id that it was made from.
+ */
+export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map<ImageId, Set<string>> {
+  const named = new Set(allVersions(images).map(({ image }) => image))
+  const users = new Map<ImageId, Set<string>>()
+  for (const vm of Object.values(vms))
+    for (const { image: written, slot, source } of slotted(specOf(vm))) {
+      const disk = vm.disks[slot]?.image
+      const hasStayed = compareEpochs(vm.epoch, firstEpoch(vm.epoch[2])) === 0
+      const origin = source?.image ?? (disk !== undefined && (hasStayed || named.has(disk)) ? disk : written)
+      if (origin === undefined) continue
+      const image = Object.hasOwn(images, origin) ? (images[origin]?.image ?? origin) : origin
+      users.set(image, (users.get(image) ?? new Set()).add(vm.name))
+    }
+  return users
+}
+
+function viewImages(
+  context: Context,
+  images: readonly SiteImage[],
+  held: ReadonlyMap<ImageId, HeldImage>,
+  done: Done<ImageView[]>,
+): void {
+  const { agreement, config, ports, publications, retention } = context
+  const age = agreedAge(context, 'site')
+  const references = retention.references()
+  const users = usersOf(agreement.site.state)
+  publications.list((published) => {
+    const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
+    const views = images.map(({ container, image, name, bytes, dataBytes }): ImageView => {
+      // Without a readable manifest the number of chunks is not known.
+      const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
+      return {
+        id: image,
+        name,
+        site: config.identity.siteName,
+        bytes,
+        dataBytes,
+        ...(container && { container }),
+        usedBy: [...(users.get(image) ?? [])],
+        pinned: retention.pins.has(image),
+        kept: (references.get(image) ?? []).map(describeOwner),
+        published: (byImage.get(image) ?? []).map(publicationView),
+        ...age,
+        chunks,
+        missing,
+        heldBytes,
+        share: chunks === 0 ? 0 : (chunks - missing) / chunks,
+        ...(!held.has(image) && ports.manifests.has(image) && { counting: true }),
+      }
+    })
+    done(ok(views.toSorted((a, b) => a.name.localeCompare(b.name))))
+  })
+}
+
+const publicationView = (publication: PublishedNow): ImageView['published'][number] => {
+  const { address, infoHash, peers, private: isPrivate, trackers, uploadedBytes } = publication
+  return {
+    infoHash,
+    address,
+    trackers: trackers.map(withoutSecrets),
+    private: isPrivate,
+    peers,
+    uploadedBytes,
+  }
+}

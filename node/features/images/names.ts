@@ -1,0 +1,73 @@
+/** `image rename` and `image rm`, and which names images can have. */
+import type { Failure } from '../../../protocols/errors.ts'
+import { levelOf } from '../../../protocols/features.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { siteCommand } from '../../state/site-machine.ts'
+import { findImage, usersOf } from './catalog.ts'
+import { describeOwner } from './store/references.ts'
+import { isOlder, nameOf, versionsOf } from './store/versions.ts'
+
+/**
+ * Fails when an image cannot get that name, before an hour is spent on storing it: with FEATURE_OFF, which names the peers
+ * to be upgraded, while the site's group cannot agree on it.
+ */
+export function checkName({ agreement }: Context, name: string, replaces: boolean, done: Done<void>): void {
+  const { site } = agreement
+  const isTaken = site.state.images[name] !== undefined
+  const level = levelOfName(name, isTaken)
+  if (level === undefined) return done(failed(invalidName(name)))
+  if (isTaken && !replaces) return done(failed({ code: 'NAME_TAKEN', what: 'image', name }))
+  if (site.level >= level) return done(ok(undefined))
+  // Renaming an image to the same name changes nothing, whatever the level is by then.
+  agreement.proposeSite({ kind: 'image-rename', name: 'image', becomes: 'image' }, (outcome) =>
+    done(outcome.ok || outcome.failure.code !== 'FEATURE_OFF' ? ok(undefined) : outcome),
+  )
+}
+
+/** The feature level that a group needs for the name; undefined when no image can have it. */
+function levelOfName(name: string, replaces: boolean): number | undefined {
+  const command = { kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 } as const
+  try {
+    return levelOf(siteCommand, siteCommand.encode({ ...command, ...(replaces && { replaces }) }))
+  } catch {
+    return undefined
+  }
+}
+
+const invalidName = (name: string): Failure => ({
+  code: 'USAGE',
+  why: `${name} cannot be the name of an image: use a-z, 0-9 and . _ -, and begin and end with a letter or digit`,
+})
+
+export const IMAGE_NAMES = {
+  'image.rename'(context, { params, done }) {
+    const { name, to } = params
+    const { image, name: known } = must(findImage(context, name))
+    if (isOlder(known)) return done(failed({ code: 'USAGE', why: `${name} is an older version of an image` }))
+    if (levelOfName(to, false) === undefined) return done(failed(invalidName(to)))
+    context.agreement.proposeSite({ kind: 'image-rename', name: known, becomes: to }, (outcome) =>
+      done(outcome.ok ? ok({ id: image, name: to, before: known }) : outcome),
+    )
+  },
+
+  /**
+   * NAME removes the name with all of its versions, NAME~1 only that one. The data stays until the next `image prune`, and
+   * where VMs use it.
+   */
+  'image.remove'(context, { params, done }) {
+    const { agreement, retention } = context
+    const found = must(findImage(context, params.name))
+    const { image, name } = found
+    const isOne = isOlder(name)
+    const versions = isOne ? [found] : versionsOf(found)
+    const users = usersOf(agreement.site.state)
+    const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
+    const references = retention.references()
+    const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
+    const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
+    if (params.dryRun) return done(ok(removed))
+    const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const
+    agreement.proposeSite(command, (outcome) => done(outcome.ok ? ok(removed) : outcome))
+  },
+} satisfies Handlers

@@ -1,0 +1,167 @@
+/** Downloads images from other peers: one image for an operator, or the images of a VM one after the other. */
+import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
+import { addCosts, type Cost, fetchedBytesOf, NO_COST } from '../../../../protocols/move/messages.ts'
+import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { DownloadRequest, Result } from '../../../../migration/swarm/download-requests.ts'
+import type { SwarmPorts } from '../../../../migration/swarm/ports.ts'
+import { BLANK } from '../../../../storage/images/blank.ts'
+import { LinkSpeeds } from './link-speeds.ts'
+import { openSwarm, type Swarm } from '../../../../migration/swarm/swarm.ts'
+import { inOrder } from '../../../base/tasks.ts'
+import type { Progress } from '../../../../migration/swarm/progress.ts'
+import type { Attempt, Budgets, OnWait } from '../../../observation/budgets.ts'
+
+type Wanted = {
+  readonly images: readonly {
+    readonly image: ImageId
+    readonly bytes: number
+    readonly only?: 'manifest'
+    /** The same disk in an earlier point that this peer holds: only the differences are fetched and stored. */
+    readonly like?: ImageId | undefined
+  }[]
+  /** Peers that hold them, which are asked first. */
+  readonly holders?: readonly PeerId[]
+  readonly bytesPerSecond?: number | undefined
+  /** A guest is off until they are here. */
+  readonly isUrgent?: boolean
+  readonly purpose?: DownloadRequest['purpose']
+  /** With this it waits for a budget that is used up. Without, it fails with BUDGET_SPENT. */
+  readonly onWait?: OnWait | undefined
+}
+
+type Callbacks = Pick<DownloadRequest, 'onProgress' | 'done'>
+type Terms = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
+
+/** Fetches images from peers that hold their chunks. */
+export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cost>) => { cancel(): void }
+
+export class Downloads {
+  readonly #ports: SwarmPorts
+  readonly #swarm: Swarm
+  readonly #sources: () => readonly PeerId[]
+  readonly #isSameSite: (peer: PeerId) => boolean
+  readonly #budgets: Budgets
+  readonly speeds: LinkSpeeds
+  /** The pulls in progress. */
+  readonly #pulls = new Set<Wanted['images']>()
+
+  /** @param sources Peers to ask for any image, the nearest first. */
+  constructor(
+    ports: SwarmPorts,
+    sources: () => readonly PeerId[],
+    isSameSite: (peer: PeerId) => boolean,
+    budgets: Budgets,
+  ) {
+    this.#budgets = budgets
+    this.#ports = ports
+    this.#swarm = openSwarm(ports)
+    this.#sources = sources
+    this.#isSameSite = isSameSite
+    this.speeds = new LinkSpeeds(ports)
+  }
+
+  /** Several images, one after the other. Their costs are added up. */
+  readonly pull: Pull = (
+    { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose },
+    onCost,
+    done,
+  ) => {
+    const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
+    let cost: Cost = { ...NO_COST, totalBytes }
+    let cancel = (): void => {}
+    const fetch = (image: (typeof images)[number], next: Done<void>): void => {
+      if (image.image === BLANK.image) {
+        cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
+        return this.#ports.manifests.put(BLANK, next)
+      }
+      const terms = {
+        sources: holders,
+        bytesPerSecond,
+        isUrgent,
+        purpose,
+        onWait,
+        like: image.like,
+        ...(image.only && { only: image.only }),
+      }
+      const download = this.download(image.image, terms, {
+        onProgress: (progress) => onCost(addProgress(cost, progress)),
+        done: (outcome) => {
+          if (!outcome.ok) return next(outcome)
+          const { dedupBytes, compressedBytes, wireBytes, sources } = outcome.value.report
+          const whole = { doneBytes: image.bytes, totalBytes: image.bytes }
+          cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
+          onCost(cost)
+          next(ok(undefined))
+        },
+      })
+      cancel = () => download.cancel()
+    }
+    const own = [...images]
+    this.#pulls.add(own)
+    inOrder(images, fetch, (fetched) => {
+      this.#pulls.delete(own)
+      done(fetched.ok ? ok(cost) : fetched)
+    })
+    return { cancel: () => cancel() }
+  }
+
+  /** One image, from `sources` first; with `exclusive` from no other peer. */
+  readonly download = (image: ImageId, terms: Terms, on: Callbacks): { cancel(): void } => {
+    if (terms.onWait === undefined) return this.#attempt(image, terms, on)
+    let counted = { dedupBytes: 0, compressedBytes: 0, wireBytes: 0 }
+    const attempt: Attempt<Result> = (done) => {
+      const earlier = counted
+      const inAll = <T extends Pick<Progress, keyof typeof earlier>>(now: T): T => ({
+        ...now,
+        dedupBytes: Math.max(earlier.dedupBytes, now.dedupBytes),
+        compressedBytes: earlier.compressedBytes + now.compressedBytes,
+        wireBytes: earlier.wireBytes + now.wireBytes,
+      })
+      return this.#attempt(image, terms, {
+        onProgress: (progress) => on.onProgress((counted = inAll(progress))),
+        done: (outcome) =>
+          done(outcome.ok ? ok({ ...outcome.value, report: inAll(outcome.value.report) }) : outcome),
+      })
+    }
+    return this.#budgets.persist(attempt, terms.onWait, on.done)
+  }
+
+  #attempt(image: ImageId, { sources, ...terms }: Terms, on: Callbacks): { cancel(): void } {
+    // A download waits for a budget only if a peer that it holds back is likely to have the image.
+    const needsOtherSites =
+      (sources.length === 0 || terms.onWait !== undefined) && this.#budgets.spent() !== undefined
+    const isOther = (peer: PeerId): boolean =>
+      !sources.includes(peer) && (needsOtherSites || this.#budgets.spentOn(peer) === undefined)
+    const others = terms.exclusive === true ? [] : this.#sources().filter(isOther)
+    const { clock } = this.#ports
+    const startedMs = clock.nowMs()
+    const done: DownloadRequest['done'] = (outcome) => {
+      // A limit says nothing about the link.
+      if (outcome.ok && terms.bytesPerSecond === undefined)
+        this.speeds.note(outcome.value.report, clock.nowMs() - startedMs)
+      on.done(outcome)
+    }
+    const peers = { sources: [...sources, ...others], isSameSite: this.#isSameSite }
+    return this.#swarm.download({ image, ...terms, ...peers, ...on, done })
+  }
+
+  /** Images that are being pulled as changes of earlier ones. */
+  derived(): ImageId[] {
+    return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
+  }
+
+  /** The store has lost chunks of this image. */
+  damaged(image: ImageId): void {
+    this.#swarm.damaged(image)
+  }
+
+  stop(): void {
+    this.#swarm.stop()
+  }
+}
+
+/** `totalBytes` covers all images from the start, so it is not added. */
+const addProgress = (cost: Cost, progress: Cost): Cost => ({
+  ...addCosts(cost, { ...progress, fetchedBytes: fetchedBytesOf(progress) }),
+  totalBytes: cost.totalBytes,
+})

@@ -1,0 +1,168 @@
+/**
+ * Kept copies: the disks of VMs that have moved away. They make a move back cheap, and are a second copy of the data.
+ * When space is needed, the oldest are deleted first.
+ *
+ * Invariant: the only copy of data is never deleted, except by an operator with --force. A kept copy is deletable only
+ * while another peer holds all images with the same content as its disks (remote-copies.ts). Disks that were archived
+ * without being captured have no such images, and stay.
+ *
+ *   delete a copy: list its images as being deleted ─▶ ask which peers hold them ─▶ delete the disks
+ *                  ─▶ delete manifests that have no reference any more
+ */
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { Directory } from '../../../../protocols/directory.ts'
+import { imagesOf } from '../../../../protocols/disk-state.ts'
+import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
+import type { Disks, KeptCopy } from '../../../drivers/disks.ts'
+import type { KeptView } from '../../../rpc/views.ts'
+import { deleteImage } from './pruning.ts'
+import { imagesOfCopy, type Owner, type RetentionFacts } from './references.ts'
+import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
+import { measureImages } from './stored-chunks.ts'
+import { inOrder, oneByOne } from '../../../base/tasks.ts'
+
+type Ports = {
+  readonly chunks: Pick<ChunkStore, 'sizes'>
+  readonly clock: Clock
+  readonly directory: Pick<Directory, 'withdraw'>
+  readonly disks: Pick<Disks, 'dropKeptCopy' | 'keptCopies' | 'keptCopyBytes'>
+  readonly manifests: ManifestStore
+}
+
+type Deletion = {
+  /** Delete it also while no other peer is known to hold the same data. */
+  readonly force?: boolean
+  /** Only check whether it could be deleted. */
+  readonly dryRun?: boolean
+}
+
+export class KeptCopies {
+  readonly #ports: Ports
+  readonly #facts: RetentionFacts
+  readonly #remoteCopies: RemoteCopies
+  /** Measured size of each copy, by name. */
+  readonly #bytes = new Map<string, number>()
+  #measuring = false
+
+  constructor(ports: Ports, facts: RetentionFacts, remoteCopies: RemoteCopies) {
+    this.#ports = ports
+    this.#facts = facts
+    this.#remoteCopies = remoteCopies
+  }
+
+  /** The size of all copies. A new one counts as 0 until it is measured, which this call starts. */
+  bytes(): number {
+    const names = this.#ports.disks.keptCopies().map(({ name }) => name)
+    if (!this.#measuring && names.some((name) => !this.#bytes.has(name))) this.measure(() => {})
+    return names.reduce((sum, name) => sum + (this.#bytes.get(name) ?? 0), 0)
+  }
+
+  /** Measures all copies: the size of one changes when another copy with the same base is deleted. */
+  measure(done: () => void): void {
+    const names = this.#ports.disks.keptCopies().map(({ name }) => name)
+    for (const name of this.#bytes.keys()) if (!names.includes(name)) this.#bytes.delete(name)
+    this.#measuring = true
+    const measureOne = (name: string, next: () => void): void =>
+      this.#ports.disks.keptCopyBytes(name, (outcome) => {
+        this.#bytes.set(name, outcome.ok ? outcome.value : 0)
+        next()
+      })
+    oneByOne(names, measureOne, () => {
+      this.#measuring = false
+      done()
+    })
+  }
+
+  /** All copies, the oldest first, each with the peer that holds the same data. */
+  list(done: Done<KeptView[]>): void {
+    this.#survey((kept, remote) => done(ok(kept.map((copy) => this.#viewOf(copy, remote)))))
+  }
+
+  #viewOf(copy: KeptCopy, remote: ConfirmedCopies): KeptView {
+    const { name, vm, atMs, content } = copy
+    const holder = this.#holderOf(copy, remote)
+    const unique = holder === undefined ? '' : this.#facts.peerName(holder)
+    const elsewhere = unique.slice(unique.indexOf('/') + 1)
+    const withSite = unique !== elsewhere && { withSite: { elsewhere: unique } }
+    const [since, bytes] = [new Date(atMs).toISOString(), this.#bytes.get(name) ?? 0]
+    return { name, vm, since, bytes, images: imagesOf(content), elsewhere, ...withSite }
+  }
+
+  /** Copies that can be deleted now, the oldest first, and how much space all of them would free at most. */
+  findDeletable(done: (copies: readonly KeptCopy[], bytes: number) => void): void {
+    this.#survey((kept, remote) => {
+      const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
+      const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
+      const references = this.#facts.references()
+      const isOwn = ({ kind, name }: Owner): boolean =>
+        kind === 'kept' && copies.some(({ vm }) => vm === name)
+      // The chunks of images to which only these copies refer are freed as well.
+      const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
+        references.get(image)?.every(isOwn),
+      )
+      measureImages(this.#ports, images, (sizes) =>
+        done(
+          copies,
+          sizes.reduce((sum, bytes) => sum + bytes, diskBytes),
+        ),
+      )
+    })
+  }
+
+  /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
+  delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion, done: Done<void>): void {
+    const listed = imagesOfCopy(copy).filter((image) => this.#remoteCopies.beginDeletion(image))
+    const end: Done<void> = (outcome) => {
+      for (const image of listed) this.#remoteCopies.endDeletion(image)
+      done(outcome)
+    }
+    const busy = (by: string): void => end(failed({ code: 'BUSY', vm: copy.name, by }))
+    if (!copy.content.every(({ image }) => listed.includes(image)))
+      return busy('another command deletes its images')
+    this.#remoteCopies.find(listed, this.#facts.otherPeers(), (remote) => {
+      const unknown = this.#facts.whyUnknown()
+      if (unknown !== undefined) return busy(unknown)
+      if (!force && this.#holderOf(copy, remote) === undefined)
+        return end(failed({ code: 'ONLY_COPY', copy: copy.name }))
+      if (dryRun) return end(ok(undefined))
+      this.#ports.disks.dropKeptCopy(copy.name, (dropped) => {
+        if (!dropped.ok) return end(dropped)
+        this.#bytes.delete(copy.name)
+        this.#deleteManifests(listed, remote, end)
+      })
+    })
+  }
+
+  /** Except those that have a reference, or that no other peer holds. */
+  #deleteManifests(images: readonly ImageId[], remote: ConfirmedCopies, done: Done<void>): void {
+    const deleteOne = (image: ImageId, next: Done<void>): void => {
+      const isStored = this.#ports.manifests.has(image)
+      const isDeletable = isStored && this.#isRemote(image, remote) && !this.#facts.references().has(image)
+      if (isDeletable) deleteImage(this.#ports, image, next)
+      else next(ok(undefined))
+    }
+    inOrder(images, deleteOne, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+  }
+
+  /** Measures all copies, and asks which peers hold their images. */
+  #survey(done: (kept: readonly KeptCopy[], remote: ConfirmedCopies) => void): void {
+    this.measure(() => {
+      const kept = this.#ports.disks.keptCopies()
+      const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
+      this.#remoteCopies.find([...images], this.#facts.otherPeers(), (remote) => done(kept, remote))
+    })
+  }
+
+  /** A peer that holds the same data; undefined when none is known, or when the disks were never captured. */
+  #holderOf({ content }: KeptCopy, remote: ConfirmedCopies): PeerId | undefined {
+    return content.every(({ image }) => this.#isRemote(image, remote))
+      ? remote.get(content[0]?.image ?? '')?.peer
+      : undefined
+  }
+
+  #isRemote(image: ImageId, remote: ConfirmedCopies): boolean {
+    return this.#ports.clock.nowMs() < (remote.get(image)?.untilMs ?? 0)
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * Limits what images take on this peer. The chunk store and the kept copies of VMs count against the quota, and against
+ * the free space of the disk. Space is reserved before an image is downloaded or imported, so that it is refused at the
+ * start and not in the middle:
+ *
+ *   reserve ──there is space──▶ reserved ──release──▶ (free again)
+ *      └──there is not──▶ collect garbage ─▶ delete kept copies, the oldest first, if that can free enough
+ *                           ─▶ reserved, or QUOTA
+ *
+ * A reservation is an estimate. It shrinks as the store grows, and a transfer that needs more than it reserved is
+ * stopped when the quota is full (`watch`). Only one reservation frees space at a time; others wait.
+ */
+import type { Failure } from '../../../../protocols/errors.ts'
+import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { ChunkStore } from '../../../../storage/images/chunk-store.ts'
+import { oneByOne } from '../../../base/tasks.ts'
+import type { Quota } from '../../../base/config/quota.ts'
+import type { RoomView } from '../../../rpc/views.ts'
+import type { GarbageCollection } from './garbage-collection.ts'
+import type { KeptCopies } from './kept-copies.ts'
+
+type Ports = {
+  readonly chunks: Pick<ChunkStore, 'bytes'>
+  /** The file system of the data folder. */
+  readonly disk: () => { readonly totalBytes: number; readonly freeBytes: number }
+  /** Undefined: only the disk limits images. */
+  readonly quota: Quota | undefined
+}
+
+export type Reservation = { release(): void }
+
+/** Whether a transfer failed because images have no more room here: what it has stored would only keep others out. */
+export const isFull = ({ code }: Failure): boolean => code === 'QUOTA' || code === 'DISK_FULL'
+
+type Watch = Reservation & {
+  /** Called as data arrives. */
+  check(): void
+  /** Reserves space, once the size is known. Later calls only update the size that a refusal names. */
+  expects(contentBytes: number): void
+  /**
+   * Calls `then` after a reservation in progress has ended. A transfer that fails on a full disk waits for it, because
+   * the refusal tells the operator how much space was needed.
+   */
+  settled(then: () => void): void
+}
+
+export class StorageQuota {
+  readonly #ports: Ports
+  readonly #keptCopies: KeptCopies
+  readonly #garbage: GarbageCollection
+  /** `storeBytes`: the size of the chunk store when the space was reserved. */
+  readonly #reservations = new Set<{ readonly bytes: number; readonly storeBytes: number }>()
+  readonly #waiting: (() => void)[] = []
+  #isFreeing = false
+
+  constructor(ports: Ports, keptCopies: KeptCopies, garbage: GarbageCollection) {
+    this.#ports = ports
+    this.#keptCopies = keptCopies
+    this.#garbage = garbage
+  }
+
+  view(): RoomView {
+    const { freeBytes } = this.#ports.disk()
+    return {
+      usedBytes: this.#usedBytes(),
+      keptBytes: this.#keptCopies.bytes(),
+      reservedBytes: this.#reservedBytes(),
+      quotaBytes: this.#quotaBytes() ?? null,
+      diskFreeBytes: freeBytes,
+    }
+  }
+
+  /** Frees space if necessary. @param what Names the image in errors. */
+  reserve(what: string, bytes: number, done: Done<Reservation>): void {
+    const run = (): void => {
+      this.#isFreeing = true
+      this.#freeAndReserve(what, bytes, (outcome) => {
+        this.#isFreeing = false
+        done(outcome)
+        this.#waiting.shift()?.()
+      })
+    }
+    if (this.#freeBytes() >= bytes) return done(ok(this.#addReservation(bytes)))
+    if (this.#isFreeing) this.#waiting.push(run)
+    else run()
+  }
+
+  /**
+   * For a transfer whose size is not known at its start. `stop` is called at most once, when there is not enough space.
+   */
+  watch(what: string, stop: (failure: Failure) => void): Watch {
+    let state: 'idle' | 'expecting' | 'over' = 'idle'
+    let reservation: Reservation | undefined
+    let size = 0
+    let afterReserve: (() => void) | undefined
+    let isReserving = false
+    const end = (failure: Failure): void => {
+      if (state !== 'over') stop(failure)
+      state = 'over'
+    }
+    const check = (): void => {
+      const overBytes = this.#usedBytes() - (this.#quotaBytes() ?? Infinity)
+      // The content did not compress as estimated, so the refusal names its full size.
+      if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
+    }
+    return {
+      check,
+      expects: (contentBytes) => {
+        size = contentBytes
+        check()
+        if (state !== 'idle') return
+        state = 'expecting'
+        isReserving = true
+        this.reserve(what, contentBytes * FRAME_SHARE, (outcome) => {
+          isReserving = false
+          if (outcome.ok) reservation = outcome.value
+          else end(outcome.failure)
+          if (state === 'over') reservation?.release()
+          afterReserve?.()
+        })
+      },
+      settled: (then) => {
+        if (isReserving) afterReserve = then
+        else then()
+      },
+      release: () => {
+        state = 'over'
+        reservation?.release()
+      },
+    }
+  }
+
+  /** Whether `reserve` would succeed now. Nothing is reserved or deleted. */
+  canReserve(what: string, bytes: number, done: Done<void>): void {
+    if (this.#freeBytes() >= bytes) return done(ok(undefined))
+    this.#keptCopies.findDeletable((_, deletableBytes) =>
+      done(this.#freeBytes() + deletableBytes >= bytes ? ok(undefined) : failed(this.#refusal(what, bytes))),
+    )
+  }
+
+  #freeAndReserve(what: string, bytes: number, done: Done<Reservation>): void {
+    const end = (): void =>
+      done(this.#freeBytes() >= bytes ? ok(this.#addReservation(bytes)) : failed(this.#refusal(what, bytes)))
+    this.#garbage.freeSpace(() => {
+      if (this.#freeBytes() >= bytes) return end()
+      this.#keptCopies.findDeletable((copies, deletableBytes) => {
+        // If all of them together free too little, none is deleted.
+        if (this.#freeBytes() + deletableBytes < bytes) return end()
+        oneByOne(
+          copies,
+          (copy, next) =>
+            this.#freeBytes() >= bytes
+              ? next()
+              : this.#keptCopies.delete(copy, {}, () => this.#garbage.freeSpace(() => next())),
+          end,
+        )
+      })
+    })
+  }
+
+  #addReservation(bytes: number): Reservation {
+    const reservation = { bytes, storeBytes: this.#ports.chunks.bytes() }
+    this.#reservations.add(reservation)
+    return { release: () => void this.#reservations.delete(reservation) }
+  }
+
+  #usedBytes(): number {
+    return this.#ports.chunks.bytes() + this.#keptCopies.bytes()
+  }
+
+  /** Reserved space that is not used yet: what the store has grown by since counts as used. */
+  #reservedBytes(): number {
+    const storeBytes = this.#ports.chunks.bytes()
+    let bytes = 0
+    for (const each of this.#reservations)
+      bytes += Math.max(0, each.bytes - Math.max(0, storeBytes - each.storeBytes))
+    return bytes
+  }
+
+  #quotaBytes(): number | undefined {
+    const { disk, quota } = this.#ports
+    if (quota === undefined) return undefined
+    if ('bytes' in quota) return quota.bytes
+    const { totalBytes } = disk()
+    // 0: the size of the disk is not known.
+    return totalBytes === 0 ? undefined : Math.floor(totalBytes * quota.share)
+  }
+
+  #freeBytes(): number {
+    const { disk, quota } = this.#unused()
+    return Math.min(disk, quota) - this.#reservedBytes()
+  }
+
+  /** What is left of the disk and of the quota, without regard to reservations. */
+  #unused(): { readonly disk: number; readonly quota: number } {
+    const { totalBytes, freeBytes } = this.#ports.disk()
+    return {
+      disk: totalBytes === 0 ? Infinity : freeBytes - totalBytes * DISK_RESERVE_SHARE,
+      quota: (this.#quotaBytes() ?? Infinity) - this.#usedBytes(),
+    }
+  }
+
+  #refusal(what: string, bytes: number): Failure {
+    const { disk, quota } = this.#unused()
+    return {
+      code: 'QUOTA',
+      what,
+      neededBytes: Math.ceil(bytes),
+      freeBytes: Math.max(0, Math.floor(this.#freeBytes())),
+      usedBytes: this.#usedBytes(),
+      quotaBytes: quota < disk ? (this.#quotaBytes() ?? null) : null,
+    }
+  }
+}

@@ -1,0 +1,223 @@
+/**
+ * Decides which images stay on this peer. It combines the parts that do the work: what refers to an image
+ * (references.ts, pins.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
+ * kept-copies.ts, garbage-collection.ts), and the limit of their size (quota.ts).
+ */
+import type { Gateway } from '../../../../migration/torrent/gateway.ts'
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { Directory } from '../../../../protocols/directory.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
+import { FRAME_SHARE } from '../../../../protocols/limits.ts'
+import { type Done, failed } from '../../../../protocols/outcome.ts'
+import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
+import type { Store } from '../../../../storage/store.ts'
+import type { Agreement } from '../../../cluster/agreement/agreement.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import type { Quota } from '../../../base/config/quota.ts'
+import type { Disks } from '../../../drivers/disks.ts'
+import type { HostFacts } from '../../../observation/history/host-facts.ts'
+import { peersOfSite } from '../../../state/mesh.ts'
+import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
+import type { Pull } from './downloads.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import { GarbageCollection } from './garbage-collection.ts'
+import { HeldImages } from './held-images.ts'
+import { KeptCopies } from './kept-copies.ts'
+import { Pins } from './pins.ts'
+import { deleteImage, Pruning } from './pruning.ts'
+import { type Reservation, StorageQuota } from './quota.ts'
+import {
+  describeOwner,
+  keptReference,
+  mustSurvive,
+  type Owner,
+  ownersByImage,
+  pointImages,
+  type Reference,
+  type RetentionFacts,
+} from './references.ts'
+import { RemoteCopies } from './remote-copies.ts'
+import { allVersions } from './versions.ts'
+import { uniqueName } from '../../../state/peer-names.ts'
+
+type Ports = {
+  readonly chunks: ChunkStore
+  readonly clock: Clock
+  readonly directory: Directory
+  readonly disks: Disks
+  readonly gateway: Gateway
+  readonly host: Pick<HostFacts, 'disk'>
+  readonly manifests: ManifestStore
+  readonly store: Store
+  /** The peers that can be asked. */
+  reached(): PeerId[]
+}
+
+/** Parts of the peer that tell whether all references are known. */
+type Sources = {
+  readonly self: PeerId
+  readonly site: string
+  readonly agreement: Agreement
+  readonly jobs: Jobs
+  readonly vms: Pick<Vms, 'isSettled'>
+}
+
+export class Retention {
+  readonly pins: Pins
+  readonly held: HeldImages
+  readonly remoteCopies: RemoteCopies
+  readonly garbage: GarbageCollection
+  readonly pruning: Pruning
+  readonly keptCopies: KeptCopies
+  readonly quota: StorageQuota
+  readonly #sources: () => Sources
+  readonly #ports: Ports
+  readonly #owners: (() => readonly Reference[])[] = []
+  /** One for each job that uses an image. */
+  readonly #uses = new Set<{ readonly image: ImageId }>()
+  /** Discarded while references were unknown: at most one entry for each manifest. */
+  readonly #toDiscard = new Set<ImageId>()
+
+  /** @param sources Called only after all parts of the peer exist. */
+  constructor(ports: Ports, quota: Quota | undefined, rpc: Pick<Rpc, 'call'>, sources: () => Sources) {
+    this.#ports = ports
+    this.#sources = sources
+    this.pins = new Pins(ports.store)
+    this.held = new HeldImages(ports)
+    this.remoteCopies = new RemoteCopies(ports, rpc)
+    this.garbage = new GarbageCollection(ports)
+    const { garbage, remoteCopies } = this
+    this.pruning = new Pruning({ ...ports, facts: this.#facts, remoteCopies, garbage })
+    this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
+    const disk = (): { totalBytes: number; freeBytes: number } => ports.host.disk()
+    this.quota = new StorageQuota({ chunks: ports.chunks, disk, quota }, this.keptCopies, this.garbage)
+  }
+
+  /** Keeps the image on this peer until `release` is called. */
+  use(image: ImageId): { release(): void } {
+    const use = { image }
+    this.#uses.add(use)
+    return { release: () => void this.#uses.delete(use) }
+  }
+
+  /**
+   * Deletes images that nothing refers to, and soon their chunks. Others stay: `image prune` deletes them later. While references
+   * are unknown the images wait for the next call.
+   */
+  discard(images: readonly ImageId[]): void {
+    for (const image of images) if (this.#ports.manifests.has(image)) this.#toDiscard.add(image)
+    const facts = this.#facts
+    if (this.#toDiscard.size === 0 || facts.whyUnknown() !== undefined) return
+    const [references, surviving] = [facts.references(), facts.mustSurvive()]
+    for (const image of this.#toDiscard)
+      if (!references.has(image) && !surviving.has(image))
+        deleteImage(this.#ports, image, () => {
+          this.held.forget(image)
+          this.garbage.hasGarbage = true
+        })
+    this.#toDiscard.clear()
+  }
+
+  /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
+  guard(pull: Pull): Pull {
+    return (wanted, onCost, done) => {
+      const uses = wanted.images.map(({ image }) => this.use(image))
+      let exceeded: Failure | undefined
+      const what = `image ${(wanted.images[0]?.image ?? '').slice(0, 12)}`
+      const watch = this.quota.watch(what, (failure) => {
+        exceeded = failure
+        download.cancel()
+      })
+      const download = pull(
+        wanted,
+        (cost) => {
+          watch.check()
+          onCost(cost)
+        },
+        (outcome) => {
+          done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
+          for (const each of [...uses, watch]) each.release()
+        },
+      )
+      return download
+    }
+  }
+
+  /**
+   * Reserves space for the parts of an image that are missing here. @param contentBytes Their size without compression.
+   */
+  reserveFor(image: ImageId, contentBytes: number, done: Done<Reservation>): void {
+    const name = this.#facts.imageName(image) || image.slice(0, 12)
+    this.quota.reserve(`image ${name}`, contentBytes * FRAME_SHARE, done)
+  }
+
+  /** Keeps the images that an owner refers to. It is asked again before each deletion. */
+  register(owner: () => readonly Reference[]): void {
+    this.#owners.push(owner)
+  }
+
+  /** The owners of each image on this peer. */
+  references(): Map<ImageId, Owner[]> {
+    return ownersByImage(this.#allReferences())
+  }
+
+  /** Images that this peer holds only for recovery points, and that have no name. */
+  pointImages(): ReturnType<typeof pointImages> {
+    const named = allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
+    return pointImages([...this.#allReferences(), { kind: 'pin', images: named }])
+  }
+
+  #allReferences(): Reference[] {
+    return [
+      ...this.#owners.flatMap((owner) => owner()),
+      ...this.#ports.disks.keptCopies().map(keptReference),
+      { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
+      { kind: 'use', images: [...this.#uses].map(({ image }) => image) },
+    ]
+  }
+
+  readonly #facts: RetentionFacts = {
+    references: () => this.references(),
+    mustSurvive: () => {
+      const { images, vms, volumes = [] } = this.#sources().agreement.site.state
+      const named = [...allVersions(images), ...volumes.flatMap(({ content }) => content ?? [])]
+      return mustSurvive(named, Object.values(vms), this.#ports.disks.keptCopies())
+    },
+    whyUnknown: () => this.#whyUnknown(),
+    otherPeers: () => this.#otherPeers(),
+    imageName: (image) => {
+      const images = allVersions(this.#sources().agreement.site.state.images)
+      return images.find((each) => each.image === image)?.name ?? ''
+    },
+    peerName: (peer) => uniqueName(this.#sources().agreement.mesh.state, peer) ?? peer,
+  }
+
+  #whyUnknown(): string | undefined {
+    const { agreement, jobs, vms } = this.#sources()
+    // Until the site's log is applied, its catalog is empty here.
+    if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
+    const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
+    if (open !== undefined) return `a ${describeOwner(open)} may need it`
+    if (this.#ports.disks.unknownFolder?.() !== undefined) return 'a disk that is not mounted may need it'
+    const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
+    return isImporting ? 'an import that has no name yet may need it' : undefined
+  }
+
+  /** First the hosts to which VMs with kept copies have moved, then those of the own site. */
+  #otherPeers(): PeerId[] {
+    const { agreement, self, site } = this.#sources()
+    const { mesh } = agreement
+    const sameSite = new Set(peersOfSite(mesh.state, site))
+    const newHosts = new Set(
+      this.#ports.disks
+        .keptCopies()
+        .map(({ vm }) => agreement.site.state.vms[vm]?.host ?? mesh.state.moves[vm]?.host ?? ''),
+    )
+    const rank = (peer: PeerId): number => (newHosts.has(peer) ? 2 : Number(sameSite.has(peer)))
+    return this.#ports
+      .reached()
+      .filter((peer) => peer !== self)
+      .toSorted((a, b) => rank(b) - rank(a))
+  }
+}

@@ -1,0 +1,85 @@
+/** The jobs of the whole mesh. Each peer is asked for its own; one of each site adds the plans, and what gossip says of the others. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { JOB_PAGE_LENGTH_MAX, JOBS_LISTED_MAX } from '../../../protocols/limits.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { showJobs } from '../mesh/show.ts'
+import { showPlans } from '../moves/plans/plans.ts'
+import { showSleepJobs } from '../sleep/records.ts'
+import { showQueued } from '../queue/jobs.ts'
+
+/** No further page is asked for after this time: the command waits 10 s. */
+const PAGES_MS = 5_000
+
+const newestFirst = (a: JobView, b: JobView): number => (a.id < b.id ? 1 : -1)
+
+function withoutSteps(plan: JobView): JobView {
+  const { steps: _, ...rest } = plan
+  return rest
+}
+
+/** Without a request to another peer. */
+const jobsOfSite = (context: Context): JobView[] =>
+  [...showJobs(context), ...showSleepJobs(context), ...showPlans(context).map(withoutSteps)].toSorted(
+    newestFirst,
+  )
+
+/** @param subject Only the jobs of this VM, image or peer. */
+export function gatherJobs(
+  context: Context,
+  subject: string | undefined,
+  done: (answer: Answer<'job.list-all'>) => void,
+): void {
+  const { agreement, config, ports, rpc } = context
+  const { peer: self, site: ownSite } = config.identity
+  const { peers } = agreement.mesh.state
+  const connected = new Set([self, ...context.observation.liveness.reached()])
+  const speakers = new Map([...connected].map((peer) => [peers[peer]?.site, peer])).set(ownSite, self)
+  const endMs = ports.clock.nowMs() + PAGES_MS
+  const queued = showQueued(context).filter((job) => job.subject === (subject ?? job.subject))
+  const jobs = new Map(queued.map((job) => [job.id, job]))
+  const read = (peer: PeerId, silent: (peers: PeerId[]) => void, before?: string): void => {
+    if (!connected.has(peer) || ports.clock.nowMs() > endMs) return silent([peer])
+    const ofSite = speakers.get(peers[peer]?.site ?? ownSite) === peer
+    const asked = { ofSite, ...(before && { before }), ...(subject && { subject }) }
+    rpc.call(peer, 'job.page', asked, (outcome) => {
+      if (!outcome.ok) return silent([peer])
+      const page = outcome.value
+      for (const job of page.jobs)
+        if (job.ageMs <= (jobs.get(job.id)?.ageMs ?? Infinity)) jobs.set(job.id, job)
+      if (page.hasMore) read(peer, silent, page.jobs.at(-1)?.id)
+      else silent([])
+    })
+  }
+  all<PeerId, PeerId[]>(new Set([self, ...context.observation.liveness.awake()]), read, (silent) => {
+    const missing = silent.flat().map((peer) => uniqueNameOf(context, peer))
+    const kept = [...jobs.values()].toSorted(newestFirst)
+    const shown = kept.filter(
+      ({ state }, at) => at < JOBS_LISTED_MAX || state === 'running' || state === 'pending',
+    )
+    done({ jobs: shown, missing: missing.toSorted(), omitted: kept.length - shown.length })
+  })
+}
+
+export const JOB_LIST = {
+  'job.page'(context, { params, done }) {
+    const { before, ofSite, subject } = params
+    const site = context.config.identity.siteName
+    const wanted = (ofSite ? jobsOfSite(context) : context.jobs.list().toSorted(newestFirst))
+      .filter((job) => (before === undefined || job.id < before) && job.subject === (subject ?? job.subject))
+      .map((job) => ({ site, ...job }))
+    let length = 0
+    const jobs = wanted.filter(
+      (job, at) => (length += JSON.stringify(job).length) <= JOB_PAGE_LENGTH_MAX || at === 0,
+    )
+    done(ok({ jobs, hasMore: jobs.length < wanted.length }))
+  },
+
+  'job.list': (context, { done }) => done(ok(jobsOfSite(context))),
+
+  'job.list-all': (context, { done }) => gatherJobs(context, undefined, (answer) => done(ok(answer))),
+} satisfies Handlers

@@ -1,0 +1,41 @@
+/**
+ * Asks other peers whether they can connect to this one, for an operator. Only connected peers of the mesh are asked, and they
+ * are given only the addresses that this peer announces (protocols/reach/messages.ts).
+ */
+import { ok } from '../../../protocols/outcome.ts'
+import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import type { DialBack } from '../../rpc/views.ts'
+import { readable } from '../../../protocols/features.ts'
+import { all } from '../../base/tasks.ts'
+
+/** One of each site first: those of other sites are outside of this peer's firewall. */
+const ASKED_MAX = 4
+/** The others dial for up to 3 s, and answer over a slow link. */
+const ANSWER_MS = 7_000
+
+export const DIAL_BACKS = {
+  'peer.dial-backs'({ agreement, config, observation, ports }, { done }) {
+    const { peers, sites } = agreement.mesh.state
+    const { transport } = ports
+    const connected = observation.liveness.reached(0).flatMap((id) => peers[id] ?? [])
+    const firsts = new Set([...Map.groupBy(connected, ({ site }) => site).values()].map(([first]) => first))
+    const rank = (peer: (typeof connected)[number]): number =>
+      (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
+    const asked = connected.toSorted((a, b) => rank(a) - rank(b)).slice(0, ASKED_MAX)
+    // Those through relays reach this peer in any case.
+    const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
+    const addresses = own.slice(0, ADDRESSES_MAX)
+    const ask = ({ id, name, site }: (typeof asked)[number], answered: (answer: DialBack) => void): void =>
+      transport.request(id, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, (outcome) => {
+        const answer = outcome.ok ? readable(reachAnswer, outcome.value) : undefined
+        answered({
+          peer: name,
+          site: sites[site]?.name ?? site,
+          reached: answer?.dialled ?? null,
+          addresses: addresses.map((address) => address.replace(/\/p2p\/.*/, '')),
+        })
+      })
+    all(asked, ask, (answers) => done(ok(answers)))
+  },
+} satisfies Handlers

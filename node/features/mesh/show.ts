@@ -1,0 +1,468 @@
+/** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
+import { withBug, withFault, withUnknownFolder } from '../../observation/own-reports.ts'
+import { isUnaccepted } from './signers.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { FOLLOW_ADRIFT_MS, STALE_MS } from '../../../protocols/limits.ts'
+import { must, ok } from '../../../protocols/outcome.ts'
+import type { Digest } from '../../../protocols/telemetry/messages.ts'
+import { isVoter, votersOf } from '../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { isLoopback } from '../../base/config/loopback.ts'
+import { accessWith, expiryText } from './viewer-tokens.ts'
+import { peersOfSite, siteNamed, hasEnded } from '../../state/mesh.ts'
+import { reservedAt } from '../../state/pair-status.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import type { Group } from '../../cluster/raft/group.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
+import { describeHalt } from '../../cluster/raft/open-log.ts'
+import { rivalsOf } from '../../cluster/agreement/rival-generations.ts'
+import { compare } from '../../base/collections.ts'
+import { countBy, totalsOf } from '../../observation/vm-facts.ts'
+import { showMetering } from './metering.ts'
+import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
+import type { GroupName } from '../../state/genesis.ts'
+import { isWitness } from '../../state/site.ts'
+import { answerWith } from '../../observation/missed-digests.ts'
+import { withFreshLoad } from '../../toolkit/fresh-load.ts'
+
+/** What was never heard counts as silent once this peer has run for so long. */
+const HEARING_MS = 30_000
+
+export const VIEWS = {
+  'peer.list': (context, { params, done }) =>
+    withFreshLoad(context, params.fresh ? Object.keys(context.agreement.mesh.state.sites) : [], () =>
+      done(ok(showPeers(context))),
+    ),
+  'site.list': (context, { done }) => done(ok(showSites(context))),
+  'token.list': (context, { done }) => done(ok(showTokens(context))),
+  'peer.show': (context, { params, done }) => {
+    const { id, siteId } = must(findPeer(context, params.name))
+    withFreshLoad(context, [siteId], () => done(ok(showPeer(context, id))))
+  },
+  'raft.list': (context, { done }) => done(ok([...showGroups(context), ...showCopies(context)])),
+  /** What the VMs of this host need to reach their wanted state. */
+  'vm.plan': ({ vms }, { done }) => done(ok(vms.plans())),
+  'digests.fresh': ({ observation }, { done }) => done(ok(answerWith(observation.freshDigest()))),
+  'digests.read': ({ observation }, { params, done }) =>
+    done(ok(answerWith(observation.forwardable(params.sites)))),
+} satisfies Handlers
+
+/** When a peer stopped answering, by the wall clock; undefined while it answers. */
+function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
+  const state = id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id)
+  if (state === 'alive' || state === 'suspect' || state === 'asleep') return undefined
+  const aliveMs = ports.clock.nowMs() - startedMs
+  const unheard = aliveMs > HEARING_MS ? ports.clock.wallMs() - aliveMs : undefined
+  return observation.liveness.silent.get(id) ?? unheard
+}
+
+const isoOf = (ms: number | undefined): string | null =>
+  ms === undefined ? null : new Date(ms).toISOString()
+
+export const showPeer = (context: Context, id: PeerId): PeerView => peerViewer(context)(id)
+
+/** Looks up what all peers share only once: a mesh may have thousands. */
+function peerViewer(context: Context): (id: PeerId) => PeerView {
+  const { agreement, config, observation, ports } = context
+  const agreed = agreement.mesh.freshness()
+  const vmsOn = countBy(Object.values(agreement.site.state.vms).map(({ host }) => host))
+  const roles = rolesIn(context)
+  const reserving = Map.groupBy(Object.values(agreement.site.state.vms), reservedAt)
+  return (id) => {
+    const peer = agreement.mesh.state.peers[id]
+    const self = id === config.identity.peer
+    const isNear = self || peer?.site === config.identity.site
+    const seen = isNear ? observation.sample(id) : undefined
+    const sample = seen?.sample
+    const told = isNear ? undefined : digested(context, id, peer?.site ?? '')
+    // What a host last reported holds while it sleeps, but for its load.
+    const isAsleep = observation.liveness.isAsleep(id)
+    const ageMs = Math.max(
+      self || isAsleep ? 0 : (seen?.ageMs ?? told?.ageMs ?? 0),
+      agreed.stale ? agreed.ageMs : 0,
+    )
+    const isLate = !self && !isAsleep && (seen === undefined ? told?.stale === true : seen.ageMs > STALE_MS)
+    const host = agreement.site.state.hosts[id] ?? told
+    const reservedMiB = (reserving.get(id) ?? []).reduce((sum, vm) => sum + agreedSpec(vm).memoryMiB, 0)
+    const sampledMiB = sample && Math.round(sample.memoryTotalBytes / 1024 ** 2)
+    return {
+      id,
+      name: peer?.name ?? (self ? config.identity.peerName : id.slice(-8)),
+      site: agreement.mesh.state.sites[peer?.site ?? '']?.name ?? (self ? config.identity.siteName : ''),
+      self,
+      state: self ? 'alive' : observation.liveness.stateOf(id),
+      connected: self || observation.liveness.reaches(id),
+      path: self ? null : (ports.transport.path(id) ?? null),
+      rttMs: self ? 0 : (ports.transport.rttMs(id) ?? null),
+      addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
+      driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
+      ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
+      ...withFault(self ? ports.routers.faults()[0] : (sample ?? told)?.routerFault),
+      ...withUnknownFolder(
+        self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
+      ),
+      ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
+      ...(isWitness(host) && { witness: true }),
+      cpus: host?.cpus ?? sample?.cpus ?? 0,
+      memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
+      ...(reservedMiB > 0 && { memoryReservedMiB: reservedMiB }),
+      cpuLoad: sample?.cpuLoad ?? told?.cpuLoad ?? null,
+      memoryUsed:
+        sample === undefined
+          ? (told?.memoryUsed ?? null)
+          : sample.memoryUsedBytes / Math.max(1, sample.memoryTotalBytes),
+      diskFreeBytes: sample?.diskFreeBytes ?? told?.diskFreeBytes ?? null,
+      ...showDisk(sample ?? told),
+      vms: isNear ? (vmsOn.get(id) ?? 0) : (told?.vms ?? 0),
+      version: self ? config.version : (sample?.version ?? told?.version ?? ''),
+      labels: agreement.site.state.hosts[id]?.labels ?? (self ? { ...config.labels } : {}),
+      draining: peer?.draining ?? false,
+      ...(isUnaccepted(context, id) && { unaccepted: true }),
+      roles: roles(id),
+      reported: host !== undefined || sample !== undefined,
+      outOfSightSince: isoOf(silentSince(context, id)),
+      ageMs: Math.round(ageMs),
+      stale: agreed.stale || isLate,
+      ...(isAsleep && { cpuLoad: null, memoryUsed: null, path: null, rttMs: null }),
+      ...(agreement.site.state.sleep?.[id] && { wakeTested: agreement.site.state.sleep[id].isTested }),
+    }
+  }
+}
+
+function showDisk(
+  reported: Partial<Pick<DigestedHost, 'diskFreeBytes' | 'diskTotalBytes' | 'diskTrend'>> | undefined,
+): Pick<PeerView, 'diskBytes' | 'diskUsedDaily' | 'diskGrowthBytes' | 'diskFullAt'> {
+  const { diskFreeBytes, diskTotalBytes = 0, diskTrend } = reported ?? {}
+  const { daily = [], fullMs, growthBytes } = diskTrend ?? {}
+  const used =
+    diskFreeBytes === undefined || diskTotalBytes === 0 ? [] : [1_000 * (1 - diskFreeBytes / diskTotalBytes)]
+  return {
+    diskBytes: diskTotalBytes === 0 ? null : diskTotalBytes,
+    diskUsedDaily: [...daily, ...used].map((thousandths) => Math.round(thousandths) / 10),
+    diskGrowthBytes: growthBytes ?? null,
+    diskFullAt: fullMs === undefined ? null : new Date(Math.min(fullMs, 8.64e15)).toISOString(),
+  }
+}
+
+type DigestedHost = NonNullable<Digest['hosts']>[number] & { readonly ageMs: number; readonly stale: boolean }
+
+/** What the digest of another site says of one of its peers. In the first release it names no hosts, so only a single one is known. */
+function digested({ agreement, observation }: Context, id: PeerId, site: string): DigestedHost | undefined {
+  const seen = observation.digest(site)
+  if (seen === undefined) return undefined
+  const { ageMs, stale } = seen
+  const { cpus, hosts, memoryMiB, vmsTotal } = seen.digest
+  const host = hosts?.find((each) => each.id === id)
+  if (host !== undefined) return { ...host, ageMs, stale }
+  const isAlone = hosts === undefined && peersOfSite(agreement.mesh.state, site).length === 1
+  return isAlone ? { id, driver: '', cpus, memoryMiB, vms: vmsTotal, ageMs, stale } : undefined
+}
+
+export const showPeers = (context: Context): PeerView[] =>
+  Object.keys(context.agreement.mesh.state.peers)
+    .map(peerViewer(context))
+    .toSorted((a, b) => compare(a.site, b.site) || compare(a.name, b.name))
+
+export function showSites(context: Context): SiteView[] {
+  const { agreement, config, observation } = context
+  const { mesh } = agreement
+  const copies = new Map(showCopies(context).map((copy) => [copy.group, copy]))
+  const peers = Map.groupBy(Object.values(mesh.state.peers), ({ site }) => site)
+  return Object.values(mesh.state.sites)
+    .toSorted((a, b) => compare(a.name, b.name))
+    .map(({ id, name }) => {
+      const own = peers.get(id) ?? []
+      const self = id === config.identity.site
+      const alive = own.filter(
+        (peer) => peer.id === config.identity.peer || observation.liveness.stateOf(peer.id) === 'alive',
+      ).length
+      const awake = own.filter((peer) => !observation.liveness.isAsleep(peer.id))
+      const silent = awake.map((peer) => silentSince(context, peer.id))
+      const isOut = silent.length > 0 && silent.every((ms) => ms !== undefined)
+      const base = {
+        id,
+        name,
+        self,
+        peers: own.length,
+        peersAlive: alive,
+        ...(awake.length < own.length && { peersAsleep: own.length - awake.length }),
+        ...showMetering(context, id),
+        outOfSightSince: isoOf(isOut ? Math.max(...silent) : undefined),
+        missingVoters: self
+          ? agreement.site.contact.missing().map((peer) => nameOfPeer(context, peer))
+          : missingOf(context, copies.get(`site/${name}`), observation.digest(id)?.digest.missing),
+      }
+      if (self) {
+        const { memoryCommittedMiB, memoryMiB } = totalsOf(agreement.site.state)
+        const memory = { memoryMiB, memoryCommittedMiB }
+        const age = agreedAge(context, 'site')
+        return {
+          ...base,
+          ...ownVms(context),
+          ...memory,
+          versions: observation.versions(),
+          reported: true,
+          ...age,
+        }
+      }
+      const seen = observation.digest(id)
+      return {
+        ...base,
+        vms: seen?.digest.vmsTotal ?? 0,
+        vmsRunning: seen?.digest.vmsRunning ?? 0,
+        memoryMiB: seen?.digest.memoryMiB ?? 0,
+        memoryCommittedMiB: seen?.digest.memoryCommittedMiB ?? 0,
+        versions: seen?.digest.versions ?? [],
+        reported: seen !== undefined,
+        ...(seen?.digest.missing && { leaderless: true }),
+        ageMs: seen?.ageMs ?? 0,
+        // All its peers were removed: nothing of it can change.
+        stale: own.length > 0 && (seen?.stale ?? true),
+      }
+    })
+}
+
+/** Of this site. */
+function ownVms({ agreement, observation }: Context): { vms: number; vmsRunning: number } {
+  const { vms } = agreement.site.state
+  const hosts = new Set(Object.values(vms).map(({ host }) => host))
+  const running = [...hosts].map((host) => observation.running(host) ?? 0)
+  return { vms: Object.keys(vms).length, vmsRunning: running.reduce((sum, each) => sum + each, 0) }
+}
+
+/** Replicated state is current as long as this peer hears a leader. */
+export function agreedAge({ agreement }: Context, which: GroupName): { ageMs: number; stale: boolean } {
+  const { ageMs, stale } = agreement[which].freshness()
+  return { ageMs: stale ? Math.round(ageMs) : 0, stale }
+}
+
+/** The groups that this peer is in. */
+export function showGroups(context: Context): GroupView[] {
+  const { agreement } = context
+  return (['mesh', 'site'] as const).map((which) => {
+    const group = agreement[which]
+    const { configuration, role } = group.status()
+    const outsider = configuration.learners.includes(group.member) ? 'learner' : 'outside'
+    const passive = isVoter(configuration, group.member) ? 'follower' : outsider
+    return {
+      ...showGroup(context, group, agreement[which].freshness(), group.contact.missing()),
+      role: role === 'follower' ? passive : role,
+    }
+  })
+}
+
+/** Of another site, as it reports itself, or from the copy of its log that this peer may keep. */
+function missingOf(
+  context: Context,
+  copy: GroupView | undefined,
+  reported: readonly PeerId[] | undefined,
+): string[] {
+  const { agreement, observation } = context
+  if (reported !== undefined && reported.length > 0) return reported.map((peer) => nameOfPeer(context, peer))
+  const voters = copy?.voters ?? []
+  const { sites } = agreement.mesh.state
+  const silent = Object.values(agreement.mesh.state.peers).filter(
+    ({ id, name, site }) =>
+      `site/${sites[site]?.name}` === copy?.group &&
+      voters.includes(name) &&
+      observation.liveness.silent.get(id) !== undefined,
+  )
+  return 2 * silent.length >= voters.length ? silent.map(({ name }) => name) : []
+}
+
+/** Groups of other sites of which this peer keeps a copy. It leads one only after a recovery from that copy. */
+const showCopies = (context: Context): GroupView[] =>
+  context.copies.all().map((group) => {
+    // This peer knows nothing from before its start.
+    const aliveMs = context.ports.clock.nowMs() - context.startedMs
+    const ageMs = Math.min(context.following.followed(group.name).ageMs, aliveMs)
+    const { configuration, role } = group.status()
+    const isMember = isVoter(configuration, group.member)
+    return {
+      ...showGroup(context, group, { ageMs, stale: ageMs > FOLLOW_ADRIFT_MS }, []),
+      role: isMember ? role : 'copy',
+    }
+  })
+
+function showGroup(
+  context: Context,
+  group: Pick<
+    Group<unknown, never>,
+    'name' | 'generation' | 'rival' | 'leader' | 'level' | 'halted' | 'unwritable' | 'opened' | 'status'
+  >,
+  { ageMs, stale }: { readonly ageMs: number; readonly stale: boolean },
+  missing: readonly PeerId[],
+): Omit<GroupView, 'role'> {
+  const { term, configuration, commit, applied, lastIndex, snapshotIndex } = group.status()
+  const { source } = context.following.followed(group.name)
+  const mesh = context.agreement.mesh.state
+  return {
+    group: group.name,
+    generation: group.generation,
+    term,
+    ...namingPeers(context, {
+      leader: group.leader,
+      source,
+      voters: configuration.voters.map(peerOf),
+      learners: configuration.learners.map(peerOf),
+      missing,
+    }),
+    commit,
+    applied,
+    lastIndex,
+    snapshotIndex,
+    unwritable: group.unwritable === undefined ? '' : describeFailure(group.unwritable),
+    damaged: showDamage(group.opened),
+    level: group.level,
+    halted: group.halted === undefined ? '' : describeHalt(group.name, group.halted),
+    rivals: rivalsOf(mesh, group, siteNamed(mesh, group.name.slice('site/'.length))?.id ?? ''),
+    lag: Math.max(0, commit - applied),
+    ageMs: Math.round(ageMs),
+    stale,
+  }
+}
+
+function showDamage({ how, why, reason }: Group<unknown, never>['opened']): string {
+  if (how === 'rebuilt' || how === 'quarantined') return `${how} at this start: ${why}`
+  return reason === undefined ? '' : `quarantined at ${new Date(reason.atMs).toISOString()}: ${reason.why}`
+}
+
+/** The roles of each peer in the groups of this one. */
+function rolesIn({ agreement }: Context): (id: PeerId) => string[] {
+  const groups = [agreement.mesh, agreement.site].map((group) => {
+    const { configuration } = group.status()
+    const voters = new Set(votersOf(configuration).map(peerOf))
+    return {
+      name: group.name,
+      leader: group.leader,
+      voters,
+      learners: new Set(configuration.learners.map(peerOf)),
+    }
+  })
+  return (id) =>
+    groups.flatMap(({ leader, learners, name, voters }) => {
+      if (voters.has(id)) return [`${leader === id ? 'leader' : 'voter'} ${name}`]
+      return learners.has(id) ? [`learner ${name}`] : []
+    })
+}
+
+export function showTokens(context: Context): TokenView[] {
+  const { agreement, ports } = context
+  const agreed = agreedAge(context, 'mesh')
+  const nowMs = ports.clock.wallMs()
+  const viewers = Object.values(agreement.mesh.state.viewerTokens ?? {}).map((token): TokenView => ({
+    id: token.id,
+    role: 'viewer',
+    name: token.name,
+    site: '',
+    expiresAt: expiryText(token.expiresMs),
+    state: token.isRevoked === true ? 'revoked' : hasEnded(token, nowMs) ? 'expired' : 'open',
+    usedBy: '',
+    ...namingPeers(context, { madeBy: token.issuer }),
+    ...agreed,
+  }))
+  const { operators, tokens } = agreement.mesh.state
+  const joining = Object.values(tokens).map((token): TokenView => ({
+    id: token.id,
+    role: token.operator === true ? 'operator' : 'peer',
+    name: '',
+    site: token.rights?.site ?? token.siteName,
+    ...(token.rights && { rights: token.rights }),
+    expiresAt: new Date(token.expiresMs).toISOString(),
+    state: token.state === 'open' && token.expiresMs < nowMs ? 'expired' : token.state,
+    ...(token.operator === true
+      ? {
+          usedBy: operators?.[token.usedBy]?.name ?? token.usedBy.slice(-8),
+          ...namingPeers(context, { madeBy: token.issuer }),
+        }
+      : namingPeers(context, { usedBy: token.usedBy, madeBy: token.issuer })),
+    ...agreed,
+  }))
+  return [...viewers, ...joining].toSorted((a, b) => (a.id < b.id ? 1 : -1))
+}
+
+export function showStatus(context: Context): Omit<StatusView, 'problems'> {
+  const { config, ports, startedMs } = context
+  const peers = showPeers(context)
+  const sites = showSites(context)
+  const alive = peers.filter(({ state }) => state === 'alive')
+  const peersAsleep = peers.filter(({ state }) => state === 'asleep').length
+  const reachable = new Set(alive.map(({ site }) => site))
+  const groups = showGroups(context)
+  const rootGuests = context.vms.rootGuests()
+  const traffic = context.traffic.thisMonth()
+  return {
+    version: config.version,
+    mesh: config.identity.mesh,
+    peer: config.identity.peerName,
+    peerId: config.identity.peer,
+    site: config.identity.siteName,
+    ...showMetering(context, config.identity.site),
+    ready: context.isReady(),
+    removed: context.removal.text() ?? '',
+    folder: showFolder(context),
+    driver: ports.drivers.guests.accelerator,
+    uptimeMs: Math.round(ports.clock.nowMs() - startedMs),
+    groups,
+    ageMs: Math.max(...groups.map(({ ageMs }) => ageMs)),
+    stale: groups.some(({ stale }) => stale),
+    peers: peers.length,
+    peersAlive: alive.length,
+    ...(peersAsleep > 0 && { peersAsleep }),
+    vms: sites.reduce((sum, { vms }) => sum + vms, 0),
+    // An old report says what ran, and not what runs.
+    vmsRunning: sites.reduce(
+      (sum, { self, stale, vmsRunning }) => sum + (self || !stale ? vmsRunning : 0),
+      0,
+    ),
+    jobsRunning: showJobs(context).filter(({ state }) => state === 'running').length,
+    cutOffFrom: [...new Set(peers.map(({ site }) => site))].filter((site) => !reachable.has(site)),
+    clockAheadMs: context.observation.clockAheadMs() ?? null,
+    room: context.retention.quota.view(),
+    traffic: { ...traffic, forecastBytes: traffic.forecastBytes ?? null },
+    http: config.http.url,
+    httpReaders: readersOf(context),
+    httpProblem: config.http.problem(),
+    ...(rootGuests.length > 0 && { rootGuests }),
+  }
+}
+
+function readersOf({ agreement, config, ports }: Context): StatusView['httpReaders'] {
+  const { tokens, url } = config.http
+  if (url === '') return 'nobody'
+  const { state } = agreement.mesh
+  if (accessWith(undefined, tokens, state, ports.secrets, ports.clock.wallMs()) !== 'allowed') return 'tokens'
+  return isLoopback(new URL(url).hostname) ? 'this-host' : 'everyone'
+}
+
+/** `replaced` until the groups have confirmed its VMs; it hides `bound`. */
+function showFolder({ binding, unconfirmedGrants }: Context): StatusView['folder'] {
+  const catchingUp = unconfirmedGrants.whyCatchingUp()
+  return catchingUp === undefined ? binding.view() : { state: 'replaced', why: catchingUp }
+}
+
+/** Jobs of this peer, and those that the other peers of its site published. */
+export function showJobs(context: Context): JobView[] {
+  const { agreement, config, jobs, observation } = context
+  const own = jobs.list()
+  const known = new Set(own.map(({ id }) => id))
+  const others = peersOfSite(agreement.mesh.state, config.identity.site).flatMap((peer) => {
+    const seen = peer === config.identity.peer ? undefined : observation.sample(peer)
+    if (seen === undefined) return []
+    return seen.sample.jobs.flatMap((text): JobView[] => {
+      const job = parseJob(text)
+      return job === undefined || known.has(job.id) ? [] : [{ ...job, ageMs: seen.ageMs }]
+    })
+  })
+  return [...own, ...others].toSorted((a, b) => (a.id < b.id ? 1 : -1))
+}
+
+function parseJob(text: string): JobView | undefined {
+  try {
+    return JSON.parse(text) as JobView
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Makes tokens for the status endpoints, and decides which requests those answer. The mesh's group stores the hash of a token, and its
+ * text is shown once. A peer that is cut off decides by its copy of the log: it hears of a revocation when it is back.
+ */
+import { timingSafeEqual } from 'node:crypto'
+import { newUlid } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import type { TokenRule } from '../../base/config/node-config.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { type MeshState, hasEnded } from '../../state/mesh.ts'
+
+/** Names what it is to people and to programs that look for leaked secrets. */
+const PREFIX = 'gwview1.'
+const NAME_END = 6
+
+export const VIEWER_TOKENS = {
+  'token.create-viewer'(context, { params, done }) {
+    const { secret, ...made } = newToken(context, params.expiryMs)
+    const { expiresMs, id } = made
+    const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
+    context.agreement.proposeMesh({ kind: 'viewer-token-create', ...made, name }, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const token = PREFIX + Buffer.from(secret).toString('base64url')
+      done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
+    })
+  },
+} satisfies Handlers
+
+/** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
+export function newToken({ config, ports }: Context, expiryMs: number | undefined) {
+  const nowMs = ports.clock.wallMs()
+  const id = newUlid(nowMs, ports.dice)
+  const secret = ports.secrets.make()
+  const expiresMs = expiryMs === undefined ? 0 : nowMs + expiryMs
+  return {
+    secret,
+    id,
+    secretHash: ports.secrets.hash(secret),
+    expiresMs,
+    nowMs,
+    issuer: config.identity.peer,
+  }
+}
+
+export const expiryText = (expiresMs: number): string =>
+  expiresMs === 0 ? '' : new Date(expiresMs).toISOString()
+
+/** `unknown`: this peer has not read the mesh's log yet. */
+export type Access = 'allowed' | 'missing' | 'invalid' | 'unknown'
+
+type Known = Pick<MeshState, 'mesh' | 'viewerTokens'>
+
+/** Whether a request that brings `token` is answered. */
+export function accessWith(
+  token: string | undefined,
+  rule: TokenRule,
+  { mesh, viewerTokens }: Known,
+  secrets: { hash(secret: Uint8Array): string },
+  nowMs: number,
+): Access {
+  if (rule === 'off') return 'allowed'
+  if (mesh === '') return 'unknown'
+  if (rule === 'auto' && viewerTokens === undefined) return 'allowed'
+  if (token === undefined) return 'missing'
+  if (!token.startsWith(PREFIX)) return 'invalid'
+  const hash = Buffer.from(secrets.hash(Buffer.from(token.slice(PREFIX.length), 'base64url')))
+  // All are compared, each in constant time: how long it takes tells nothing about any.
+  const matching = Object.values(viewerTokens ?? {}).filter((each) =>
+    timingSafeEqual(Buffer.from(each.secretHash), hash),
+  )
+  return matching.some((each) => !hasEnded(each, nowMs)) ? 'allowed' : 'invalid'
+}

@@ -1,0 +1,76 @@
+/** What `godwit status` and the page know of balance: the advice of each site, and the room for the loss of a host of this one. */
+import { must, ok } from '../../../protocols/outcome.ts'
+import { losses } from '../../placement/planner/plan.ts'
+import { recommendationOf } from '../../placement/policy/advice.ts'
+import { policyOf } from '../../placement/policy/site-policy.ts'
+import { inSlices } from '../../placement/slices.ts'
+import type { Known } from './problems/problems.ts'
+import type { Rooms } from './problems/survival.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { snapshotting } from '../placement/site-snapshot.ts'
+import { hostsOfSite } from '../placement/load.ts'
+import { adviceOf } from '../balance/loop.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { logsOf } from '../../placement/hosts.ts'
+import { whyNoStart } from '../../placement/start-needs.ts'
+import { isWitness } from '../../state/site.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+
+/** For each VM and host an answer is used again for this long: a minute in the largest site, and no time that shows in a small one. */
+const SHARED_MS = 0.06
+
+export function knownAdvice(context: Context): Pick<Known, 'advice' | 'recommended'> {
+  const { agreement, config, observation } = context
+  const advice = adviceOf(context)
+  const recommended = Object.values(agreement.mesh.state.sites).flatMap(({ id, name }) => {
+    const known =
+      id === config.identity.site
+        ? recommendationOf(agreement.site.state, advice)
+        : observation.digest(id)?.digest.recommended
+    return known === undefined ? [] : { ...known, name }
+  })
+  return { advice, recommended }
+}
+
+export function findRooms(context: Context, done: (rooms: Rooms) => void): void {
+  const { agreement, ports, shared } = context
+  const [hosts, vms] = [hostsOfSite(context).length, Object.keys(agreement.site.state.vms).length]
+  if (hosts < 2 || vms === 0) return done(new Map())
+  function* finding(): Generator<void, Rooms> {
+    const snapshot = yield* snapshotting(context)
+    const names = new Map(snapshot.vms.map(({ id, name }) => [id, name]))
+    const all = yield* losses(snapshot, policyOf(agreement.site.state).planner)
+    return new Map(
+      all.map(({ host, missing, stranded }) => [
+        host,
+        {
+          fits: stranded.length === 0,
+          stranded: stranded.map((id) => names.get(id) ?? id),
+          missing,
+          ...obstacleOf(context, host, stranded),
+        },
+      ]),
+    )
+  }
+  shared.get<Rooms>(
+    'rooms',
+    hosts * vms * SHARED_MS,
+    (found) => inSlices(ports.clock, finding(), (rooms) => found(ok(rooms))),
+    (outcome) => done(must(outcome)),
+  )
+}
+
+/** The first reason, if no other host could start any of these VMs however much room it had. */
+function obstacleOf(context: Context, lost: string, stranded: readonly string[]): { why?: string } {
+  const { agreement, observation } = context
+  const { hosts, vms } = agreement.site.state
+  const others = Object.values(hosts).filter((host) => host.id !== lost && !isWitness(host))
+  let why: string | undefined
+  for (const vm of stranded.flatMap((id) => vms[id] ?? []))
+    for (const { id } of others) {
+      const lacks = whyNoStart(vm, id, observation.sample(id)?.sample.abilities, logsOf(agreement))
+      if (lacks === undefined) return {}
+      why ??= `${nameOfPeer(context, id)}: ${spelled(lacks)}`
+    }
+  return why === undefined ? {} : { why }
+}

@@ -1,0 +1,207 @@
+/** `godwit capacity`. One peer of each site reads the history of its hosts, so only the findings cross between sites. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { compare } from '../../base/collections.ts'
+import { all, inOrder } from '../../base/tasks.ts'
+import {
+  DAY_MS,
+  type Outlook,
+  OUTLOOK_DAYS,
+  outlookOf,
+  sizeByDay,
+} from '../../observation/history/outlook.ts'
+import { floorTo, HOST, type Measure } from '../../rpc/history-tiers.ts'
+import { type Habit, HABIT_HOURS, habitsOf } from '../../observation/history/vm-habits.ts'
+import { inSlices } from '../../placement/slices.ts'
+import { HOUR_MS } from '../../rpc/history-params.ts'
+import type { CapacityView } from '../../rpc/operations/sites.ts'
+import type { SeriesView } from '../../rpc/views.ts'
+import { demandOf, hostLoads } from '../../state/capacity.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { joined } from './history.ts'
+import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
+import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
+import { isResting } from '../../state/sleep.ts'
+
+const MIB = 1024 ** 2
+/** A site with a silent host waits a request's time for it. */
+const SITE_MS = 10_000
+/** Sites, and hosts of one, that are asked at once: fewer than the connections that a peer keeps. */
+const AT_ONCE = 16
+/** Findings about VMs in the answer of one site, which has 400 KB at most. */
+const FINDINGS_MAX = 1_000
+/** A few milliseconds of work. */
+const VMS_PER_SLICE = 32
+/** The most urgent first. */
+const ORDER: readonly string[] = ['too-small', 'unusual', 'too-large', 'idle']
+
+type Row = Omit<CapacityView, 'site'>
+/** By the id of a VM or a host. */
+type History = Record<'hours' | 'days', Map<string, SeriesView>> & { readonly silent: PeerId[] }
+
+const STEPS = {
+  hours: { stepMs: HOUR_MS, points: HABIT_HOURS },
+  days: { stepMs: DAY_MS, points: OUTLOOK_DAYS },
+}
+/** One request each, so that an answer holds 200 VMs. */
+const READS: readonly (readonly [keyof typeof STEPS, ...Measure[]])[] = [
+  ['hours', 'cpu'],
+  ['hours', 'memory'],
+  ['hours', 'sent'],
+  ['days', 'memory', 'diskUsed'],
+]
+
+export const CAPACITY = {
+  capacity(context, { params, done }) {
+    const sites =
+      params.site === undefined
+        ? Object.values(context.agreement.mesh.state.sites)
+        : [findSite(context, params.site)]
+    const ask = (site: Site, found: (rows: CapacityView[]) => void): void => {
+      const answered: Done<CapacityView[]> = (outcome) => {
+        if (outcome.ok) return found(outcome.value)
+        const finding = outcome.failure.code === 'UNSUPPORTED' ? 'older' : 'no-answer'
+        found([
+          { site: site.name, finding, name: site.name, next: `godwit peer list --filter site=${site.name}` },
+        ])
+      }
+      askSite(context, site, ['capacity.read', {}], answered, { timeoutMs: SITE_MS })
+    }
+    all(
+      sites.toSorted((a, b) => compare(a.name, b.name)),
+      ask,
+      (rows) => done(ok(rows.flat())),
+      AT_ONCE,
+    )
+  },
+
+  'capacity.read'(context, { done }) {
+    const { siteName: site } = context.config.identity
+    readHistory(context, (history) =>
+      inSlices(context.ports.clock, findings(context, history), (rows) =>
+        done(ok(rows.map((row) => ({ site, ...row })))),
+      ),
+    )
+  },
+} satisfies Handlers
+
+function readHistory(context: Context, done: (history: History) => void): void {
+  const { agreement, ports, rpc } = context
+  const history: History = { hours: new Map(), days: new Map(), silent: [] }
+  const endMs = floorTo(ports.clock.wallMs(), HOUR_MS)
+  const readHost = (host: PeerId, next: () => void): void => {
+    const read = ([steps, ...measures]: (typeof READS)[number], taken: Done<void>): void =>
+      rpc.call(host, 'history.read', { endMs, measures, ...STEPS[steps] }, (outcome) => {
+        if (!outcome.ok) return taken(outcome)
+        for (const [subject, series] of Object.entries(outcome.value.series)) {
+          const id = subject === HOST ? host : subject
+          history[steps].set(id, joined(history[steps].get(id) ?? {}, series))
+        }
+        taken(ok(undefined))
+      })
+    const end = (isRead: boolean): void => {
+      if (!isRead) history.silent.push(host)
+      next()
+    }
+    if (!canAsk(context, host)) end(false)
+    else inOrder(READS, read, (outcome) => end(outcome.ok))
+  }
+  const { state } = agreement.site
+  const awake = Object.keys(state.hosts).filter((host) => !isResting(state, host))
+  all(awake, readHost, () => done(history), AT_ONCE)
+}
+
+function* findings(context: Context, history: History): Generator<void, Row[]> {
+  const { agreement, config, observation } = context
+  const { siteName: site } = config.identity
+  const rows: Row[] = []
+  let count = 0
+  for (const [at, vm] of Object.values(agreement.site.state.vms).entries()) {
+    if (at % VMS_PER_SLICE === 0) yield
+    if (vm.wanted !== 'running' || history.silent.includes(vm.host)) continue
+    // Its operator has chosen another size already, which the history is not of.
+    if (observation.sample(vm.host)?.sample.vms.some(({ id, runsWith }) => id === vm.id && runsWith)) continue
+    const habits = habitsOf({ ...demandOf(vm), ...history.hours.get(vm.id) })
+    if (habits === undefined) count++
+    for (const habit of habits ?? [])
+      rows.push({ name: vm.name, ...habit, next: commandFor(`${site}/${vm.name}`, habit) })
+  }
+  rows.sort((a, b) => ORDER.indexOf(a.finding) - ORDER.indexOf(b.finding) || compare(a.name, b.name))
+  const more = rows.splice(FINDINGS_MAX).length
+  if (more > 0) rows.push({ finding: 'more', name: site, count: more })
+  if (count > 0) rows.push({ finding: 'short-history', name: site, count })
+  for (const name of history.silent.map((host) => nameOfPeer(context, host)))
+    rows.push({ finding: 'no-answer', name, next: `godwit peer show ${site}/${name}` })
+  yield
+  return [...(yield* promised(context, history)), ...(yield* fullestDisk(context, history)), ...rows]
+}
+
+function commandFor(vm: string, { finding, resource, suggested }: Habit): string {
+  if (finding === 'idle') return `godwit vm stop ${vm}`
+  if (finding === 'unusual') return `godwit history ${vm} --since 8d`
+  return `godwit vm set ${vm} ${resource === 'cpu' ? `--cpus ${suggested}` : `--memory ${suggested}MiB`}`
+}
+
+/** What placement counts: the site takes no further VM once that is used up. */
+function* promised({ agreement, config }: Context, { days }: History): Generator<void, Row[]> {
+  const { state } = agreement.site
+  const { siteName: name } = config.identity
+  const hosts = hostLoads(state).filter(
+    ({ capacity }) => capacity.driver !== 'none' && capacity.memoryMiB > 0,
+  )
+  yield
+  const recorded = hosts.reduce<SeriesView>((sum, { id }) => joined(sum, days.get(id) ?? {}), {}).memory ?? []
+  const vms = [...days].flatMap(([id, { memory: ran = [] }]) =>
+    id in state.hosts ? [] : [{ ran, size: state.vms[id] && demandOf(state.vms[id]) }],
+  )
+  function* row(resource: string, key: 'memoryMiB' | 'diskBytes', unit: number): Generator<void, Row> {
+    yield
+    const total = (part: 'capacity' | 'committed'): number =>
+      unit * hosts.reduce((sum, host) => sum + host[part][key], 0)
+    const daily = sizeByDay(
+      recorded,
+      vms.map(({ ran, size }) => ({ ran, bytes: size && unit * size[key] })),
+    )
+    const outlook = outlookOf(total('committed'), total('capacity'), daily)
+    const next = `godwit vm list --filter site=${name} --sort-by -memory`
+    return { finding: 'outlook', name, resource, ...outlook, ...('fullInDays' in outlook && { next }) }
+  }
+  return hosts.length === 0
+    ? []
+    : [yield* row('memory', 'memoryMiB', MIB), yield* row('disk-sizes', 'diskBytes', 1)]
+}
+
+/** Hosts share no disk, so the first full one counts. */
+function* fullestDisk(
+  { agreement, observation, ports }: Context,
+  { days, silent }: History,
+): Generator<void, Row[]> {
+  const rows: (Row & Outlook)[] = []
+  for (const { id, name } of Object.values(agreement.site.state.hosts)) {
+    yield
+    const { diskFreeBytes = 0, diskTotalBytes = 0, diskTrend } = observation.sample(id)?.sample ?? {}
+    if (diskTotalBytes === 0 || silent.includes(id)) continue
+    const daily = outlookOf(diskTotalBytes - diskFreeBytes, diskTotalBytes, days.get(id)?.diskUsed ?? [])
+    // The host also knows its last hours, and `godwit status` warns by them.
+    const leftDays = Math.max(HOUR_MS, (diskTrend?.fullMs ?? Infinity) - ports.clock.wallMs()) / DAY_MS
+    const isSooner = Math.ceil(leftDays) < (daily.fullInDays ?? Infinity)
+    const outlook = isSooner
+      ? { ...daily, fullInDays: Math.ceil(leftDays), bytesPerDay: Math.round(diskFreeBytes / leftDays) }
+      : daily
+    const next = `godwit image prune --dry-run on ${name}`
+    rows.push({
+      finding: 'outlook',
+      name,
+      resource: 'disk',
+      ...outlook,
+      ...('fullInDays' in outlook && { next }),
+    })
+  }
+  return rows
+    .toSorted(
+      (a, b) =>
+        (a.fullInDays ?? Infinity) - (b.fullInDays ?? Infinity) ||
+        b.usedBytes / b.totalBytes - a.usedBytes / a.totalBytes,
+    )
+    .slice(0, 1)
+}

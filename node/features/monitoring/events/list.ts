@@ -1,0 +1,125 @@
+/** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { ok } from '../../../../protocols/outcome.ts'
+import { compare } from '../../../base/collections.ts'
+import { parsePositions, type Positions } from '../../../base/events/positions.ts'
+import type { PeerEvent } from '../../../base/events/recent-events.ts'
+import { siteNamed } from '../../../state/mesh.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
+import { askOthers } from './sources.ts'
+import { levelOf, showEvent } from './view.ts'
+import { refuse } from '../../../toolkit/forwarding.ts'
+import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../../../toolkit/lookup.ts'
+import type { Params } from '../../../rpc/operations.ts'
+import { EVENT_LEVELS, type EventView } from '../../../rpc/views.ts'
+
+type Query = Params<'events'>
+
+/** Half of what an answer to another peer may have: texts may need escapes. */
+const ANSWER_LENGTH_MAX = 200 * 1024
+
+export const EVENT_LIST = {
+  /** With `after`, the oldest that follow; else the newest. */
+  events(context, { params, done, hops }) {
+    const { after, limit, since, whole } = params
+    const { matches, ofPeer } = matcher(context, params)
+    const show = (events: readonly PeerEvent[]): EventView[] =>
+      events.map((event) => showEvent(context, event))
+    if (after !== undefined) {
+      const continued = (positions: Positions): void =>
+        context.history.news(positions, { limit, wanted: matches }, ({ events }) => done(ok(show(events))))
+      const positions = parsePositions(after)
+      return positions === undefined ? context.history.positionsAfter(after, continued) : continued(positions)
+    }
+    const sinceMs = since === undefined ? 0 : Date.parse(since)
+    context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const own = show(outcome.value)
+      if (hops > 0) return done(ok(withinAnswer(own)))
+      if (!whole) return done(ok(own))
+      // At another site the same name may mean another VM.
+      const vm = params.vm === undefined ? undefined : findVm(context, params.vm)
+      askOthers(context, vm?.ok === true ? { ...params, vm: vm.value.id } : params, ofPeer, (others) => {
+        // A copy may lack what the peer itself has told.
+        const once = new Map([...others, ...own].map((event) => [event.id, event]))
+        const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
+        done(ok(all.slice(-limit)))
+      })
+    })
+  },
+} satisfies Handlers
+
+const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
+
+/** The newest that fit. */
+function withinAnswer(events: readonly EventView[]): EventView[] {
+  let length = 0
+  const first = events.findLastIndex((event) => (length += JSON.stringify(event).length) > ANSWER_LENGTH_MAX)
+  return events.slice(first + 1)
+}
+
+type Matcher = {
+  readonly matches: (event: PeerEvent) => boolean
+  readonly ofPeer: (peer: PeerId) => boolean
+}
+
+/** @throws GodwitError NOT_FOUND or AMBIGUOUS */
+export function matcher(
+  context: Context,
+  { level, peer, site, vm }: Pick<Query, 'level' | 'peer' | 'site' | 'vm'>,
+): Matcher {
+  const lowest = EVENT_LEVELS.indexOf(level)
+  const isPeer = peer === undefined ? undefined : peersNamed(context, peer)
+  const isSite = site === undefined ? undefined : peersAt(context, site)
+  const isVm = vm === undefined ? undefined : aboutVm(context, vm)
+  const ofPeer = (from: PeerId): boolean => isPeer?.(from) !== false && isSite?.(from) !== false
+  return {
+    ofPeer,
+    matches: ({ peer: from, entry }) =>
+      EVENT_LEVELS.indexOf(levelOf(entry)) >= lowest &&
+      ofPeer(from) &&
+      isVm?.({ peer: from, entry }) !== false,
+  }
+}
+
+/** Also a peer that was removed. */
+function peersNamed(context: Context, typed: string): (peer: PeerId) => boolean {
+  const found = findPeer(context, typed)
+  if (found.ok) return (peer) => peer === found.value.id
+  const { removed = {} } = context.agreement.mesh.state
+  const gone = new Set(Object.keys(removed).filter((id) => id === typed || removed[id]?.name === typed))
+  if (found.failure.code !== 'NOT_FOUND' || gone.size === 0) return refuse(found.failure)
+  return (peer) => gone.has(peer)
+}
+
+function peersAt(context: Context, typed: string): (peer: PeerId) => boolean {
+  const { state } = context.agreement.mesh
+  const site = siteNamed(state, typed)?.id ?? state.sites[typed]?.id
+  if (site === undefined) return refuse({ code: 'NOT_FOUND', what: 'site', name: typed })
+  return (peer) => (state.peers[peer] ?? state.removed?.[peer])?.site === site
+}
+
+/** Of a VM that is not known any more, events are found by the name that it had. */
+function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entry' | 'peer'>) => boolean {
+  const found = findVm(context, typed)
+  if (!found.ok && found.failure.code !== 'NOT_FOUND') return refuse(found.failure)
+  const { name, site } = found.ok ? found.value : splitName(typed)
+  const id = found.ok ? found.value.id : name
+  const namesakes = reportedVms(context).filter((vm) => vm.name === name && vm.id !== id)
+  return ({ entry: { code, params = {}, subject }, peer }) => {
+    const { vm } = params
+    if (subject === id || vm === id) return true
+    if (vm !== undefined)
+      return (
+        !found.ok &&
+        params['name'] === name &&
+        (site === undefined || site === homeNameOf(context, String(vm)))
+      )
+    const isMove = code === 'move-phase' || params['kind'] === 'move'
+    const isNamed = isMove ? params['name'] === name : code === 'peer-request' && subject === name
+    // These events have only a name, which means the VM of their peer's site if that has one.
+    return (
+      isNamed && !namesakes.some(({ siteId }) => siteId === context.agreement.mesh.state.peers[peer]?.site)
+    )
+  }
+}

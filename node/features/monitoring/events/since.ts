@@ -1,0 +1,148 @@
+/**
+ * Events that are new to a follower, by its positions in the journals: those that this peer has, its own and copies, and those of other
+ * sites, each from a peer that has them. What happened at a site that was cut off is therefore still new once the site is back.
+ */
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { NEWS_SENT_MAX, RECENT_EVENTS_MAX } from '../../../../protocols/limits.ts'
+import { type Done, ok } from '../../../../protocols/outcome.ts'
+import { all } from '../../../base/tasks.ts'
+import {
+  afterTime,
+  atEnd,
+  isSame,
+  journalKey,
+  laterOf,
+  OTHERS,
+  parsePositions,
+  type Position,
+  type Positions,
+  printPositions,
+} from '../../../base/events/positions.ts'
+import { merged, type PeerEvent } from '../../../base/events/recent-events.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
+import { matcher } from './list.ts'
+import { sourcesOf, WAIT_MS } from './sources.ts'
+import { showEvent } from './view.ts'
+import type { Params } from '../../../rpc/operations.ts'
+import { type EventView, newsView } from '../../../rpc/views.ts'
+
+/** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
+const LATE_MS = 60_000
+
+export type NewsQuery = Omit<Params<'events'>, 'after' | 'since' | 'limit'>
+export type News = {
+  readonly events: readonly EventView[]
+  readonly positions: Positions
+  readonly isWhole: boolean
+}
+
+export const EVENT_NEWS = {
+  /** Without positions it says where the journals end now. */
+  'events.news'(context, { done, hops, params }) {
+    const { limit, positions: text, ...query } = params
+    const answer = ({ events, isWhole, positions }: News): void =>
+      done(ok({ events: [...events], positions: printPositions(positions), whole: isWhole }))
+    const known = text === undefined ? undefined : parsePositions(text)
+    // Another peer names the journals that it asks for.
+    if (hops > 0) {
+      const positions = known ?? new Map<string, Position>()
+      const only = new Set(positions.keys())
+      return newsHere(context, query, positions, { limit: Math.min(limit, NEWS_SENT_MAX), only }, answer)
+    }
+    newsHere(context, query, known ?? positionsNow(context), { limit }, (own) => {
+      if (!query.whole) return answer(own)
+      newsElsewhere(context, query, own.positions, (others) =>
+        answer({
+          events: merged([own.events, others.events], timeOf),
+          positions: new Map([...own.positions, ...others.positions]),
+          isWhole: own.isWhole && others.isWhole,
+        }),
+      )
+    })
+  },
+} satisfies Handlers
+
+export function newsHere(
+  context: Context,
+  query: NewsQuery,
+  positions: Positions,
+  terms: { readonly limit: number; readonly only?: ReadonlySet<string> },
+  done: (news: News) => void,
+): void {
+  const { matches: wanted } = matcher(context, query)
+  context.history.news(positions, { ...terms, wanted }, ({ events, isWhole, positions: next }) =>
+    done({ events: events.map((event) => showNews(context, event)), positions: next, isWhole }),
+  )
+}
+
+const timeOf = ({ at }: EventView): number => Date.parse(at)
+
+function showNews(context: Context, event: PeerEvent): EventView {
+  const lateMs = context.ports.clock.wallMs() - event.entry.atMs
+  return {
+    ...showEvent(context, event),
+    ...(lateMs > LATE_MS && { lateSeconds: Math.round(lateMs / 1_000) }),
+  }
+}
+
+/** Of journals that are not here, or whose copy cannot have the newest events. `positions` of the answer has only those that changed. */
+export function newsElsewhere(
+  context: Context,
+  query: NewsQuery,
+  positions: Positions,
+  done: (news: News) => void,
+): void {
+  const { rpc, config, history, ports } = context
+  const connected = new Set(ports.transport.connected())
+  const copied = new Set(history.copied())
+  const isHere = (peer: PeerId): boolean =>
+    peer === config.identity.peer || (copied.has(peer) && connected.has(peer))
+  const { peers } = context.agreement.mesh.state
+  const { ofPeer } = matcher(context, query)
+  const sources = sourcesOf(context, (peer) => peers[peer] !== undefined && ofPeer(peer), isHere)
+  const lists: EventView[][] = []
+  const next = new Map<string, Position>()
+  let isWhole = true
+  const end = (): void => {
+    // Two keepers of the same journal have the same events.
+    const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
+    done({ events: [...events.values()], positions: next, isWhole })
+  }
+  const ask = ([source, owners]: [PeerId, PeerId[]], ended: () => void): void => {
+    const asked = new Map(
+      owners.map((peer) => {
+        const key = journalKey(peer)
+        return [key, positions.get(key) ?? positions.get(OTHERS) ?? atEnd]
+      }),
+    )
+    const params = { ...query, limit: RECENT_EVENTS_MAX, whole: false, positions: printPositions(asked) }
+    const answered: Done<unknown> = (outcome) => {
+      const answer = outcome.ok ? newsView.safeParse(outcome.value) : undefined
+      const found = answer?.data && parsePositions(answer.data.positions)
+      if (answer?.data !== undefined && found !== undefined) {
+        lists.push(answer.data.events)
+        isWhole &&= answer.data.whole
+        for (const [key, position] of found) {
+          const before = asked.get(key)
+          if (before === undefined || isSame(position, before)) continue
+          next.set(key, laterOf(next.get(key) ?? position, position))
+        }
+      }
+      ended()
+    }
+    rpc.call(source, 'events.news', params, answered, { timeoutMs: WAIT_MS })
+  }
+  all(sources, ask, end)
+}
+
+/** Where the journals end. For an unreachable peer, start at the last contact, so that its later events arrive when it reconnects. */
+export function positionsNow({ agreement, observation, ports }: Context): Positions {
+  const nowMs = ports.clock.wallMs()
+  return new Map([
+    [OTHERS, afterTime(nowMs)],
+    ...Object.keys(agreement.mesh.state.peers).map((peer) => {
+      const sinceMs = observation.liveness.silent.get(peer)
+      return [journalKey(peer), sinceMs === undefined ? atEnd : afterTime(sinceMs)] as const
+    }),
+  ])
+}

@@ -1,0 +1,140 @@
+/**
+ * `history`: the load of VMs and hosts over time. Each host keeps its own, so the peer that is asked collects that of all peers it is
+ * connected to. A VM that has moved is in the history of several hosts; its line is put together from them.
+ */
+import type { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { finestStepMs, type Points } from '../../observation/history/points.ts'
+import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../../rpc/history-tiers.ts'
+import type { historyParams, historyQuestion } from '../../rpc/history-params.ts'
+import { HOUR_MS, POINTS_MAX } from '../../rpc/history-params.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findPeer, findVm } from '../../toolkit/lookup.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
+import type { HistoryView, SeriesView } from '../../rpc/views.ts'
+
+/** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
+const POINTS_OF_ALL_MAX = 112
+/** From which the usual step is chosen. */
+const STEPS_MS = [10, 30, 60, 300, 900, 1_800, 3_600, 10_800, 43_200, 86_400, 604_800].map((s) => s * 1_000)
+const POINTS_USUAL = 48
+/** An answer is used again for this long. */
+const SHARED_MS = 60_000
+
+type Params = z.output<typeof historyParams>
+
+type Question = z.output<typeof historyQuestion>
+
+export const HISTORY = {
+  /** @throws GodwitError NOT_FOUND or AMBIGUOUS */
+  history(context, { params, done }) {
+    const about = subjectOf(context, params.name)
+    const question = questionOf(context.ports.clock.wallMs(), params, about.subject)
+    context.shared.get<HistoryView>(
+      `history ${JSON.stringify({ ...params, ...about })}`,
+      SHARED_MS,
+      (answered) => collect(context, question, about.peer, answered),
+      done,
+    )
+  },
+
+  /** The history that this host keeps, for another peer. */
+  'history.read'(context, { params, done }) {
+    context.loadHistory.points(params, (outcome) =>
+      done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
+    )
+  },
+} satisfies Handlers
+
+type About = { readonly subject?: string; readonly peer?: PeerId }
+
+/** A VM that was deleted is found by its whole id. */
+function subjectOf(context: Context, name: string): About {
+  if (name === '') return {}
+  if (VM_ID.test(name)) return { subject: name }
+  const vm = findVm(context, name)
+  if (vm.ok) return { subject: vm.value.id }
+  const peer = findPeer(context, name)
+  if (peer.ok) return { subject: HOST, peer: peer.value.id }
+  throw new GodwitError(vm.failure.code === 'NOT_FOUND' ? { ...vm.failure, what: 'vm or peer' } : vm.failure)
+}
+
+/** The step is never finer than what is kept of that time. */
+export function questionOf(
+  nowMs: number,
+  { hours, stepSeconds, until }: Omit<Params, 'name'>,
+  subject: string | undefined,
+): Question {
+  const endMs = floorTo(until === '' ? nowMs : Math.min(nowMs, Date.parse(until)), TIERS[0].stepMs)
+  const spanMs = hours * HOUR_MS
+  const usual = STEPS_MS.findLast((step) => spanMs / step >= POINTS_USUAL) ?? TIERS[0].stepMs
+  const pointsMax = subject === undefined ? POINTS_OF_ALL_MAX : POINTS_MAX
+  const finest = Math.max(finestStepMs(nowMs - endMs + spanMs), spanMs / pointsMax)
+  const asked = stepSeconds === 0 ? usual : stepSeconds * 1_000
+  const wanted = asked >= finest ? asked : (STEPS_MS.find((step) => step >= finest) ?? finest)
+  const stepMs = Math.ceil(wanted / TIERS[0].stepMs) * TIERS[0].stepMs
+  return {
+    endMs: Math.max(0, endMs),
+    stepMs,
+    points: Math.max(1, Math.ceil(spanMs / stepMs)),
+    measures: subject === undefined ? ['cpu', 'memory'] : [...MEASURES],
+    ...(subject !== undefined && { subject }),
+  }
+}
+
+function collect(
+  context: Context,
+  question: Question,
+  only: PeerId | undefined,
+  done: Done<HistoryView>,
+): void {
+  askPeers(context, 'history.read', question, only, ({ answers, missing }) => {
+    const vms: Record<string, SeriesView> = {}
+    const hosts: Record<string, SeriesView> = {}
+    for (const [peer, answer] of answers) {
+      for (const [subject, series] of Object.entries(answer.series)) {
+        if (subject === HOST) hosts[peer] = series
+        else vms[subject] = joined(vms[subject] ?? {}, series)
+      }
+    }
+    const endsAt = new Date(question.endMs).toISOString()
+    done(ok({ stepSeconds: question.stepMs / 1_000, endsAt, vms, hosts, missing: [...missing] }))
+  })
+}
+
+/** A VM has run on one host at a time. In the step of a move both have a value; the larger one is that of the longer part. */
+export function joined(one: SeriesView, other: SeriesView): SeriesView {
+  const all = { ...one }
+  for (const [measure, values = []] of Object.entries(other) as [Measure, SeriesView[Measure]][]) {
+    const known = one[measure] ?? []
+    all[measure] = values.map((value, at) => {
+      const there = known[at] ?? null
+      return value === null || there === null ? (value ?? there) : Math.max(value, there)
+    })
+  }
+  return all
+}
+
+const SHARES: ReadonlySet<Measure> = new Set(['cpu', 'memory', 'steal'])
+
+/** Shares in percent. QEMU's own work can bring a guest above 100. */
+const shownValue = (measure: Measure, value: number): number | null => {
+  if (Number.isNaN(value)) return null
+  return Math.round(SHARES.has(measure) ? 100 * Math.min(1, value) : value)
+}
+
+const shown = (points: Points): Record<string, SeriesView> =>
+  Object.fromEntries(
+    [...points].map(([subject, series]) => [
+      subject,
+      Object.fromEntries(
+        (Object.entries(series) as [Measure, Float64Array][]).map(([measure, values]) => [
+          measure,
+          Array.from(values, (value) => shownValue(measure, value)),
+        ]),
+      ),
+    ]),
+  )

@@ -1,0 +1,117 @@
+/** `top`: the present load of all VMs and hosts of the mesh. Each host knows that of its own VMs, and is asked for it. */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { STALE_MS } from '../../../protocols/limits.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { HOST, MEASURES, type Measure, type Values } from '../../rpc/history-tiers.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import { sizeOf } from '../../vm/vm-marks.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { showPeers } from '../mesh/show.ts'
+import { PEER_QUESTIONS } from '../../rpc/peer-questions.ts'
+import type { LoadView } from '../../rpc/views.ts'
+import { showVms } from '../vms/list.ts'
+
+/** Hosts measure every 10 s. */
+const SHARED_MS = 5_000
+
+type Measured = Load['loads'][string]
+/** Of one host and its VMs, by their ids. */
+type Load = Answer<'load.read'>
+export type Loads = ReadonlyMap<PeerId, Load>
+
+export const LOAD = {
+  top: (context, { done }) => loadOfMesh(context, (loads) => done(ok(loadViews(context, loads)))),
+  /** For another peer: the load of this host and its VMs in the last 10 s. */
+  'load.read': (context, { done }) => done(ok(loadHere(context))),
+} satisfies Handlers
+
+export const ownLoad = (context: Context): Loads =>
+  new Map([[context.config.identity.peer, loadHere(context)]])
+
+function loadHere({ loadHistory }: Context): Load {
+  const latest = loadHistory.latest()
+  return {
+    ageMs: Math.round(latest?.ageMs ?? 0),
+    loads: Object.fromEntries([...(latest?.values ?? [])].map(([id, values]) => [id, knownOf(values)])),
+    counters: PEER_QUESTIONS['load.read'].answer.shape.counters.parse(
+      Object.fromEntries(loadHistory.counters()),
+    ),
+  }
+}
+
+function knownOf(values: Values): Measured {
+  return Object.fromEntries(
+    MEASURES.flatMap((measure, at) => {
+      const value = values[at] ?? Number.NaN
+      // Shares with 4 digits, and whole bytes.
+      return Number.isFinite(value)
+        ? [[measure, value < 100 ? Math.round(value * 1e4) / 1e4 : Math.round(value)]]
+        : []
+    }),
+  )
+}
+
+export function loadOfMesh(context: Context, done: (loads: Loads) => void): void {
+  context.shared.get<Loads>(
+    'load',
+    SHARED_MS,
+    (answered) => askPeers(context, 'load.read', {}, undefined, ({ answers }) => answered(ok(answers))),
+    (outcome) => done(outcome.ok ? outcome.value : new Map()),
+  )
+}
+
+/** Hosts, then VMs, those that use most CPU first. What a host has not answered comes from gossip, or is null. */
+export function loadViews(context: Context, loads: Loads): LoadView[] {
+  const hosts = showPeers(context).map((peer): LoadView => {
+    const load = loads.get(peer.id)
+    const known = load?.loads[HOST]
+    const ageMs = known === undefined ? peer.ageMs : (load?.ageMs ?? 0)
+    return {
+      kind: 'host',
+      id: peer.id,
+      name: peer.name,
+      site: peer.site,
+      host: peer.name,
+      state: peer.state,
+      cpus: peer.cpus,
+      memoryMiB: peer.memoryMiB,
+      ...shown({
+        ...(peer.cpuLoad !== null && { cpu: peer.cpuLoad }),
+        ...(peer.memoryUsed !== null && { memory: peer.memoryUsed }),
+        ...known,
+      }),
+      ageMs,
+      stale: known === undefined ? peer.stale : ageMs > STALE_MS,
+    }
+  })
+  const byVm = new Map<VmId, Pick<LoadView, 'ageMs' | 'stale'> & { readonly known?: Measured }>(
+    [...loads.values()].flatMap(({ ageMs, loads: each }) =>
+      Object.entries(each).map(([id, known]) => [id, { known, ageMs, stale: ageMs > STALE_MS }] as const),
+    ),
+  )
+  const vms = showVms(context)
+    .filter(({ state }) => state !== 'stopped')
+    .map((vm): LoadView => {
+      const { host, id, name, site, state } = vm
+      const { ageMs, known = {}, stale } = byVm.get(id) ?? { ageMs: vm.ageMs, stale: vm.stale }
+      return { kind: 'vm', id, name, site, host, state, ...sizeOf(vm), ...shown(known), ageMs, stale }
+    })
+  const byCpu = (a: LoadView, b: LoadView): number => (b.cpu ?? -1) * b.cpus - (a.cpu ?? -1) * a.cpus
+  return [...hosts.toSorted(byCpu), ...vms.toSorted(byCpu)]
+}
+
+const percent = (known: Measured, measure: Measure): number | null => {
+  const value = known[measure]
+  return value === undefined ? null : Math.round(1_000 * value) / 10
+}
+
+const shown = (known: Measured) => ({
+  cpu: percent(known, 'cpu'),
+  memory: percent(known, 'memory'),
+  steal: percent(known, 'steal'),
+  diskReadBytesPerSecond: known.diskRead ?? null,
+  diskWrittenBytesPerSecond: known.diskWritten ?? null,
+  receivedBytesPerSecond: known.received ?? null,
+  sentBytesPerSecond: known.sent ?? null,
+})

@@ -1,0 +1,84 @@
+/** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
+import { PURPOSES } from '../../../protocols/traffic.ts'
+import type { Counters, Vitals } from '../../observation/counters.ts'
+import type { MetricValues } from '../../observation/metrics.ts'
+import { countBy } from '../../observation/vm-facts.ts'
+import { hostLoads } from '../../state/capacity.ts'
+import type { LoadMetric } from './load-metrics.ts'
+import { fleetMetrics } from '../fleets/views.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { tunnelMetrics } from '../networks/tunnels.ts'
+import { showGroups, showPeers, showStatus } from '../mesh/show.ts'
+
+export function metricValues(
+  context: Context,
+  counts: Counters,
+  vitals: Vitals,
+): Omit<MetricValues, LoadMetric> {
+  const { agreement, config, jobs, ports, vms } = context
+  const status = showStatus(context)
+  const peers = showPeers(context)
+  const groups = showGroups(context)
+  const byGroup = (value: (group: (typeof groups)[number]) => number): { group: string; value: number }[] =>
+    groups.map((group) => ({ group: group.group, value: value(group) }))
+  const host = hostLoads(agreement.site.state).find(({ id }) => id === config.identity.peer)
+  const { mean, p99, max } = vitals.loopDelaySeconds
+  const traffic = context.traffic.thisMonth()
+  return {
+    ...counts.values(),
+    ...tunnelMetrics(context),
+    ...fleetMetrics(context),
+    godwit_build_info: [{ version: config.version, value: 1 }],
+    godwit_ready: context.isReady() ? 1 : 0,
+    godwit_peer_asleep: peers.flatMap(({ name, site, state }) =>
+      state === 'asleep' ? [{ peer: name, site, value: 1 }] : [],
+    ),
+    godwit_peer_up: peers
+      .filter(({ state }) => state !== 'asleep')
+      .map(({ name, site, state }) => ({
+        peer: name,
+        site,
+        value: state === 'alive' ? 1 : 0,
+      })),
+    godwit_peers: tally(peers.map(({ state }) => state)),
+    godwit_peer_rtt_seconds: context.observation.liveness.reached().flatMap((peer) => {
+      const rttMs = ports.transport.rttMs(peer)
+      return rttMs === undefined ? [] : [{ peer: uniqueNameOf(context, peer), value: rttMs / 1_000 }]
+    }),
+    godwit_membership_health: context.observation.liveness.health,
+    godwit_sites_cut_off: status.cutOffFrom.length,
+    godwit_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.ownBytes[purpose] })),
+    godwit_site_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.bytes[purpose] })),
+    godwit_site_traffic_forecast_bytes: traffic.forecastBytes ?? traffic.totalBytes,
+    godwit_vms: tally(vms.grants().map(({ vm }) => vms.view(vm)?.state ?? 'unknown')),
+    godwit_images_used_bytes: status.room.usedBytes,
+    godwit_images_kept_bytes: status.room.keptBytes,
+    godwit_images_quota_bytes: status.room.quotaBytes ?? Infinity,
+    godwit_images_pinned: context.retention.pins.list().length,
+    godwit_host_memory_capacity_bytes: config.capacity.memoryMiB * 1024 ** 2,
+    godwit_host_memory_committed_bytes: (host?.committed.memoryMiB ?? 0) * 1024 ** 2,
+    godwit_jobs: tally(jobs.list().map(({ state }) => state)),
+    godwit_raft_term: byGroup(({ term }) => term),
+    godwit_raft_commit_index: byGroup(({ commit }) => commit),
+    godwit_raft_applied_index: byGroup(({ applied }) => applied),
+    godwit_raft_last_index: byGroup(({ lastIndex }) => lastIndex),
+    godwit_raft_role: groups.map(({ group, role }) => ({ group, role, value: 1 })),
+    godwit_raft_has_leader: byGroup(({ leader }) => (leader === '' ? 0 : 1)),
+    godwit_raft_log_damaged: byGroup(({ damaged }) => (damaged === '' ? 0 : 1)),
+    godwit_raft_log_unwritable: byGroup(({ unwritable }) => (unwritable === '' ? 0 : 1)),
+    godwit_raft_feature_level: byGroup(({ level }) => level),
+    godwit_raft_halted: byGroup(({ halted }) => (halted === '' ? 0 : 1)),
+    godwit_event_loop_delay_seconds: [
+      { stat: 'mean', value: mean },
+      { stat: 'p99', value: p99 },
+      { stat: 'max', value: max },
+    ],
+    process_resident_memory_bytes: vitals.residentBytes,
+    process_cpu_seconds_total: vitals.cpuSeconds,
+    process_start_time_seconds: vitals.startSeconds,
+  }
+}
+
+const tally = (states: readonly string[]): { state: string; value: number }[] =>
+  [...countBy(states)].map(([state, value]) => ({ state, value }))

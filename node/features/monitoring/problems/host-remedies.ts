@@ -1,0 +1,52 @@
+/** The command that puts a host back in service, for a VM that needs it. */
+import type { PeerView, VmView } from '../../../rpc/views.ts'
+import { isOut, type Known, type Place, placeOf, type Remedy } from './row.ts'
+
+/** Undefined while all hosts of the VM's site are in service. */
+export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
+  const why = vm.copy?.why ?? ''
+  const near = peers.filter(({ site }) => site === vm.site)
+  const full = near.find(({ name }) => ` ${why}`.includes(` ${name} has a full disk`))
+  if (full !== undefined) return makeRoom(full)
+  const unmounted = near.find((peer) => peer.unknownDisksFolder !== undefined && !isOut(peer))
+  if (unmounted !== undefined) return forUnknownFolder(unmounted)
+  // A witness in another site can be drained too.
+  const drained = [...near, ...peers.filter(({ name }) => why.startsWith(`${name} is drained`))].find(
+    ({ draining }) => draining,
+  )
+  if (drained !== undefined) return undoDrain(drained)
+  const asleep = near.find(
+    ({ name, state }) => state === 'asleep' || ` ${why}`.includes(` ${name} is going to sleep`),
+  )
+  if (asleep !== undefined)
+    return { next: ['godwit', 'peer', 'wake', placeOf(asleep)], does: `use ${asleep.name} again` }
+  const silent = near.find(isOut)
+  return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
+}
+
+/** Advises to give a VM up only when no host sleeps, because such a host was not asked what it holds. */
+export function lastResort({ peers }: Known, giveUp: Remedy): Remedy {
+  const asleep = peers.find(({ state }) => state === 'asleep')
+  if (asleep === undefined) return giveUp
+  return {
+    next: ['godwit', 'peer', 'wake', placeOf(asleep)],
+    does: `see whether ${asleep.name} has a replica`,
+  }
+}
+
+export const undoDrain = (host: Place): Remedy => ({
+  next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
+  does: `use ${host.name} again, once its maintenance is over`,
+})
+
+export const makeRoom = (on: Place): Remedy => ({
+  on,
+  next: ['godwit', 'image', 'prune'],
+  does: 'delete images that nothing needs, for which 16 MiB have to be free',
+})
+
+export const forUnknownFolder = (on: PeerView): Remedy => ({
+  on,
+  next: ['godwit', 'peer', 'restart'],
+  does: 'read its folder of disks again, once that is mounted or accepted',
+})

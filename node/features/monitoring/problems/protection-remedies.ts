@@ -1,0 +1,144 @@
+/**
+ * The command for a VM that lacks the copy or the replica that its rule asks for.
+ *
+ * Invariant: less protection is advised only where no host can give more, and never for a cause that passes.
+ */
+import type { PeerView, VmView } from '../../../rpc/views.ts'
+import { forHosts, makeRoom } from './host-remedies.ts'
+import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
+import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
+import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
+
+/** Parts of the reasons of node/features/failover/pairing/ that end by themselves, or with the state of a host. */
+const PASSING = [
+  /is (armed after|stopping|being moved|fetching)/,
+  /is (unreachable|lost|unknown|asleep|going to sleep|drain|no peer)/,
+  /does not (answer|renew)|cannot start it yet|has a full disk/,
+  /cannot vote now/,
+  new RegExp(LACKS_FOLDER),
+]
+const passes = (why: string): boolean => PASSING.some((pattern) => pattern.test(why))
+
+export function forUnsynced(vm: VmView, known: Known): Remedy {
+  const why = vm.copy?.why ?? ''
+  if (neighbours(vm, known).length === 0) return withoutCopy(vm, known)
+  if (why.includes('restart or move it'))
+    return { next: vmCommand('restart', [vm]), does: 'give it a guest that can have a copy' }
+  const isLasting = /^no host can hold|has no other host/.test(why) && !passes(why)
+  return forHosts(vm, known) ?? forFullStandby(vm, known) ?? (isLasting ? withoutCopy(vm, known) : watch(vm))
+}
+
+export function forUnarmed(vm: VmView, known: Known): Remedy {
+  const { at = '', why = '' } = vm.copy ?? {}
+  if (why.includes('are sealed for')) return sealAgain(vm)
+  if (why.includes('no witness')) return addWitness(vm, known)
+  const ofHosts = forHosts(vm, known) ?? forFullStandby(vm, known) ?? forVoters(vm, known)
+  if (ofHosts !== undefined || passes(why)) return ofHosts ?? watch(vm)
+  if (neighbours(vm, known).length < 2) return withoutFailover(vm)
+  // Its host looks for a better standby by itself, but only among those that the rule names.
+  const targets = targetsOf(vm, known)
+  if (targets === undefined) return watch(vm)
+  if (!targets.includes(at) && !targets.includes(`${vm.site}/${at}`)) return withoutFailover(vm)
+  const far = targets.filter((target) => !neighbours(vm, known).some((peer) => isNamed(peer, target)))
+  return {
+    next: vmCommand('protect', [vm], ...replicaFlags([vm.site, ...far])),
+    does: 'let any host of its site be its standby',
+  }
+}
+
+export function forLateReplica(vm: VmView, known: Known): Remedy {
+  const [, name = ''] = /^(\S+) has no room/.exec(vm.unprotected?.why ?? '') ?? []
+  const full = peerNamed(known.peers, name, vm.site)
+  if (full !== undefined) return makeRoom(full)
+  const targets = targetsOf(vm, known)
+  if (targets === undefined || !lacksHolder(vm))
+    return { next: vmCommand('points', [vm]), does: 'see which peer has which point' }
+  const holders = withHolder(vm, known, targets)
+  return {
+    next: vmCommand('protect', [vm], ...replicaFlags(holders)),
+    does: holders.length > 0 ? 'name holders that exist' : 'do without replicas, unless you add a host',
+  }
+}
+
+/** A standby whose quota or disk is too small for what it has to fetch reports that as the failure of its download. */
+function forFullStandby({ copy, site }: VmView, { peers }: Known): Remedy | undefined {
+  const standby = peerNamed(peers, copy?.at ?? '', site)
+  const isFull = /are free for images|its disk may be full|cannot start it yet: .* is full/.test(
+    copy?.why ?? '',
+  )
+  return standby !== undefined && isFull ? makeRoom(standby) : undefined
+}
+
+/** For a site that lacks a vote although its own hosts are in service. */
+function forVoters(vm: VmView, known: Known): Remedy | undefined {
+  const why = vm.copy?.why ?? ''
+  const far = known.peers.filter(({ site }) => site !== vm.site)
+  if (far.some((peer) => isOut(peer) && isNamed(peer, why.replace(' cannot vote now', ''))))
+    return addWitness(vm, known)
+  if (!why.includes('voters that it needs')) return undefined
+  // One of three peers may be configured not to vote. A site of two has a witness already.
+  const near = known.peers.filter(({ site }) => site === vm.site)
+  if (near.length >= 3 && far.some(isUsable)) return addWitness(vm, known)
+  return {
+    on: hostOf([vm]),
+    next: ['godwit', 'raft', 'health', '--group', `site/${vm.site}`],
+    does: 'see which peer has no vote',
+  }
+}
+
+function addWitness(vm: VmView, { peers }: Known): Remedy {
+  const far = peers.filter(({ site }) => site !== vm.site)
+  if (far.length === 0) return withoutFailover(vm)
+  const witness = bestOf(far.filter(isUsable))
+  if (witness === undefined)
+    return { next: ['godwit', 'peer', 'list'], does: 'see which peer could be its witness, once it is back' }
+  return {
+    next: ['godwit', 'site', 'witness', vm.site, placeOf(witness)],
+    does: 'give its site a third vote',
+  }
+}
+
+function withoutCopy(vm: VmView, known: Known): Remedy {
+  const targets = targetsOf(vm, known)
+  if (targets === undefined) return watch(vm)
+  const holders = withHolder(vm, known, targets)
+  const rpo = holders.length > 0 ? known.details?.get(vm.id)?.protect?.remoteRpo : undefined
+  return {
+    next: vmCommand('protect', [vm], '--rpo', rpo ?? 'off', '--failover', 'manual', ...replicaFlags(holders)),
+    does: `${holders.length > 0 ? 'keep replicas instead' : 'do without a copy'}, unless you add a host that can hold it`,
+  }
+}
+
+const withoutFailover = (vm: VmView): Remedy => ({
+  next: vmCommand('protect', [vm], '--failover', 'manual'),
+  does: 'do without automatic failover, if that cannot be mended',
+})
+
+const watch = (vm: VmView): Remedy => ({ next: vmCommand('show', [vm]), does: 'see whether that has passed' })
+
+/** The replicas of its rule that a host can hold. Undefined while the rule is unknown: `--replica` would replace it unseen. */
+function targetsOf(vm: VmView, known: Known): string[] | undefined {
+  const rule = known.details?.get(vm.id)?.protect
+  const hosts = otherHosts(vm, known)
+  return rule && (rule.replicas ?? []).filter((target) => hosts.some((peer) => isNamed(peer, target)))
+}
+
+/** Adds another site unless one is named, or else the VM's own if that has a second host. */
+function withHolder(vm: VmView, known: Known, targets: readonly string[]): readonly string[] {
+  const far = otherHosts(vm, known).filter(({ site }) => site !== vm.site)
+  if (far.some((peer) => targets.some((target) => isNamed(peer, target)))) return targets
+  const holder = bestOf(far.filter(isUsable)) ?? far[0] ?? neighbours(vm, known)[0]
+  return holder === undefined ? targets : [...new Set([...targets, holder.site])]
+}
+
+const replicaFlags = (targets: readonly string[]): string[] =>
+  targets.length === 0 ? ['--no-replicas'] : targets.flatMap((target) => ['--replica', target])
+
+const neighbours = (vm: VmView, known: Known): PeerView[] =>
+  otherHosts(vm, known).filter(({ site }) => site === vm.site)
+
+const isNamed = (peer: PeerView, target: string): boolean =>
+  [peer.site, peer.name, placeOf(peer)].includes(target)
+
+const bestOf = (peers: readonly PeerView[]): PeerView | undefined =>
+  peers.find(({ self }) => self) ?? peers[0]

@@ -1,0 +1,323 @@
+/** The command that leads out of a problem of a VM, where that depends on the cause. Causes are matched on the text of the VM's host. */
+import { hash } from 'node:crypto'
+import type { PeerView, VmView } from '../../../rpc/views.ts'
+import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
+import { hostPort } from '../../../vm/forwards.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+import { forHosts, forUnknownFolder, lastResort, makeRoom } from './host-remedies.ts'
+import { forRefusedFailover } from './refusals.ts'
+import {
+  hasFailed,
+  hostOf,
+  isLost,
+  isOut,
+  type Known,
+  placeOf,
+  type Remedy,
+  type Row,
+  runningTwinOf,
+  vmCommand,
+} from './row.ts'
+import { isOldHostBack, type TakenVm } from './takeovers.ts'
+
+/** The part of a row that says what to type, for the first of its cases. */
+export const remedy = <C>(
+  of: (one: C, known: Known) => Remedy,
+): Pick<Row<C>, 'does' | 'isApart' | 'next' | 'on'> => ({
+  isApart: true,
+  on: ([one], known) => of(one, known).on,
+  next: ([one], known) => of(one, known).next,
+  does: ([one], known) => of(one, known).does,
+})
+
+/** Above the ports of common services, and below those that Linux gives to outgoing connections. */
+const SPARE_PORTS = { first: 20_000, count: 10_000 }
+
+/** Causes of a failed start that another host may not have. */
+const OF_HOST = /port .* in use|bridge|(host|,) has no |cannot (have device|use runtime)/
+
+/** Whether its remedy builds on its spec or its rule. */
+export function needsDetail(vm: VmView): boolean {
+  if (isLost(vm)) return vm.hostState === 'removed'
+  return (
+    vm.lacksDisks !== undefined ||
+    hasFailed(vm) ||
+    lacksHolder(vm) ||
+    isDownForJob(vm) ||
+    ['in-sync', 'out-of-sync'].includes(copyFaultOf(vm) ?? '')
+  )
+}
+
+export const lacksHolder = ({ unprotected }: VmView): boolean =>
+  /would be on|peer or site/.test(unprotected?.why ?? '')
+
+export const isDownForJob = (vm: VmView): boolean =>
+  vm.job !== '' && vm.wanted === 'running' && vm.state !== 'running' && !hasFailed(vm)
+
+/** In phase uncertain only the destination knows whether it runs the VM, so force is advised only once it has left the mesh. */
+export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
+  const on = hostOf([vm])
+  const cancel = ['godwit', 'job', 'cancel', vm.job]
+  const { phase, toPeer, toSite } = details?.get(vm.id)?.move ?? {}
+  if (phase !== 'uncertain')
+    return { on, next: cancel, does: 'run it where it was, if the move does not end' }
+  const destination = peers.find(({ name, site }) => name === toPeer && site === toSite)
+  if (destination === undefined)
+    return {
+      on,
+      next: [...cancel, '--force'],
+      does: 'run it where it was, only if its destination never starts again',
+    }
+  return {
+    next: ['godwit', 'peer', 'show', placeOf(destination)],
+    does: `see the destination, which has to answer; if it is lost for good, type ${cancel.join(' ')} --force`,
+  }
+}
+
+export function forStopped(vm: VmView, known: Known): Remedy {
+  const { peers, unrecoverable, vms } = known
+  // The host that has not reported was removed, and its disks with it.
+  if (vm.why === PASSED_ON && peers.every(({ site, state }) => site !== vm.site || state === 'alive'))
+    return !unrecoverable?.has(vm.id)
+      ? {
+          next: vmCommand('restore', [vm], '--at', '1s'),
+          does: 'go back to its newest point, if the host that had it is gone',
+        }
+      : lastResort(known, {
+          next: vmCommand('delete', [vm], '--force'),
+          does: 'give it up, if the host that had it is gone; a backup can then be restored',
+        })
+  if (vm.why === DELETION_LOST)
+    return {
+      next: vmCommand('delete', [vm], '--force'),
+      does: 'delete its record again, unless godwit vm list shows that another site has it',
+    }
+  const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
+  const awaited = vms.find((each) => each.site === vm.site && each.name === name)
+  const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined
+  if (twin !== undefined)
+    return { next: vmCommand('stop', [twin]), does: `make way for ${name}, which has the same addresses` }
+  if (name !== undefined)
+    return { next: vmCommand('start', [{ ...vm, name }]), does: 'start what it waits for' }
+  return /not confirmed|may hold the VM|may have taken it over/.test(vm.why)
+    ? {
+        next: vmCommand('start', [vm], '--force'),
+        does: 'start it, only if you know that it runs on no other host',
+      }
+    : { next: vmCommand('start', [vm]), does: 'start it now' }
+}
+
+export function forFailed(vm: VmView, known: Known): Remedy {
+  if (vm.why.includes('are sealed for')) return sealAgain(vm)
+  const host = known.peers.find(({ id }) => id === vm.hostId)
+  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  const verdicts = known.details?.get(vm.id)?.verdicts
+  const canMove =
+    verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
+    otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
+  // This comes before a move, because the port may be taken on the other hosts too.
+  const forwards = withSparePort(vm, known)
+  if (forwards !== undefined)
+    return {
+      next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
+      does: `give it another port, unless you stop what has that one${canMove ? ' or move the VM' : ''}`,
+    }
+  // QEMU does not always say what its host lacks, and placement does.
+  const why = `${vm.why}, ${verdicts?.find(({ isPresent }) => isPresent)?.refusal ?? ''}`
+  if (canMove && OF_HOST.test(why))
+    return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
+  const [, bridge] = /has no bridge ([^\s,]+)/.exec(why) ?? []
+  const ofBridge = bridge && (forHosts(vm, known) ?? withoutBridge(vm, bridge, known))
+  if (ofBridge) return ofBridge
+  return {
+    next: vmCommand('start', [vm]),
+    does: `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`,
+  }
+}
+
+/** `--nic` replaces all cards, so the command repeats those that stay. */
+function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy | undefined {
+  const nics = details?.get(vm.id)?.spec.nics ?? []
+  if (!nics.some((nic) => nic.bridge === bridge)) return undefined
+  const flags = nics.flatMap((nic) => [
+    '--nic',
+    nicFlag(nic.bridge === bridge ? { kind: 'user', mac: nic.mac, model: nic.model } : nic),
+    ...(nic.forwards ?? []).flatMap((each) => ['--forward', each]),
+  ])
+  return {
+    next: vmCommand('set', [vm], ...flags),
+    does: `run it behind NAT, without its address on that LAN, unless you create ${bridge} on ${vm.host}`,
+  }
+}
+
+/** The reverse of node/cli/commands/nic-flag.ts. */
+function nicFlag(nic: Partial<VmSpec['nics'][number]>): string {
+  const values = {
+    bridge: [nic.bridge],
+    network: [nic.network],
+    mac: [nic.mac],
+    model: [nic.model],
+    vlan: [nic.vlan],
+    address: [nic.address, nic.address6],
+    gateway: [nic.gateway, nic.gateway6],
+    dns: nic.nameServers ?? [],
+    rate: [nic.rateMbit && `${nic.rateMbit}Mbit`],
+  }
+  const pairs = Object.entries(values).flatMap(([key, all]) =>
+    all.flatMap((value) => (value === undefined ? [] : `${key}=${value}`)),
+  )
+  return (nic.kind === 'user' ? ['user', ...pairs] : pairs).join(',')
+}
+
+export const sealAgain = (vm: VmView): Remedy => ({
+  next: vmCommand('seal', [vm], '--secret', 'NAME=file:PATH', '--for', vm.site),
+  does: 'seal them for its site, with one --secret for each',
+})
+
+const takenPortOf = ({ why }: VmView): string | undefined =>
+  /port (\d+\/\w+) of its host is in use/.exec(why)?.[1]
+
+/** All that `--forward` replaces. The new port differs from VM to VM, and from one attempt to the next if it is taken too. */
+function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
+  const taken = takenPortOf(vm)
+  const forwards = details?.get(vm.id)?.spec.nics.find((nic) => nic.forwards?.length)?.forwards ?? []
+  if (!forwards.some((each) => hostPort(each) === taken)) return undefined
+  const drawn = hash('sha256', `${vm.id} ${taken}`, 'buffer').readUInt32BE()
+  const spare = SPARE_PORTS.first + (drawn % SPARE_PORTS.count)
+  return forwards.map((each) =>
+    hostPort(each) === taken ? each.replace(/\d+(?=:[^:]+$)/, `${spare}`) : each,
+  )
+}
+
+/** The newest state that is known of the VM. */
+export function forMissingDisks(vm: VmView, known: Known): Remedy {
+  const giveUp = {
+    next: vmCommand('delete', [vm], '--force'),
+    does: 'give it up, if the disks are lost and it has no backup',
+  }
+  if (vm.deleting) return giveUp
+  const replaced = forReplaced(vm, known)
+  if (replaced !== undefined) return replaced
+  if (vm.copy?.at)
+    return {
+      next: vmCommand('failover', [vm], '--force'),
+      does: 'run it from its copy, if the disks are lost',
+    }
+  // A host restores nothing into a folder that it does not know.
+  const host = known.peers.find(({ id }) => id === vm.hostId)
+  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  if (vm.lacksDisks?.hasPoint || vm.safeAt)
+    return {
+      next: vmCommand('restore', [vm], '--at', '1s'),
+      does: 'go back to its newest point, if the disks are lost',
+    }
+  if (!known.details?.has(vm.id))
+    return { next: vmCommand('show', [vm], '-o', 'yaml'), does: 'see under protect whether it has backups' }
+  return fromBackup(vm, known) ?? giveUp
+}
+
+/** For a VM whose host was removed, at a site that has a leader. */
+export function forStranded(vm: VmView, known: Known): Remedy {
+  const next = vmCommand('delete', [vm], '--force')
+  if (vm.deleting) return { next, does: 'end its deletion' }
+  const replaced = forReplaced(vm, known)
+  if (replaced !== undefined) return replaced
+  const refusal = known.refusals?.get(vm.id)
+  const lifted = refusal && forRefusedFailover(vm, refusal, known)
+  if (lifted !== undefined) return lifted
+  // The log may name a standby whose copy was never made.
+  const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
+  if (!hasNothing && !known.unrecoverable?.has(vm.id))
+    return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
+  // A VM that its site still has would be restored on the host that is gone.
+  const backup = fromBackup(vm, known)
+  const does = backup
+    ? `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}`
+    : 'give it up, because no peer has a copy or a replica'
+  return lastResort(known, { next, does })
+}
+
+/** A VM does not come back while a twin of it runs, such as a fork. */
+function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
+  const twin = runningTwinOf(vm, vms)
+  if (twin === undefined) return undefined
+  return {
+    next: vmCommand('delete', [vm], '--force'),
+    does: `give it up, because ${placeOf(twin)} runs in its place; to bring it back instead, stop that VM first`,
+  }
+}
+
+function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
+  const { hasBackups = [], protect } = details?.get(vm.id) ?? {}
+  const rules = protect?.backups?.filter((_, at) => hasBackups[at] !== false) ?? []
+  const proven = protect?.backups?.find((_, at) => hasBackups[at] === true)
+  const rule = proven ?? rules.find(({ via }) => peerNamed(peers, via, vm.site)) ?? rules[0]
+  if (rule === undefined) return undefined
+  const on = peerNamed(peers, rule.via, vm.site)
+  return {
+    ...(on && { on }),
+    next: ['godwit', 'backup', 'restore', rule.to, placeOf(vm)],
+    does: `go back to its newest backup, if the disks are lost${proven ? '' : `; if it has none, godwit vm delete ${placeOf(vm)} --force gives it up`}`,
+  }
+}
+
+export function forBackup(vm: VmView, { peers }: Known): Remedy {
+  const { kind, to, via } = vm.backupFault ?? {}
+  if (to === undefined || via === undefined)
+    return {
+      next: vmCommand('show', [vm], '-o', 'yaml'),
+      does: 'see under protect.backups where they go, and which peer writes them',
+    }
+  const on = peerNamed(peers, via, vm.site)
+  if (on === undefined)
+    return {
+      next: vmCommand('backup', [vm], '--to', to, '--off'),
+      does: `end the rule of ${via}, which is not in the mesh; then set it on another peer`,
+    }
+  return kind === 'drill'
+    ? {
+        on,
+        next: ['godwit', 'backup', 'drill', to, placeOf(vm)],
+        does: 'repeat the drill, once the cause is mended',
+      }
+    : { on, next: vmCommand('backup', [vm], '--to', to), does: 'write one now, after which the rule goes on' }
+}
+
+export function forNoPoints(vm: VmView): Remedy {
+  return /full|quota|room|space|free/.test(vm.unprotected?.why ?? '')
+    ? makeRoom(hostOf([vm]))
+    : { next: vmCommand('show', [vm]), does: 'see what holds it up' }
+}
+
+export function forSlow(vm: VmView): Remedy {
+  return vm.why.includes('a restart of the peer')
+    ? { on: { site: vm.site, name: vm.host }, next: ['godwit', 'peer', 'restart'], does: 'end the step' }
+    : { next: vmCommand('show', [vm]), does: 'see the step and the host' }
+}
+
+export function forTaken(vm: TakenVm, { peers }: Known): Remedy {
+  const old = peerNamed(peers, vm.takeover.from, vm.site)
+  if (old === undefined) return { next: vmCommand('points', [vm]), does: 'see its recovery points' }
+  if (old.unknownDisksFolder !== undefined && !isOut(old)) return forUnknownFolder(old)
+  return {
+    next: vmCommand(
+      'move',
+      [vm],
+      '--to',
+      peers.some((peer) => peer !== old && peer.name === old.name) ? placeOf(old) : vm.takeover.from,
+    ),
+    does: `move ${vm.name} back, if you want to${isOldHostBack(vm, [old]) ? '' : `, once ${vm.takeover.from} answers`}`,
+  }
+}
+
+export const isUsable = (peer: PeerView): boolean => !isOut(peer) && !peer.draining && peer.state !== 'asleep'
+
+export const otherHosts = ({ hostId }: VmView, { peers }: Known): PeerView[] =>
+  peers.filter(({ id, witness }) => id !== hostId && !witness)
+
+/** A name without a site means the peer of `site`, or the only one of that name. */
+export function peerNamed(peers: readonly PeerView[], name: string, site: string): PeerView | undefined {
+  const named = peers.filter((peer) => [peer.id, peer.name, placeOf(peer)].includes(name))
+  return named.length === 1 ? named[0] : named.find((peer) => peer.site === site)
+}

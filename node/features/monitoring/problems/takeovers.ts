@@ -1,0 +1,46 @@
+/** The words for VMs that were taken from a lost host: what happened, what is lost, and where the old disks are. */
+import { listed } from '../../../base/text.ts'
+import type { PeerView, VmView } from '../../../rpc/views.ts'
+
+export type TakenVm = VmView & { readonly takeover: NonNullable<VmView['takeover']> }
+
+/** More VMs are only counted. */
+const NAMED_MAX = 8
+
+export const isTaken = (vm: VmView): vm is TakenVm => vm.takeover !== undefined
+
+/** Whether the host that the VM was taken from answers again, and has its disks. */
+export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
+  peers.some(
+    ({ name, outOfSightSince, site, unknownDisksFolder }) =>
+      [name, `${site}/${name}`].includes(from) &&
+      outOfSightSince === null &&
+      unknownDisksFolder === undefined,
+  )
+
+export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: readonly PeerView[]): string {
+  const hosts = (isBack: boolean): string[] => [
+    ...new Set(vms.filter((vm) => isOldHostBack(vm, peers) === isBack).map(({ takeover }) => takeover.from)),
+  ]
+  const [back, away] = [listed(hosts(true)), listed(hosts(false))]
+  const points = `godwit vm points ${vms[0].site}/${vms[0].name}`
+  return [
+    ...vms.slice(0, NAMED_MAX).map(lossOf),
+    vms.length > NAMED_MAX && `${vms.length - NAMED_MAX} more VMs were taken over.`,
+    back && `The old disks are kept on ${back}: ${points} lists them.`,
+    away && `The old disks stay on ${away}, and become recovery points on return (${points}).`,
+    'Nothing moves back by itself.',
+  ]
+    .filter(Boolean)
+    .join(' ')
+}
+
+function lossOf({ host, name, takeover: { at, from, how, stateAt } }: TakenVm): string {
+  const taken = `${host} took ${name} from ${from} at ${timeOf(at)}`
+  if (how === 'lease') return `${taken}, by itself: no flushed write is lost.`
+  const source = how === 'copy' ? 'synchronous copy' : 'recovery point'
+  return `${taken}, by force, with its ${source} of ${timeOf(stateAt)}: it lacks whatever was written later.`
+}
+
+/** The reader's time zone is not known here. */
+const timeOf = (iso: string): string => `${iso.slice(0, 19).replace('T', ' ')} UTC`

@@ -1,0 +1,60 @@
+/** `alert test`: sends one message to each target, once, and tells what came of it. */
+import type { z } from 'zod'
+import { describeFailure } from '../../../protocols/errors.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import { senderOf } from '../../observation/alerts/services.ts'
+import type { AlertMessage, AlertTarget } from '../../observation/alerts/target.ts'
+import { all } from '../../base/tasks.ts'
+import type { deliveryView } from '../../rpc/views.ts'
+
+export type DeliveryView = z.infer<typeof deliveryView>
+
+export const ALERT_TEST = {
+  'alert.test'({ config, ports }, { done }) {
+    const { peerName: peer, siteName: site } = config.identity
+    sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
+  },
+} satisfies Handlers
+
+/** @returns The results so far, for a caller that cannot wait for `done`. */
+export function sendTest(
+  targets: readonly AlertTarget[],
+  { at, peer, site }: Pick<AlertMessage, 'at' | 'peer' | 'site'>,
+  done: Done<DeliveryView[]>,
+): () => DeliveryView[] {
+  const why = 'no answer within the --timeout of this command; the alert may still arrive'
+  const deliveries = targets.map(({ name }): DeliveryView => ({ target: name, result: 'unconfirmed', why }))
+  const soFar = (): DeliveryView[] => [...deliveries]
+  if (targets.length === 0) {
+    const next = 'set one of the keys alerts.* of `godwit config show`, then restart the peer'
+    done(failed({ code: 'USAGE', why: `${peer} has no target for alerts`, next }))
+    return soFar
+  }
+  const subject = senderOf({ peer, site })
+  const text = `test alert from ${subject}: nothing is wrong`
+  const message: AlertMessage = {
+    text,
+    site,
+    peer,
+    at,
+    alerts: [{ state: 'firing', rule: 'test', subject, text, since: at }],
+  }
+  all(
+    targets.entries(),
+    ([index, target], next) =>
+      target.send(message, (outcome) => {
+        deliveries[index] = deliveryOf(target, outcome)
+        next()
+      }),
+    () => done(ok(deliveries)),
+  )
+  return soFar
+}
+
+function deliveryOf({ whyUnconfirmed, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {
+  if (outcome.ok)
+    return { target, result: whyUnconfirmed ? 'unconfirmed' : 'arrived', why: whyUnconfirmed ?? '' }
+  const { failure } = outcome
+  return { target, result: 'failed', why: failure.code === 'IO' ? failure.why : describeFailure(failure) }
+}

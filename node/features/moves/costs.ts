@@ -1,0 +1,99 @@
+/** What moves inside this site would send, estimated from what hosts know without a capture; and which guests a move would restart. */
+import { hasMemory } from '../../../migration/move/mode.ts'
+import { imagesOf } from '../../../protocols/disk-state.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
+import { whyCold } from './host/live-checks.ts'
+import type { SnapshotVm } from '../../placement/planner/snapshot.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { reachedHosts } from '../placement/load.ts'
+import { whyNeverLive } from './host/running-spec.ts'
+
+/** Without its answer a host's moves cost their memory. */
+const ANSWER_MS = 1_000
+const HOSTS_AT_ONCE = 16
+/** Of what a guest has written, the part that a replica or a kept copy is taken to lack. */
+const CHANGED_SHARE = 0.25
+
+type Held = Answer<'balance.costs'>
+export type Costs = {
+  /** Empty if the guest keeps running, or is off. */
+  readonly whyCold: (vm: string) => string
+  readonly priced: (vm: SnapshotVm) => SnapshotVm
+}
+
+export const MOVE_COSTS = {
+  'balance.costs'({ agreement, config, loadHistory, points, ports, retention, vms }, { done }) {
+    const placed = Object.values(agreement.site.state.vms)
+    const guests = placed
+      .filter(({ host }) => host === config.identity.peer)
+      .map((record) => {
+        const [vm, { arch, cpuModel, memoryMiB }] = [record.id, specOf(record)]
+        const { diskWrittenBytes: writtenBytes = 0, memoryBytes = Infinity } =
+          loadHistory.counters().get(vm) ?? {}
+        if (!hasMemory(vms.moving.stateOf(vm))) return { vm, writtenBytes, memoryBytes: 0, whyCold: '' }
+        const { transfer } = ports.drivers.of(vm)
+        const engine = transfer?.engine(vm)
+        // What a host like this one would say. The move itself asks its destination.
+        const why =
+          whyNeverLive(record.spec, vms.startedSpec(vm)) ??
+          (engine
+            ? whyCold(engine, transfer?.platform(arch), cpuModel)
+            : 'its host cannot send a running guest')
+        return { vm, writtenBytes, memoryBytes: Math.min(memoryBytes, memoryMiB * 1024 ** 2), whyCold: why }
+      })
+    const kept = new Set([...points.holdings.vms(), ...ports.drivers.disks.keptCopies().map(({ vm }) => vm)])
+    const copies = placed.flatMap(({ id }) => (kept.has(id) ? id : []))
+    const used = [...new Set(placed.flatMap(({ disks }) => imagesOf(disks)))]
+    retention.held.list((held) => {
+      const here = used.flatMap((image) => held.get(image) ?? [])
+      done(ok({ guests, copies, images: Object.fromEntries(here.map(({ bytes, image }) => [image, bytes])) }))
+    }, used)
+  },
+} satisfies Handlers
+
+export function readCosts(context: Context, done: (costs: Costs) => void): void {
+  const guests = new Map<string, Held['guests'][number]>()
+  const hosts: { id: PeerId; copies: Set<string>; images: Map<string, number> }[] = []
+  const ask = (id: PeerId, asked: () => void): void =>
+    context.rpc.call(
+      id,
+      'balance.costs',
+      {},
+      (outcome) => {
+        const held = outcome.ok ? outcome.value : { guests: [], copies: [], images: {} }
+        for (const guest of held.guests) guests.set(guest.vm, guest)
+        hosts.push({ id, copies: new Set(held.copies), images: new Map(Object.entries(held.images)) })
+        asked()
+      },
+      { timeoutMs: ANSWER_MS },
+    )
+  const priced = (vm: SnapshotVm): SnapshotVm => {
+    const [guest, record] = [guests.get(vm.id), context.agreement.site.state.vms[vm.id]]
+    if (guest === undefined || record === undefined) return vm
+    const used = imagesOf(record.disks)
+    const held = hosts.map(({ images }) => used.reduce((sum, image) => sum + (images.get(image) ?? 0), 0))
+    const [base, written] = [Math.max(...held), Math.min(guest.writtenBytes, vm.size.diskBytes)]
+    const bytes = hosts.map(({ copies, id }, at) => {
+      if (id === vm.standby?.host) return guest.memoryBytes
+      return (
+        guest.memoryBytes + (copies.has(vm.id) ? CHANGED_SHARE * written : written + base - (held[at] ?? 0))
+      )
+    })
+    // Where all hosts have the images, no map has to say so for each.
+    const moveBytes = Math.max(guest.memoryBytes + written, ...bytes)
+    const moveBytesTo = new Map<string, number>()
+    for (const [at, { id }] of hosts.entries())
+      if (bytes[at] !== moveBytes) moveBytesTo.set(id, bytes[at] ?? 0)
+    return { ...vm, moveBytes, moveBytesTo }
+  }
+  all(
+    reachedHosts(context),
+    ask,
+    () => done({ priced, whyCold: (vm) => guests.get(vm)?.whyCold ?? '' }),
+    HOSTS_AT_ONCE,
+  )
+}

@@ -1,0 +1,43 @@
+/**
+ * The source's part in the comparison of CPUs. In the preflight the destination answers with its platform, and the source compares the
+ * guest with it: earlier versions would refuse a question that named the guest's CPU.
+ */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
+import { failureOf } from '../../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { whyNoCpu } from './host/cpu-model-checks.ts'
+import { whyCold, whyColdAtOlder } from './host/live-checks.ts'
+import { refusedMove } from './host/remedies.ts'
+
+type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
+type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
+
+/** As much of the guest's engine as every version can be asked about. */
+export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
+  const engine = ports.drivers.of(vm).transfer?.engine(vm)
+  return engine && { driver: engine.driver, version: engine.version }
+}
+
+/** The destination's answer with the source's `whyCold`, or the refusal of a move after which the VM would lack its CPU. */
+export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): Outcome<T> {
+  const { transfer } = context.ports.drivers.of(vm.id)
+  const engine = transfer?.engine(vm.id)
+  if (answer.platform === undefined) {
+    const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
+    return ok(why === undefined ? answer : { ...answer, whyCold: why })
+  }
+  try {
+    const there = platformShape(answer.platform, 'platform')
+    const spec = specOf(vm)
+    const why = whyNoCpu(spec, there, transfer?.platform(spec.arch))
+    if (why !== undefined)
+      return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
+    return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })
+  } catch (error) {
+    return failed(failureOf(error))
+  }
+}

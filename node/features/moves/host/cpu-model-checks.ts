@@ -1,0 +1,39 @@
+/** Why a host cannot start a VM with the CPU of its spec. Levels and the base model are compared earlier, with what hosts publish (node/placement/needs.ts). */
+import type { Platform } from '../../../../protocols/move/messages.ts'
+import type { Words } from '../../../../protocols/phrases.ts'
+import { addressBitsOf } from '../../../vm/address-bits.ts'
+import { BASE_MODEL, CPU_LEVELS, LEVELS_SINCE_LAYOUT, listFeatures } from '../../../vm/cpu-levels.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+
+/** What QEMU says that `host` lacks where guests are emulated. */
+const KVM = 'kvm'
+/** QEMU may list these as lacking, but takes them out of every named model under KVM. */
+const NESTED = ['svm', 'npt', 'nrip-save']
+
+/**
+ * Before layout 3 QEMU drops the features that a host lacks, so a guest may never have had all of its model. It must not lose more.
+ *
+ * @param from The platform of the VM's host, where it is known.
+ */
+export function whyNoCpu(spec: VmSpec, host: Platform | undefined, from?: Platform): Words | undefined {
+  if (host === undefined) return undefined
+  const { cpuModel: model, machine = 1 } = spec
+  const [wanted, has] = [addressBitsOf(spec) ?? 0, host.cpu.addressBits]
+  if (wanted > has) return { say: 'few-address-bits', wanted, has }
+  if (model === BASE_MODEL || CPU_LEVELS.has(model)) return undefined
+  const lacking = lackingOf(host, model)
+  if (lacking === undefined) return { say: 'no-cpu-model', model, version: host.version }
+  if (lacking.includes(KVM)) return { say: 'lacks-features', model, features: 'KVM' }
+  const spared = machine >= LEVELS_SINCE_LAYOUT ? [] : ((from && lackingOf(from, model)) ?? lacking)
+  const lost = lacking.filter((feature) => !spared.includes(feature) && !NESTED.includes(feature))
+  return lost.length === 0 ? undefined : { say: 'lacks-features', model, features: listFeatures(lost) }
+}
+
+/** A platform with the one model that an answer is about. */
+export function forModel(host: Platform, model: string): Platform {
+  const lacking = lackingOf(host, model)
+  return { ...host, models: lacking === undefined ? {} : { [model]: lacking } }
+}
+
+const lackingOf = ({ models }: Platform, model: string): string[] | undefined =>
+  models === undefined ? [] : Object.hasOwn(models, model) ? models[model] : undefined

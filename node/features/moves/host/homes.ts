@@ -1,0 +1,165 @@
+/**
+ * Changes of a VM's home, carried from the mesh's log, which decides them, into the logs of the two sites:
+ *
+ *   old home    its record is marked ──the mesh names another home──▶ later commands go into the mesh's log ──▶ `vm-left`
+ *   new home    the mesh names this host, which runs the VM by that alone ──▶ `vm-adopt` ──▶ applies those commands
+ *   forced      a forced cancel makes the old home the home again, after its log let the VM go ──▶ `vm-adopt` by the host that holds it
+ *   recovered   `site recover` is a move that was taken without an offer
+ *   deleted     the mesh's log forgets the move, and keeps the home as a tombstone
+ *
+ * Each command is proposed until the log that it is for has it.
+ */
+import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
+import { mayAdopt } from './invited.ts'
+import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
+import { recordOf } from '../../../../protocols/vm-record.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { homeOf, takenEpoch } from '../../../state/mesh.ts'
+import { deletedUnder, type SiteVm } from '../../../state/site.ts'
+import type { SiteCommand } from '../../../state/site-machine.ts'
+import type { Dependencies } from './outcome.ts'
+import { newGrant } from '../../../vm/record.ts'
+import { ulidOfVm } from '../../../../protocols/ids.ts'
+import { transition } from '../../../state/site-commands/transitions.ts'
+import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+
+export class Homes {
+  readonly #deps: Dependencies
+  readonly #proposals = new SingleFlight()
+  /** Moves whose VM was deleted at its new home, so that a command for it cannot be forwarded. */
+  readonly #undeliverable = new Set<string>()
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps
+  }
+
+  tick(): void {
+    this.adoptNamed()
+    this.#adoptReturned()
+    this.#applyForwarded()
+    this.#forgetDeleted()
+  }
+
+  /** Whether a VM has left this site, as the mesh's log says. If so, the site's log is told. */
+  recordDeparture(vm: SiteVm): boolean {
+    const { agreement, self, site } = this.#deps
+    const { id, epoch, host, move } = vm
+    const home = agreement.mesh.state.homes[id]
+    const isElsewhere = home !== undefined && home.site !== site && compareHomes(home.epoch, epoch) > 0
+    if (!isElsewhere) return false
+    if (this.#forwardCommand(vm) || (host !== self && agreement.site.role !== 'leader')) return true
+    const isSupported = agreement.site.level >= MOVES_ACROSS_RECOVERIES
+    if (move === undefined && !isSupported) return false
+    // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
+    const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
+    const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
+    // A move takes every volume along. A recovery takes those of its point, and none is known to have gone once the mesh has forgotten it,
+    // or has a cancelled move in its place.
+    const isMoved = move !== undefined && home.unsafe !== true
+    const spec = isMoved
+      ? undefined
+      : agreement.mesh.state.moves[id]?.spec || writeSpec({ ...specOf(vm), disks: [], removedDisks: [] })
+    this.#proposals.run(`left ${id}`, (done) =>
+      agreement.proposeSite(transition(agreement.site, left, { spec }), done),
+    )
+    return true
+  }
+
+  /**
+   * A start or stop that was accepted here while the move was being cancelled, though the destination had taken the VM. It goes into the
+   * mesh's log before this site's log forgets the VM. @returns Whether it still has to.
+   */
+  #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
+    const { agreement, events } = this.#deps
+    if (move?.markedMs === undefined || atMs < move.markedMs) return false
+    const { m } = move
+    const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
+    if (isForwarded || agreement.mesh.level < MOVES_ACROSS_RECOVERIES) return false
+    this.#proposals.run(`wish ${m}`, (done) =>
+      agreement.proposeMesh({ kind: 'move-wish', m, vm: id, wanted, kill, atMs }, (outcome) => {
+        done()
+        if (outcome.ok || outcome.failure.code !== 'MOVE_CANCELLED') return
+        this.#undeliverable.add(m)
+        const text = `${name} was to be ${wanted}, but its new site has deleted it`
+        events.record('command-dropped', { vm: id, text })
+      }),
+    )
+    return true
+  }
+
+  /** At the leader of the new home. A later command for the VM takes precedence over a forwarded one. */
+  #applyForwarded(): void {
+    const { agreement, site } = this.#deps
+    // Any peer can write a wish, and none is signed.
+    if (agreement.site.role !== 'leader' || this.#deps.border.isClosed) return
+    for (const { m, vm, wish } of Object.values(agreement.mesh.state.moves)) {
+      const record = agreement.site.state.vms[vm]
+      if (wish === undefined || record === undefined || homeOf(agreement.mesh.state, vm).site !== site)
+        continue
+      if (record.settled === m || record.move !== undefined || record.deleting) continue
+      const { wanted, kill, atMs } = wish
+      const want = { kind: 'vm-want', vm, wanted, kill, carried: { m, atMs } } as const
+      this.#proposals.run(`wish ${m}`, (done) => agreement.proposeSite(want, done))
+    }
+  }
+
+  /** VMs for which the mesh's log names this host: it runs them by that record, also while its site has no leader. */
+  adoptNamed(): void {
+    const { agreement, self, site, vms } = this.#deps
+    for (const move of Object.values(agreement.mesh.state.moves)) {
+      if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
+      const { vm, disks } = move
+      const epoch = takenEpoch(move)
+      const origin = move.recovered && { origin: move.recovered.origin }
+      const record = agreement.site.state.vms[vm]
+      // The site's log has the VM already, or this host has given it up since.
+      if (vms.hasGivenUp(vm, epoch) || (record !== undefined && compareEpochs(record.epoch, epoch) >= 0))
+        continue
+      if (compareEpochs(agreement.mesh.state.homes[vm]?.epoch ?? epoch, epoch) !== 0) continue
+      if (!mayAdopt(this.#deps, move)) continue
+      const grant = vms.grantOf(vm)
+      if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0)
+        vms.take(newGrant(vm, { ...move, ...origin, epoch }))
+      this.#adopt({ ...recordOf(move), ...origin, m: move.m, vm, disks, host: self, epoch })
+    }
+  }
+
+  /** VMs that a forced cancel gave back to this site after its log had let them go. Without a record no command reaches them. */
+  #adoptReturned(): void {
+    const { agreement, self, site, vms } = this.#deps
+    const { homes, moves } = agreement.mesh.state
+    for (const [vm, { epoch, site: home, unsafe }] of Object.entries(homes)) {
+      if (unsafe !== true || home !== site || agreement.site.state.vms[vm] !== undefined) continue
+      const grant = vms.grantOf(vm)
+      const m = moves[vm]?.m
+      if (moves[vm]?.recovered !== undefined) continue
+      if (grant === undefined || m === undefined || vms.promisedTo(vm) !== undefined) continue
+      if (compareHomes(epoch, grant.epoch) <= 0 || deletedUnder(agreement.site.state, vm) !== undefined)
+        continue
+      this.#adopt({ ...recordOf(grant), m, vm, disks: grant.disks, host: self, epoch })
+    }
+  }
+
+  /** At the site's leader: the mesh's log need not keep the move of a VM that was deleted here. */
+  #forgetDeleted(): void {
+    const { agreement } = this.#deps
+    if (agreement.site.role !== 'leader') return
+    for (const { vm, epoch } of agreement.site.state.tombstones ?? []) {
+      const move = agreement.mesh.state.moves[vm]
+      if (move === undefined || move.state === 'intended') continue
+      this.#proposals.run(`forget ${vm}`, (done) =>
+        agreement.proposeMesh({ kind: 'vm-deleted', vm, epoch }, done),
+      )
+    }
+  }
+
+  #adopt(record: Omit<SiteCommand & { kind: 'vm-adopt' }, 'kind' | 'renames'>): void {
+    const { site } = this.#deps.agreement
+    // An empty log, which waits for a new generation, does not tell the group's level, nor whether it has the VM.
+    if (site.appliedIndex === 0) return
+    const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
+    this.#proposals.run(`adopt ${record.m}`, (done) =>
+      this.#deps.agreement.proposeSite(transition(site, { kind: 'vm-adopt', ...record, ...renames }), done),
+    )
+  }
+}

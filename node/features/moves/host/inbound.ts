@@ -1,0 +1,425 @@
+/** A move to this host: performs the effects of migration/move/destination.ts. */
+import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
+import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
+import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../../../protocols/features.ts'
+import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
+import { attemptName, moveOfAttempt, numberOfAttempt } from '../../../../migration/move/attempt.ts'
+import {
+  type Cost,
+  message as moveMessage,
+  type Message,
+  PROTOCOL,
+} from '../../../../protocols/move/messages.ts'
+import { type Done, ok } from '../../../../protocols/outcome.ts'
+import {
+  type Destination,
+  type DestinationEffect,
+  type DestinationEvent,
+  isDown,
+  type Offer,
+  type Order,
+  startDestination,
+  stepDestination,
+} from '../../../../migration/move/destination.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { takenEpoch } from '../../../state/mesh.ts'
+import { generationOf, isUnheard } from '../../../state/recovery.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { isWithheld } from '../../../vm/withheld-user-data.ts'
+import { whyCold } from './live-checks.ts'
+import { outcomeOf, type Dependencies } from './outcome.ts'
+import type { Reservations } from './reservations.ts'
+import { storeCopy } from './standby-chunks.ts'
+import { transition } from '../../../state/site-commands/transitions.ts'
+
+/** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
+const REFUSALS: ReadonlySet<Failure['code']> = new Set([
+  'NAME_TAKEN',
+  'NO_HOST',
+  'NOT_FOUND',
+  'OVER_QUOTA',
+  'RATE_LIMITED',
+  'VOLUME_REFUSED',
+])
+/** The log answers a take with one of these when the move is over. */
+const ENDED: ReadonlySet<Failure['code']> = new Set(['MOVE_CANCELLED', 'NOT_GRANTED', 'NOT_FOUND'])
+/** In these phases this host can still refuse, and the VM runs on at the source. */
+const CHECKED: ReadonlySet<Destination['phase']> = new Set(['seeding', 'seeded', 'readying', 'preparing'])
+
+/** Written while the guest is off: about a second. Rounds leave less, but a source may have made none, or this host was restarted. */
+const LAST_BYTES_MAX = 128 * 1024 ** 2
+
+export class Inbound {
+  readonly destination: Destination
+  readonly #deps: Dependencies
+  readonly #proposals = new SingleFlight()
+  readonly #source: PeerId
+  #pull: { cancel(): void } | undefined
+  readonly #preparing: SingleFlight
+  readonly #reservations: Pick<Reservations, 'renew'>
+  /** The images of this host's synchronous copy of the VM, as of the newest round. */
+  #copied: readonly ImageId[] = []
+  #scope: Offer['scope']
+  /** The VM's UEFI variables on its earlier host. */
+  #variables: Uint8Array | undefined
+
+  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
+  constructor(
+    deps: Dependencies,
+    { preparing, reservations }: { preparing: SingleFlight; reservations: Pick<Reservations, 'renew'> },
+    source: PeerId,
+    message: Order,
+  ) {
+    this.#deps = deps
+    this.#preparing = preparing
+    this.#reservations = reservations
+    this.#source = source
+    this.#scope = deps.agreement.mesh.state.peers[source]?.site === deps.site ? 'site' : 'mesh'
+    this.destination = startDestination(message, Math.floor(deps.clock.wallMs()))
+    // Taken before this peer was restarted.
+    if (outcomeOf(deps, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
+  }
+
+  /** Images that the source has asked this host to fetch. */
+  get images(): readonly string[] {
+    const { base, offer, older, seeds, vm } = this.destination
+    const named = imagesOf([...base, ...older, ...seeds, ...(offer?.images ?? [])])
+    return [...named, ...this.#copied, ...this.#deps.drivers.disks.neededImages(vm)]
+  }
+
+  /** Whether this host has nothing left to do for the move. */
+  get isOver(): boolean {
+    const { phase, isRunning } = this.destination
+    return isRunning || (phase === 'dropped' && this.#pull === undefined)
+  }
+
+  /** Whether it was cancelled in the log, and not refused by this host. */
+  get isWithdrawn(): boolean {
+    return this.isOver && this.destination.phase === 'dropped' && this.destination.why === ''
+  }
+
+  /** A bug refuses the move while this host has only fetched images for it. A GodwitError blames the sender of a message. */
+  feed(event: DestinationEvent): void {
+    const isSeeding = (): boolean => ['seeding', 'seeded'].includes(this.destination.phase)
+    const wasSeeding = isSeeding()
+    try {
+      this.#advance(event)
+    } catch (error) {
+      if (error instanceof GodwitError || !wasSeeding || !isSeeding()) throw error
+      this.#deps.bugs.report('a move to this host', error)
+      this.#advance({ kind: 'failed', failure: failureOf(error) })
+    }
+  }
+
+  #advance(event: DestinationEvent): void {
+    const { destination } = this
+    const { vms } = this.#deps
+    if (event.kind === 'message') this.#learn(event.message)
+    destination.generation = this.#generation()
+    const guest = vms.view(destination.vm)
+    destination.startFailure = guest?.state === 'failed' ? guest.why : undefined
+    const arrived = vms.moving.arrived(destination.vm)
+    const isOfThis = arrived !== undefined && moveOfAttempt(arrived) === destination.m
+    destination.holds = isOfThis ? numberOfAttempt(arrived) : undefined
+    destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
+    destination.wallMs = Math.round(this.#deps.clock.wallMs())
+    const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
+    const next =
+      refusal === undefined ? this.#withHost(event) : ({ kind: 'failed', failure: refusal } as const)
+    for (const effect of stepDestination(this.destination, next)) this.#perform(effect)
+    if (destination.phase === 'taken' || destination.phase === 'dropped') this.#keepCopied([])
+  }
+
+  /** The source reports the refusal under its own name, and both hosts have the same paths. */
+  #withHost(event: DestinationEvent): DestinationEvent {
+    if (event.kind !== 'failed' || event.failure.code !== 'DISK_FULL') return event
+    const { agreement, self } = this.#deps
+    const why = `on ${agreement.mesh.state.peers[self]?.name ?? 'its destination'} ${describeFailure(event.failure)}`
+    return { kind: 'failed', failure: { code: 'MOVE_REFUSED', vm: this.destination.vm, why } }
+  }
+
+  #learn(message: Message): void {
+    if ('scope' in message) this.#scope = message.scope
+    const { agreement, drivers, vms } = this.#deps
+    const { mesh, site } = agreement
+    const { vm } = this.destination
+    const logged = (site.state.vms[vm] ?? site.state.reservations[vm] ?? mesh.state.moves[vm])?.spec
+    const spec = 'spec' in message ? message.spec : logged
+    if (spec) vms.moving.announce(vm, spec)
+    if (message.kind !== 'seed' || message.engine === undefined) return
+    // A source of an earlier version does not say what CPU the guest has.
+    const { arch, cpuModel } = spec ? specOf({ spec }) : {}
+    this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(arch), cpuModel)
+  }
+
+  /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
+  #refusal(): Failure | undefined {
+    const { agreement, rpc } = this.#deps
+    const { m, offer, phase, vm } = this.destination
+    const { mesh, site } = agreement
+    const record = site.state.vms[vm]
+    // Inside a site the spec of the move may differ, and this host's copy of the log may not have the move yet.
+    const marked = record?.move?.m === m ? (record.move.spec ?? record.spec) : undefined
+    const reserved = record === undefined ? (site.state.reservations[vm] ?? mesh.state.moves[vm]) : undefined
+    const spec = offer?.spec ?? marked ?? reserved?.spec
+    // The record of an earlier, cancelled move has an empty spec.
+    if (!spec || !CHECKED.has(phase)) return undefined
+    let refusal: Failure | undefined
+    // This peer answers itself at once.
+    rpc.callLocal('move.check-host', { vm, spec }, (outcome) => {
+      if (!outcome.ok && outcome.failure.code === 'MOVE_REFUSED') refusal = outcome.failure
+    })
+    return refusal
+  }
+
+  /** Agreed state, or the guest, has changed. */
+  update(): void {
+    const { vm, m } = this.destination
+    const { vms } = this.#deps
+    const outcome = outcomeOf(this.#deps, vm, m)
+    if (outcome !== undefined) this.feed({ kind: 'outcome', outcome })
+    this.feed({ kind: 'guest-changed' })
+    if (this.destination.phase !== 'taken' || this.destination.isRunning) return
+    const settled = vms.moving.settled(vm)
+    if (settled !== undefined || this.#hasPassedOn()) this.feed({ kind: 'running', ...settled })
+  }
+
+  /** Whether the VM has moved on inside this site. The source, which was cut off, still waits for an answer. */
+  #hasPassedOn(): boolean {
+    const { agreement, vms } = this.#deps
+    const { vm, m } = this.destination
+    const move = agreement.mesh.state.moves[vm]
+    return move?.m === m && move.state === 'taken' && vms.hasGivenUp(vm, takenEpoch(move))
+  }
+
+  stop(): void {
+    this.#pull?.cancel()
+  }
+
+  /** Of the group whose log decides the move, as applied here. */
+  #generation(): number {
+    return generationOf(this.#deps.agreement[this.#scope].state)
+  }
+
+  #perform(effect: DestinationEffect): void {
+    const { transport, drivers, vms } = this.#deps
+    const { vm } = this.destination
+    switch (effect.kind) {
+      case 'send':
+        return transport.send(this.#source, PROTOCOL, moveMessage.encode(effect.message))
+      case 'pull':
+        return this.#fetch(effect)
+      case 'prepare':
+        return this.#prepare(effect.offer)
+      case 'ready':
+        return this.#ready(effect.offer)
+      case 'take':
+        return this.#take(effect.offer)
+      case 'discard':
+        return this.#deps.discard(imagesOf(effect.images))
+      case 'drop':
+        this.#pull?.cancel()
+        drivers.disks.unstage(vm, () => {})
+        // A held guest and the disks stay until the log has the cancel: this peer may have proposed the take before a restart.
+        if (this.destination.holds === undefined) vms.moving.giveUp(vm, () => {})
+        return
+    }
+  }
+
+  /** Once the guest is off, little is left after an earlier round, and reading the copy again would add to its downtime. */
+  #fetch(effect: DestinationEffect & { kind: 'pull' }): void {
+    if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
+    let isCancelled = false
+    this.#pull = { cancel: () => void (isCancelled = true) }
+    storeCopy(this.#deps.drivers, this.destination.vm, (images) => {
+      this.#keepCopied(images)
+      if (!isCancelled) return this.#download(effect)
+      this.#pull = undefined
+      this.#keepCopied([])
+    })
+  }
+
+  #keepCopied(images: readonly ImageId[]): void {
+    const earlier = this.#copied
+    this.#copied = images
+    if (earlier.length > 0) this.#deps.discard(earlier)
+  }
+
+  #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
+    // The source has the job, and knows the budgets too.
+    const onWait = this.#scope === 'mesh' ? () => {} : undefined
+    this.#pull = this.#deps.pull(
+      {
+        images,
+        holders: [this.#source],
+        bytesPerSecond,
+        onWait,
+        isUrgent: isDown(this.destination),
+        purpose: 'moves',
+      },
+      (cost) => this.feed({ kind: 'pulling', cost }),
+      (outcome) => {
+        // A move that has ended meanwhile needs no disks.
+        if (outcome.ok && this.destination.phase !== 'dropped') return this.#stage(images, outcome.value)
+        this.#pull = undefined
+        this.feed(
+          outcome.ok ? { kind: 'pulled', cost: outcome.value } : { kind: 'failed', failure: outcome.failure },
+        )
+      },
+    )
+  }
+
+  /** The guest still runs at the source, or has written little since the last round. */
+  #stage(images: DiskState, cost: Cost): void {
+    const { disks } = this.#deps.drivers
+    const { vm } = this.destination
+    this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
+    const staged: Done<void> = (outcome) => {
+      this.#pull = undefined
+      // After any other failure the disks are made when they are needed.
+      const isFull = !outcome.ok && outcome.failure.code === 'DISK_FULL'
+      this.feed(isFull ? { kind: 'failed', failure: outcome.failure } : { kind: 'pulled', cost })
+    }
+    disks.stage(vm, images, staged, isDown(this.destination) ? LAST_BYTES_MAX : undefined)
+  }
+
+  #take(offer: Offer): void {
+    if (this.#mayHaveTaken()) return
+    const { agreement, self, vms } = this.#deps
+    const { images: disks, scope, generation, rest, wanted } = offer
+    const { m, vm } = this.destination
+    const arrival = vms.moving.arrivalOf(vm, m)
+    // The guest has fallen asleep, or woken up, since its machine was made. After a failure the next tick asks again.
+    if (arrival !== undefined && arrival.rest !== rest) {
+      const { rest: _, ...others } = arrival
+      return vms.moving.expect({ ...others, ...(rest && { rest }) }, (noted) => {
+        if (noted.ok) this.feed({ kind: 'tick' })
+      })
+    }
+    const isNamed = generation !== undefined && agreement[scope].level >= MOVES_ACROSS_RECOVERIES
+    const take = { m, vm, host: self, disks, ...(isNamed && { offered: generation }) }
+    const asOffered = agreement.mesh.level >= STOPS_WHILE_WAITING && { wanted }
+    this.#proposals.run('take', (done) => {
+      const settle: Done<unknown> = (outcome) => {
+        done()
+        // Only that it is over is taken from the answer. The grant is made from this host's own copy of the log.
+        if (!outcome.ok && ENDED.has(outcome.failure.code))
+          this.feed({ kind: 'outcome', outcome: 'cancelled' })
+        this.update()
+      }
+      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take, ...asOffered }, settle)
+      else agreement.proposeSite(transition(agreement.site, { kind: 'vm-take', ...take }), settle)
+    })
+  }
+
+  /**
+   * Whether this host may have taken the VM already, in a generation whose log is lost, or before its data folder was replaced. Then the
+   * VM's disks here are newer than the offer. Once the group has all grants and promises of this host, its log has such a take.
+   */
+  #mayHaveTaken(): boolean {
+    const { agreement, self, whyCatchingUp } = this.#deps
+    const { vm, m } = this.destination
+    const { mesh, site } = agreement
+    const move = this.#scope === 'mesh' ? mesh.state.moves[vm] : site.state.vms[vm]?.move
+    const begunIn = move?.m === m ? (move.generation ?? 0) : undefined
+    const isUnreported = isUnheard(agreement[this.#scope].state, self) && begunIn !== this.#generation()
+    return isUnreported || whyCatchingUp() !== undefined
+  }
+
+  /** Makes the disks for an offer, and takes it. */
+  #prepare(offer: Offer): void {
+    this.#makeDisks(offer, (done) => {
+      done()
+      this.feed({ kind: 'prepared' })
+    })
+  }
+
+  /** Makes the disks, and starts a machine on them that waits for the guest's memory. */
+  #ready(offer: Offer & { kind: 'make-ready' }): void {
+    const { agreement, vms } = this.#deps
+    const { vm, m, name, epoch, spec, images, attempt, scope } = offer
+    // The guest is paused until its take is committed.
+    agreement[scope].prepare()
+    this.#makeDisks(offer, (done) => {
+      const { bytesPerSecond } = this.destination
+      const order = { m: attemptName(m, attempt), from: this.#source, bytesPerSecond }
+      vms.moving.receive({ vm, name, epoch, spec, disks: images, ...order }, (outcome) => {
+        // The move ended while the machine started. No memory comes for it.
+        if (this.destination.phase === 'dropped') return vms.moving.giveUp(vm, done)
+        done()
+        this.feed(outcome.ok ? { kind: 'awaiting', attempt } : { kind: 'failed', failure: outcome.failure })
+      })
+    })
+  }
+
+  /**
+   * Older disks of the VM on this host are kept as a copy first, unless a move made them and no guest has run on them. What is ready only
+   * after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
+   */
+  #makeDisks(offer: Offer, then: (done: () => void) => void): void {
+    const { drivers, vms } = this.#deps
+    const { disks } = drivers
+    const { vm, m, phase } = this.destination
+    this.#preparing.run(vm, (done) => {
+      // The VM is still being archived, or the group not told of it: the next tick asks again.
+      if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return done()
+      const end = (failure: Failure): void => {
+        done()
+        this.feed({ kind: 'failed', failure })
+      }
+      const prepared: Done<unknown> = (outcome) => {
+        if (!outcome.ok) return end(outcome.failure)
+        return this.destination.phase === phase ? then(done) : done()
+      }
+      const makeDisks = (): void => disks.prepare(vm, offer.images, prepared, this.#variables)
+      const fetchVariables = (): void =>
+        this.#fetchVariables(offer, (fetched) => (fetched.ok ? makeDisks() : done()))
+      const fetchUserData = (): void =>
+        this.#fetchUserData(offer, (fetched) => (fetched.ok ? fetchVariables() : done()))
+      const expect: Done<void> = (outcome) => {
+        if (!outcome.ok) return end(outcome.failure)
+        const readied = offer.kind === 'make-ready' && { readied: imagesOf(offer.images) }
+        const arrival = { vm, m, ...(offer.rest && { rest: offer.rest }), ...readied }
+        vms.moving.expect(arrival, (noted) => (noted.ok ? fetchUserData() : end(noted.failure)))
+      }
+      const archive = (): void => {
+        if (!disks.has(vm)) return expect(ok(undefined))
+        if (vms.moving.isBusy(vm)) return done()
+        if (vms.moving.isArriving(vm)) return vms.moving.giveUp(vm, () => disks.remove(vm, expect))
+        // Which images have the same content is unknown, so this copy is never evicted for room.
+        const terms = { atMs: this.#deps.clock.wallMs(), content: [] }
+        disks.archive(vm, `before-${m}`, terms, expect)
+      }
+      if (offer.scope === 'site') return archive()
+      const { name, spec, epoch } = offer
+      this.#reservations.renew({ m, vm, name, spec, epoch }, (outcome) => {
+        if (outcome.ok) return archive()
+        if (REFUSALS.has(outcome.failure.code)) end(outcome.failure)
+        else done()
+      })
+    })
+  }
+
+  /** Copies cloud-init's user data from the source, before the VM is taken. After a failure the next tick asks again. */
+  #fetchUserData({ vm, spec }: Offer, done: Done<void>): void {
+    const { rpc, userData } = this.#deps
+    if (!isWithheld(specOf({ spec }))) return done(ok(undefined))
+    rpc.call(this.#source, 'vm.user-data', { name: vm }, (outcome) => {
+      if (outcome.ok) return userData.put(vm, outcome.value.userData, done)
+      // The source has lost it. The guest does not need it after its first boot.
+      done(outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome)
+    })
+  }
+
+  /** Copies what the guest has stored in its firmware and its TPM, such as its boot entry. After a failure the next tick asks again. */
+  #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
+    const { firmware, tpm } = specOf({ spec })
+    if (firmware !== 'uefi' && tpm !== true) return done(ok(undefined))
+    this.#deps.rpc.call(this.#source, 'vm.variables', { name: vm }, (outcome) => {
+      if (outcome.ok && outcome.value.variables !== '')
+        this.#variables = Buffer.from(outcome.value.variables, 'base64')
+      // An older source does not know the question. The guest gets new variables then.
+      done(outcome.ok || outcome.failure.code === 'UNSUPPORTED' ? ok(undefined) : outcome)
+    })
+  }
+}

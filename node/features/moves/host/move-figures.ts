@@ -1,0 +1,103 @@
+/**
+ * The figures that the job of a move shows.
+ *
+ * The whole counts each byte of the VM once, its disks and the memory of a guest that runs meanwhile, however often the guest
+ * changes it. What is sent again shows in the steps, each with the bytes that the destination lacks:
+ *
+ *   base ─▶ disks ─▶ changes, round 2, 3, … ─▶ memory, round 1, 2, …
+ */
+import type { Source } from '../../../../migration/move/source.ts'
+import { fetchedBytesOf, NO_COST } from '../../../../protocols/move/messages.ts'
+import type { JobStep, JobView } from '../../../rpc/views.ts'
+
+type Move = Pick<Source, 'base' | 'cost' | 'images' | 'memory' | 'phase' | 'round'>
+
+type Figures = Pick<
+  JobView,
+  'doneBytes' | 'totalBytes' | 'sources' | 'logicalBytes' | 'dedupBytes' | 'compressedBytes' | 'wireBytes'
+> & { readonly step: JobStep | null }
+
+export class MoveFigures {
+  /** As it was at the last event. */
+  #cost = NO_COST
+  /** Of the newest download; 0 for that of the base. */
+  #round: number | undefined
+  /** The disk that it fetches, and the bytes that were fetched before that one. */
+  #disk = { index: 0, fromBytes: 0 }
+  /** QEMU's pass over the memory. */
+  #pass = { round: 0, totalBytes: 0, leftBytes: 0 }
+  #memory: Move['memory'] | undefined
+  #done = { disks: 0, memory: 0 }
+
+  /** Call it after each event of the move. @param memoryBytes Of the guest; 0 when its memory does not cross. */
+  of(move: Move, memoryBytes: number): Figures {
+    const { base, cost, images, memory, phase } = move
+    const sizes = (images.length > 0 ? images : base).map(({ bytes }) => bytes)
+    const logicalBytes = sizes.reduce((sum, bytes) => sum + bytes, 0)
+    const disks = this.#disksStep(move, sizes, logicalBytes)
+    const pass = this.#memoryStep(move, memoryBytes)
+    const totalBytes = logicalBytes + memoryBytes
+    const hasArrived = phase === 'taken' || phase === 'done'
+    const step = phase === 'copying' ? pass : phase === 'seeding' || phase === 'offering' ? disks : undefined
+    return {
+      doneBytes: hasArrived ? totalBytes : this.#done.disks + this.#done.memory,
+      totalBytes,
+      step: step === undefined || step.doneBytes >= step.totalBytes ? null : step,
+      sources: cost.sources,
+      logicalBytes,
+      dedupBytes: cost.dedupBytes,
+      compressedBytes: cost.compressedBytes,
+      wireBytes: cost.wireBytes + memory.wireBytes,
+    }
+  }
+
+  #disksStep({ cost, images, round }: Move, sizes: number[], logicalBytes: number): JobStep | undefined {
+    const before = this.#cost
+    this.#cost = cost
+    // The destination adds up its downloads, so each raises the total by the size of the disks.
+    if (cost.totalBytes > before.totalBytes) {
+      this.#round = round + (images.length > 0 ? 1 : 0)
+      this.#disk = { index: 0, fromBytes: fetchedBytesOf(before) }
+    }
+    const nth = this.#round
+    if (nth === undefined) return undefined
+    const fetchedBytes = fetchedBytesOf(cost)
+    const presentBytes = logicalBytes - (cost.totalBytes - cost.doneBytes)
+    // The guest may have overwritten any part of its base, so the zeros of the base do not count as done.
+    const doneBytes = nth === 0 ? fetchedBytes : presentBytes
+    this.#done.disks = Math.min(logicalBytes, Math.max(this.#done.disks, doneBytes))
+    const index = diskAt(sizes, presentBytes)
+    if (index > this.#disk.index) this.#disk = { index, fromBytes: fetchedBytesOf(before) }
+    return {
+      ...(nth > 1 ? { name: 'changes', round: nth } : { name: nth === 0 ? 'base' : 'disks' }),
+      ...(sizes.length > 1 && { disk: this.#disk.index }),
+      doneBytes: fetchedBytes - this.#disk.fromBytes,
+      totalBytes: cost.dedupBytes - this.#disk.fromBytes,
+    }
+  }
+
+  /** What is left rises only when QEMU begins another pass, over the pages that the guest has changed. */
+  #memoryStep({ memory, phase }: Move, memoryBytes: number): JobStep | undefined {
+    const isNew = memory !== this.#memory
+    this.#memory = memory
+    if (phase !== 'copying') this.#pass = { round: 0, totalBytes: 0, leftBytes: 0 }
+    else if (isNew) {
+      // QEMU also counts the memory of devices.
+      const leftBytes = Math.min(memoryBytes, memory.totalBytes - memory.memoryBytes)
+      const { round } = this.#pass
+      if (round === 0) this.#pass = { round: 1, totalBytes: memoryBytes, leftBytes }
+      else if (leftBytes > this.#pass.leftBytes)
+        this.#pass = { round: round + 1, totalBytes: leftBytes, leftBytes }
+      else this.#pass.leftBytes = leftBytes
+      this.#done.memory = Math.max(this.#done.memory, memoryBytes - leftBytes)
+    }
+    const { round, totalBytes, leftBytes } = this.#pass
+    return round === 0 ? undefined : { name: 'memory', round, doneBytes: totalBytes - leftBytes, totalBytes }
+  }
+}
+
+/** Disks are fetched one after the other. */
+function diskAt(sizes: readonly number[], presentBytes: number): number {
+  let end = 0
+  return sizes.findIndex((bytes) => (end += bytes) >= presentBytes)
+}

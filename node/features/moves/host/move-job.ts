@@ -1,0 +1,200 @@
+/**
+ * The job of a move from this host: its progress, the checks after it, and its result.
+ *
+ *   moving ──the move has ended, and the VM takes commands again──▶ checking (with `--check`) ──▶ over
+ */
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { heard } from '../../../../protocols/phrases.ts'
+import { isActive } from '../../../../protocols/rate/schedule.ts'
+import { hasMemory, modeOf, restOf } from '../../../../migration/move/mode.ts'
+import { hasEnded, type Source, waitsForBudget } from '../../../../migration/move/source.ts'
+import type { JobView } from '../../../rpc/views.ts'
+import { nameOfCheck } from '../../../vm/check-text.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { Checking } from './checking.ts'
+import { opensAtMs, printWindow } from './cutover-window.ts'
+import { MoveFigures } from './move-figures.ts'
+import { expectedDowntime } from './move-times.ts'
+import { type Dependencies, nameOf } from './outcome.ts'
+import { atSource } from './remedies.ts'
+
+/** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
+const UNMARK_MS = 2_000
+
+/** What the driver of the move knows besides its state. */
+export type Destination = {
+  readonly site: string
+  /** Empty until its site has chosen one. */
+  host: PeerId
+  /** Why the guest will be off, until the destination has its disks and says so. */
+  readonly foreseen: string | undefined
+  /** Whether the log was recovered, and cannot tell if the destination took the VM. */
+  isUncertain: boolean
+}
+
+export class MoveJob {
+  readonly #deps: Dependencies
+  readonly #source: Readonly<Source>
+  readonly #to: Readonly<Destination>
+  readonly #figures = new MoveFigures()
+  /** Of this move so far, while data was sent. */
+  #bytesPerSecond = Infinity
+  #isMoving = true
+  /** After the move: whether the VM does its work there. */
+  #checking: Checking | undefined
+
+  /** `cancel`: an operator cancels the job. */
+  constructor(deps: Dependencies, source: Source, to: Destination, cancel: () => void) {
+    this.#deps = deps
+    this.#source = source
+    this.#to = to
+    deps.jobs.begin(source.m, 'move', source.name, () => {
+      this.#checking?.cancel()
+      cancel()
+    })
+  }
+
+  get isOver(): boolean {
+    return !this.#isMoving && (this.#checking?.phase ?? 'over') === 'over'
+  }
+
+  /** The move itself is in doubt again. */
+  endChecks(): void {
+    this.#checking?.abandon('a group was recovered from before the move')
+  }
+
+  tick(): void {
+    this.report()
+    if (this.#checking === undefined) return
+    this.#checking.tick()
+    this.#deps.jobs.progress(this.#source.m, { phase: this.#checking.phase })
+  }
+
+  /** Called after each event of the move, and when agreed state has changed. */
+  report(): void {
+    if (!this.#isMoving) return
+    const { agreement, clock, jobs } = this.#deps
+    const source = this.#source
+    const { m, nowMs, phase, remotePhase, vm } = source
+    jobs.onWait(m)(waitsForBudget(source) ? (source.spent ?? '') : '')
+    if (!hasEnded(source))
+      return jobs.progress(m, {
+        phase: phaseShown(phase, remotePhase, this.#to.isUncertain),
+        ...this.#progress(),
+      })
+    if (agreement.site.state.vms[vm]?.move?.m === m && clock.nowMs() - nowMs < UNMARK_MS) return
+    this.#isMoving = false
+    this.#end()
+  }
+
+  #progress(): Parameters<Dependencies['jobs']['progress']>[1] {
+    const { jobs, transport } = this.#deps
+    const source = this.#source
+    const { downtime, guest, isMemorySent, isConfirmed, m, rest, whyCold = this.#to.foreseen } = source
+    const isLive = (isMemorySent || hasMemory(guest)) && whyCold === ''
+    const { memoryMiB } = specOf({ spec: source.machine ?? source.readied ?? source.spec })
+    const willPause = !isConfirmed && (rest ?? restOf(source)) === undefined && guest !== 'off'
+    this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
+    const link = { bytesPerSecond: this.#bytesPerSecond, rttMs: transport.rttMs(this.#to.host) ?? 0 }
+    return {
+      ...this.#figures.of(source, isLive ? memoryMiB * 1024 ** 2 : 0),
+      standstillMs: downtime.endedMs > 0 ? Math.round(downtime.endedMs) : null,
+      ...expectedDowntime(willPause ? whyCold : undefined, link),
+      ...this.#route(),
+      ...this.#window(),
+    }
+  }
+
+  /** Between which places the VM moves, and whether the link between them is down. */
+  #route(): Pick<JobView, 'site' | 'fromPeer' | 'toSite' | 'toPeer' | 'waitsFor' | 'cancelsAt'> {
+    const { agreement, clock, reaches, self, site } = this.#deps
+    const { peers, sites } = agreement.mesh.state
+    const { host, site: to } = this.#to
+    const siteName = (id: string): string => sites[id]?.name ?? id
+    const isWaiting =
+      host !== '' && !hasEnded(this.#source) && !waitsForBudget(this.#source) && !reaches(host)
+    const leftMs = this.#source.progressMs + this.#source.timeoutMs - clock.nowMs()
+    return {
+      site: siteName(site),
+      fromPeer: peers[self]?.name ?? '',
+      toSite: siteName(to),
+      toPeer: peers[host]?.name ?? '',
+      waitsFor: isWaiting ? siteName(to) : '',
+      cancelsAt: isWaiting ? new Date(clock.wallMs() + leftMs).toISOString() : null,
+    }
+  }
+
+  /** The hours that were asked for, and when they begin if the move waits for them. */
+  #window(): Pick<JobView, 'window' | 'windowOpensAt'> {
+    const { clock, wallTime } = this.#deps
+    const window = this.#source.wishes?.window
+    if (window === undefined) return {}
+    const nowMs = clock.wallMs()
+    const isDue = hasEnded(this.#source) || isActive(window, wallTime(nowMs))
+    const opensMs = isDue ? undefined : opensAtMs(window, wallTime, nowMs)
+    return {
+      window: printWindow(window, wallTime, opensMs ?? nowMs),
+      windowOpensAt: opensMs === undefined ? null : new Date(opensMs).toISOString(),
+    }
+  }
+
+  #end(): void {
+    const { jobs } = this.#deps
+    const { hasLostMemory, m, phase, rest, wanted, wishes } = this.#source
+    const figures = this.#progress()
+    const failure = this.#failure()
+    const finish = (failed: Failure | undefined, host: PeerId, more = {}): void =>
+      jobs.end(m, failed, { ...figures, result: { ...this.#result(host), ...more } })
+    const checks = wishes?.checks
+    if (checks === undefined || phase !== 'done' || wanted !== 'running' || rest !== undefined)
+      return finish(failure, this.#to.host)
+    jobs.progress(m, { ...figures, phase: 'checking' })
+    // A guest that was late to start has done no harm if its checks succeed. One that has lost its memory has.
+    this.#checking = new Checking(this.#deps, this.#source, checks, this.#to.host, (failed, host) =>
+      finish(failed ?? (hasLostMemory ? failure : undefined), host, {
+        checked: checks.list.map(nameOfCheck).join(', '),
+      }),
+    )
+  }
+
+  /** The rules of a move know no names of hosts. */
+  #failure(): Failure | undefined {
+    const { failure, hasLostMemory, mayRepeat, name: vm, phase, why } = this.#source
+    const host = nameOf(this.#deps, this.#to.host)
+    if (failure?.code === 'MOVED_NOT_RUNNING')
+      return { ...failure, host, back: nameOf(this.#deps, this.#deps.self) }
+    if (phase === 'done') return hasLostMemory ? { code: 'MOVED_WITHOUT_MEMORY', vm, host } : undefined
+    if (failure?.code === 'MOVE_REFUSED' && mayRepeat === true)
+      return { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` }
+    const cancelled = failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) }
+    return atSource(cancelled, vm, nameOf(this.#deps, this.#deps.self))
+  }
+
+  /** @param host On which the VM is in the end. */
+  #result(host: PeerId): JobView['result'] {
+    const { hasLostMemory, isMemorySent, phase, rest, round, vm, wanted, whyCold, wishes } = this.#source
+    const isSurprising =
+      whyCold !== undefined &&
+      wanted === 'running' &&
+      rest !== 'off' &&
+      !isMemorySent &&
+      wishes?.mode !== 'cold'
+    return {
+      host,
+      vm,
+      to: nameOf(this.#deps, host),
+      mode: modeOf(wishes?.mode, isMemorySent && !hasLostMemory),
+      rounds: String(round),
+      ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
+      ...(phase === 'done' && rest !== undefined && { guest: rest }),
+    }
+  }
+}
+
+/** While the destination works, its phase is shown. */
+function phaseShown(phase: Source['phase'], remote: string, isUncertain: boolean): string {
+  if (phase === 'cancelling' && isUncertain) return 'uncertain'
+  const isThere = phase === 'seeding' || (phase === 'offering' && remote !== 'seeding')
+  return isThere && remote !== '' ? remote : phase
+}

@@ -1,0 +1,481 @@
+/** A move from this host: performs the effects of migration/move/source.ts. Its job (move-job.ts) reports its progress. */
+import { imagesOf } from '../../../../protocols/disk-state.ts'
+import { describeFailure, failureOf } from '../../../../protocols/errors.ts'
+import { attemptName } from '../../../../migration/move/attempt.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import {
+  type Message,
+  message as moveMessage,
+  PROTOCOL,
+  type MoveOptions,
+} from '../../../../protocols/move/messages.ts'
+import { type Done, failed } from '../../../../protocols/outcome.ts'
+import {
+  holdsGuest,
+  isGuestWaiting,
+  isPreparing,
+  type MemoryProgress,
+  type Resumed,
+  type Source,
+  type SourceEffect,
+  hasEnded,
+  type SourceEvent,
+  startSource,
+  stepSource,
+} from '../../../../migration/move/source.ts'
+import { isActive } from '../../../../protocols/rate/schedule.ts'
+import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../../../protocols/features.ts'
+import { recordOf } from '../../../../protocols/vm-record.ts'
+import type { HolderPromise, MoveNote } from '../../../../storage/records.ts'
+import type { CapturedDisk } from '../../../drivers/disks.ts'
+import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
+import { generationOf, onlyIn } from '../../../state/recovery.ts'
+import type { SiteVm } from '../../../state/site.ts'
+import type { PauseTerms, Sent } from '../../../drivers/guest-transfer.ts'
+import type { BridgeMap } from './bridge-map.ts'
+import { type Destination, MoveJob } from './move-job.ts'
+import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
+import { roomiest, runningSpec, whyNeverLive } from './running-spec.ts'
+import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { withDiskSize } from '../../../state/quotas.ts'
+import { followEngine } from './live-checks.ts'
+
+/** A move without progress for this long is withdrawn: most links are back sooner. */
+const TIMEOUT_MS = 30 * 60_000
+
+type Step = 'reserve' | 'intend' | 'mark'
+
+/** Where a VM is to go, and on which terms. */
+export type Order = {
+  readonly site: string
+  /** Empty: the destination's site chooses one. */
+  readonly host: PeerId
+  readonly bytesPerSecond?: number | undefined
+  readonly wishes?: MoveOptions | undefined
+  readonly bridges?: BridgeMap | undefined
+  /** Why the guest will be off, as far as both ends know; empty: it runs on. */
+  readonly whyCold?: string
+}
+
+export class Outbound {
+  readonly source: Source
+  readonly job: MoveJob
+  readonly #deps: Dependencies
+  readonly #to: Destination
+  readonly #bridges: BridgeMap | undefined
+  /** In the site's log when the move began. */
+  readonly #recordedSpec: string | undefined
+  readonly #actions = new SingleFlight()
+  /** The generation in which each log last had this move. */
+  readonly #seenIn: { mesh?: number; site?: number } = {}
+  /** Sends the running guest. */
+  #sending: { cancel(): void } | undefined
+  /** An operator has confirmed that the destination never runs the VM again. */
+  #isForced = false
+  /** Commands for the guest that are in progress. */
+  #commands = 0
+
+  /** `recovered`: what logs and promises say about a move that a restart interrupted. */
+  constructor(
+    deps: Dependencies,
+    m: string,
+    vm: SiteVm,
+    to: Order,
+    recovered?: Resumed & { readonly promisedIn: number | undefined },
+  ) {
+    const nowMs = deps.clock.nowMs()
+    this.#deps = deps
+    this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
+    const { id, epoch, disks } = vm
+    const scope = to.site === deps.site ? 'site' : 'mesh'
+    // A holder of replicas lacks what the guest has overwritten of its first images, and does not need it.
+    const base = deps.sharedDisks(id, to) ?? disks
+    const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base } as const
+    const note = deps.vms.moving.noteOf(id, m) ?? {}
+    const { bridges, bytesPerSecond, wishes } = { ...to, ...note }
+    this.#bridges = bridges
+    this.#recordedSpec = recovered === undefined ? deps.agreement.site.state.vms[id]?.spec : undefined
+    const { promisedIn } = recovered ?? {}
+    const attempt = deps.clock.wallMs()
+    const more = { bytesPerSecond, wishes, attempt, timeoutMs: TIMEOUT_MS, nowMs, promisedIn }
+    this.source = startSource(
+      { ...terms, ...more },
+      recovered && { ...recovered, ...resumedFrom(note, deps.clock) },
+    )
+    const cancel = (): void => this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
+    this.job = new MoveJob(deps, this.source, this.#to, cancel)
+  }
+
+  /** Whether the move has stopped the guest, so that nothing else may start it. */
+  get controlsGuest(): boolean {
+    return holdsGuest(this.source)
+  }
+
+  hasGuestWaitingFor(peer: PeerId): boolean {
+    return this.#to.host === peer && isGuestWaiting(this.source)
+  }
+
+  get ended(): boolean {
+    return hasEnded(this.source)
+  }
+
+  /** Whether the log that had the take has given way to one without it. */
+  get isTakeLost(): boolean {
+    const { vm, m, takenIn } = this.source
+    return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#deps, vm, m)
+  }
+
+  /**
+   * Lets an operator's command act on the guest, if the move only waits for its hours or its turn. It then neither reads the disks nor
+   * takes the guest until the command has ended.
+   *
+   * @param wanted The state that the command commits, if any.
+   * @returns What to call at the end of the command; undefined when the command is refused.
+   */
+  admit(wanted?: Source['wanted']): (() => void) | undefined {
+    const { source } = this
+    if (!isPreparing(source) || this.#mayCutOver() || this.#actions.isRunning('update')) return undefined
+    const isFixed = source.scope === 'mesh' && this.#deps.agreement.mesh.level < STOPS_WHILE_WAITING
+    if (isFixed && (wanted ?? source.wanted) !== source.wanted) return undefined
+    this.#commands++
+    return () => void this.#commands--
+  }
+
+  tick(): void {
+    // Otherwise the VM stays busy for as long as a move waits for its link.
+    if (isRemoved(this.#deps.agreement.mesh.state, this.#to.host))
+      this.feed({ kind: 'cancel', why: 'its destination was removed from the mesh' })
+
+    this.feed({ kind: 'tick' })
+    if (this.ended) this.job.tick()
+  }
+
+  /** A bug ends only the move until that has touched the guest. After that it ends the peer, whose next start goes by what is on disk. */
+  feed(event: SourceEvent): void {
+    const wasPreparing = isPreparing(this.source)
+    try {
+      this.#advance(event)
+    } catch (error) {
+      if (!wasPreparing || !isPreparing(this.source)) throw error
+      this.#deps.bugs.report('a move from this host', error)
+      this.#advance({ kind: 'abort', failure: failureOf(error) })
+    }
+  }
+
+  #advance(event: SourceEvent): void {
+    if (this.ended) return
+    const { agreement, clock, transport, vms } = this.#deps
+    const { source } = this
+    source.nowMs = clock.nowMs()
+    source.generation = this.#generation()
+    source.spent = this.#deps.spentOn(this.#to.host)
+    source.mayCutOver = this.#mayCutOver()
+    const record = agreement.site.state.vms[source.vm]
+    if (isPreparing(source) && record?.move?.m === source.m) source.wanted = record.wanted
+    source.guest = vms.moving.stateOf(source.vm)
+    const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
+    source.machine = runningSpec(source.spec, started, this.#bridges)
+    source.limit = started && whyNeverLive(source.spec, started)
+    followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
+    source.rttMs = transport.rttMs(this.#to.host)
+    const effects = stepSource(source, event)
+    const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
+    if (old !== undefined && hasChanged(old, note)) vms.moving.note(note)
+    this.job.report()
+    for (const effect of effects) this.#perform(effect)
+  }
+
+  #note(): MoveNote {
+    return noteOf(this.source, this.#bridges, this.#deps.clock)
+  }
+
+  #mayCutOver(): boolean {
+    return this.#commands === 0 && this.source.spent === undefined && this.#isInWindow() && this.#hasTurn()
+  }
+
+  #isInWindow(): boolean {
+    const { clock, wallTime } = this.#deps
+    const window = this.source.wishes?.window
+    return window === undefined || isActive(window, wallTime(clock.wallMs()))
+  }
+
+  /** The site's log has the mark of a move until its VM is taken, or stays. */
+  #hasTurn(): boolean {
+    const after = this.source.wishes?.after
+    if (after === undefined) return true
+    const { vms } = this.#deps.agreement.site.state
+    return !Object.values(vms).some(
+      ({ move }) => move !== undefined && move.m !== this.source.m && after.includes(move.m),
+    )
+  }
+
+  /** Cancels the move though the destination may have taken the VM: an operator has confirmed that it never runs it again. */
+  forceCancel(): void {
+    this.#isForced = true
+    this.feed({ kind: 'cancel', why: 'cancelled by the operator, by force' })
+    if (this.source.phase === 'cancelling') this.#cancel()
+  }
+
+  receive(from: PeerId, message: Message): void {
+    if (from !== this.#to.host) return
+    // The destination answers for the VM's spec. Only the preflight has asked it about the machine that runs.
+    if (message.kind === 'seeded' && this.source.machine !== undefined && this.#to.foreseen)
+      return this.feed({ kind: 'message', message: { ...message, whyCold: this.#to.foreseen } })
+    this.feed({ kind: 'message', message })
+  }
+
+  /** Agreed state, or a guest, has changed: the move may have ended. */
+  update(): void {
+    if (this.ended) return this.job.report()
+    const { vm, m, guest } = this.source
+    if (guest !== this.#deps.vms.moving.stateOf(vm)) this.feed({ kind: 'guest-changed' })
+    const outcome = outcomeOf(this.#deps, vm, m)
+    if (outcome === undefined) return this.#checkLogs()
+    const { mesh, site } = this.#deps.agreement
+    const why = mesh.state.moves[vm]?.why || site.state.vms[vm]?.ended?.why || ''
+    this.feed({ kind: 'outcome', outcome, why })
+  }
+
+  /** Withdraws the move when a log was recovered from before it. Such a log reserves nothing for the move. */
+  #checkLogs(): void {
+    const { mesh, site } = this.#deps.agreement
+    const { vm, m, scope } = this.source
+    const has = {
+      site: site.state.vms[vm]?.move?.m === m,
+      mesh: scope === 'site' || mesh.state.moves[vm]?.m === m,
+    }
+    // The move carries the spec that it began with, which would undo a change that was committed before its mark.
+    const isJustMarked = has.site && this.#seenIn.site === undefined && this.#recordedSpec !== undefined
+    if (isJustMarked && site.state.vms[vm]?.spec !== this.#recordedSpec)
+      return this.feed({ kind: 'cancel', why: 'it was changed while the move began' })
+    const generation = { site: generationOf(site.state), mesh: generationOf(mesh.state) }
+    for (const log of ['site', 'mesh'] as const) {
+      const seenIn = this.#seenIn[log]
+      if (has[log]) this.#seenIn[log] = generation[log]
+      else if (seenIn !== undefined && seenIn !== generation[log]) {
+        const why = `the ${log}'s group was recovered from before it`
+        return this.feed({ kind: 'cancel', why })
+      }
+    }
+    // Later moves have taken its place in the log, while this host was cut off.
+    if (!has[scope] && this.#seenIn[scope] === generation[scope]) this.feed({ kind: 'superseded' })
+  }
+
+  #perform(effect: SourceEffect): void {
+    const { vms, agreement, transport } = this.#deps
+    const { vm, m, why } = this.source
+    switch (effect.kind) {
+      case 'propose': {
+        const { step } = effect
+        if (step === 'cancel') return this.#cancel()
+        return this.#actions.run(step, (done) =>
+          this.#step(step, (outcome) => {
+            done()
+            this.feed(
+              outcome.ok ? { kind: 'agreed', step } : { kind: 'refused', step, failure: outcome.failure },
+            )
+          }),
+        )
+      }
+      case 'send':
+        if (this.#to.host !== '') transport.send(this.#to.host, PROTOCOL, moveMessage.encode(effect.message))
+        return
+      case 'guest':
+        if (effect.action === 'stop')
+          return this.#guest(
+            'stop',
+            (done) => vms.moving.stop(vm, done),
+            () => ({ kind: 'stopped' }),
+          )
+        if (effect.action === 'send-memory') return this.#sendMemory()
+        // A QEMU that starts or ends would break the capture. The next tick asks again.
+        if (effect.action === 'update' && this.#commands > 0) return
+        return this.#guest<CapturedDisk[]>(
+          effect.action,
+          (done) =>
+            effect.action === 'update' ? vms.moving.captureRunning(vm, done) : vms.moving.capture(vm, done),
+          (images) => {
+            // Their block lists are made while the destination fetches them.
+            if (effect.action === 'update') this.#deps.whenIndexed(() => {})
+            return { kind: 'captured', images: images.map(({ image, bytes }) => ({ image, bytes })) }
+          },
+        )
+      case 'recall':
+        return this.#sending?.cancel()
+      case 'discard':
+        return this.#deps.discard(imagesOf(effect.images))
+      case 'promise':
+        return this.#guest<HolderPromise>(
+          'promise',
+          (done) => {
+            const to = { site: this.#to.site, host: this.#to.host }
+            const { attempt, isMemorySent } = this.source
+            const offer = { m, disks: effect.images, to, generation: this.#generation() }
+            vms.moving.promise(vm, isMemorySent ? { ...offer, attempt } : offer, done)
+          },
+          ({ generation = 0 }) => ({ kind: 'promised', generation }),
+        )
+      case 'resume':
+        agreement.proposeSite(
+          raiseCommand(this.#deps, vm) ?? {
+            kind: 'vm-move-cancel',
+            m,
+            vm,
+            epoch: this.source.epoch,
+            why: why || 'cancelled',
+            // The mesh's log has decided the outcome of a move between sites.
+            ...(this.source.scope === 'mesh'
+              ? onlyIn(agreement.site, generationOf(agreement.site.state))
+              : this.#onlyGeneration()),
+            ...this.#destination('site'),
+          },
+          () => vms.reconcile(),
+        )
+        return
+      case 'release':
+        return vms.reconcile()
+    }
+  }
+
+  /** An action on the guest. If the VM is busy, the next tick tries again. */
+  #guest<T>(name: string, run: (done: Done<T>) => void, event: (value: T) => SourceEvent): void {
+    this.#actions.run(name, (done) =>
+      run((outcome) => {
+        done()
+        if (outcome.ok) this.feed(event(outcome.value))
+        else if (outcome.failure.code !== 'BUSY') this.feed({ kind: 'failed', failure: outcome.failure })
+      }),
+    )
+  }
+
+  #sendMemory(): void {
+    const { m, vm, name, attempt, mayOfferEarly, seeds, wishes } = this.source
+    const images = imagesOf(seeds)
+    const acknowledged: Done<void> = (outcome) =>
+      this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
+    // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
+    const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
+    const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
+    const order = {
+      m: attemptName(m, attempt),
+      to: this.#to.host,
+      images,
+      paused,
+      ...limitsOf(wishes),
+      ...early,
+    }
+    this.#guest<Sent>(
+      'send-memory',
+      (done) => {
+        const { events, vms } = this.#deps
+        const progress = (memory: MemoryProgress): void => this.feed({ kind: 'memory-progress', memory })
+        // Pages that are blocks of the disks are found by their lists.
+        this.#deps.whenIndexed(() => {
+          if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
+          this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
+            if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
+              events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
+            done(outcome)
+          })
+        })
+      },
+      (sent) => ({ kind: 'memory-sent', ...sent }),
+    )
+  }
+
+  #step(step: Step, done: Done<unknown>): void {
+    const { agreement, rpc, self, vms } = this.#deps
+    const { m, vm, name, spec, epoch, wanted, from, base, machine } = this.source
+    const host = this.#to.host
+    const to = this.#to.site
+    if (step === 'intend') {
+      const named = supportsNamed(agreement.mesh)
+      const intent = { ...recordOf(this.source), m, vm, from, to, source: self, host, epoch, ...named }
+      return agreement.proposeMesh({ kind: 'move-intend', ...intent }, done)
+    }
+    if (step === 'mark') {
+      // Also between sites: after a restart this host may not have the mesh's entry yet.
+      const changed = this.#recordedSpec !== spec && { spec }
+      const mark = { m, vm, to, host, epoch, wanted, ...supportsNamed(agreement.site), ...changed }
+      // A move with a mark is resumed after a restart, so its terms have to be on disk first.
+      return vms.moving.note(this.#note(), (noted) =>
+        noted.ok ? agreement.proposeSite({ kind: 'vm-move', ...mark }, done) : done(noted),
+      )
+    }
+    const peer = this.#peerOfDestination()
+    if (peer === undefined) {
+      return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
+    }
+    const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
+    const params = {
+      m,
+      vm,
+      name,
+      spec: roomiest(spec, machine),
+      host: host || null,
+      epoch,
+      bytes,
+      ...withDiskSize(agreement.mesh.state, { spec, disks: base }),
+    }
+    rpc.call(peer, 'move.reserve', params, (outcome) => {
+      if (outcome.ok) this.#to.host = outcome.value.host
+      done(outcome)
+    })
+  }
+
+  /** A connected peer of the destination's site, preferably the destination itself. */
+  #peerOfDestination(): PeerId | undefined {
+    const { reaches, agreement } = this.#deps
+    const peers = peersOfSite(agreement.mesh.state, this.#to.site)
+    return peers.find((id) => id === this.#to.host && reaches(id)) ?? peers.find(reaches)
+  }
+
+  /** Asks the log that decides the move to cancel it. Its answer is the outcome; without one the next tick asks again. */
+  #cancel(): void {
+    const { agreement } = this.#deps
+    const { m, vm, epoch, scope, failure } = this.source
+    const why = failure === undefined ? 'cancelled' : describeFailure(failure).slice(0, 300)
+    this.#actions.run('cancel', (done) => {
+      const settle: Done<unknown> = (outcome) => {
+        done()
+        // The site's log answers with the VM's epoch. Without one it has no such VM: it was taken, and has left or was deleted since.
+        const isGone = scope === 'site' && outcome.ok && (outcome.value ?? null) === null
+        const isTaken = isGone || (!outcome.ok && outcome.failure.code === 'MOVE_TAKEN')
+        this.#to.isUncertain = !outcome.ok && outcome.failure.code === 'UNCERTAIN'
+        if (isTaken) this.feed({ kind: 'outcome', outcome: 'taken', why: '' })
+        else if (outcome.ok) this.feed({ kind: 'outcome', outcome: 'cancelled', why })
+      }
+      const forced = this.#isForced && { force: true }
+      const terms = { m, vm, epoch, why, ...this.#onlyGeneration(), ...forced, ...this.#destination(scope) }
+      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-cancel', ...terms }, settle)
+      else agreement.proposeSite({ kind: 'vm-move-cancel', ...terms }, settle)
+    })
+  }
+
+  /** Of the group whose log decides the move. */
+  #generation(): number {
+    return generationOf(this.#deps.agreement[this.source.scope].state)
+  }
+
+  /** The only generation in which the move can have been taken, for the log to check. */
+  #onlyGeneration(): ReturnType<typeof onlyIn> {
+    const { promisedIn = this.#generation(), scope } = this.source
+    return onlyIn(this.#deps.agreement[scope], promisedIn)
+  }
+
+  #destination(log: 'mesh' | 'site'): { host?: PeerId } {
+    const isKnown = this.#to.host !== '' && this.#deps.agreement[log].level >= MOVES_ACROSS_RECOVERIES
+    return isKnown ? { host: this.#to.host } : {}
+  }
+}
+
+const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<MoveOptions> = {}): PauseTerms => ({
+  isWarm: mode === 'warm',
+  ...(ifBusy && { ifBusy }),
+  ...(pauseMsMax !== undefined && { pauseMsMax }),
+})
+
+/** Offers name their generation where every member of the group supports it. */
+const supportsNamed = ({ level }: { readonly level: number }): { named?: true } =>
+  level >= MOVES_ACROSS_RECOVERIES ? { named: true } : {}

@@ -1,0 +1,90 @@
+/** What an operator can type when a VM cannot move: one row for each reason that a site or a host refuses it with. */
+import type { Failure } from '../../../../protocols/errors.ts'
+import { type Phrase, spelled, type Words } from '../../../../protocols/phrases.ts'
+import { refusedPinned } from '../../../../migration/move/mode.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { limitOf } from '../../../vm/runtime-limits.ts'
+
+type Asked = { readonly vm: string; readonly host: string }
+type Say = Phrase['say']
+type Rows = { readonly [K in Say]?: (reason: Extract<Phrase, { say: K }>, asked: Asked) => string }
+
+/** The VMs that hold the room. */
+const vmsThere = (_: unknown, { host }: Asked): string => `godwit vm list --filter host=${host}`
+const withoutLabel = ({ key }: { readonly key: string }, { vm }: Asked): string =>
+  `godwit vm set ${vm} --label ${key}-`
+const portableCpu = (_: unknown, { vm }: Asked): string => `godwit vm set ${vm} --cpu-model qemu64`
+const explain = (_: unknown, { vm }: Asked): string => `godwit vm explain ${vm}`
+const peers = (): string => 'godwit peer list'
+
+export const REMEDIES: Rows = {
+  'name-taken': (_, { vm }) => `godwit vm rename ${vm} NEW-NAME`,
+  'deleted-there': peers,
+  'out-of-sight': peers,
+  'no-hypervisor': () => 'godwit doctor on that host',
+  'no-layout': ({ layout }, { vm }) => (layout === 3 ? `godwit vm set ${vm} --machine 2` : peers()),
+  'no-key': peers,
+  'not-announced': peers,
+  'no-uefi': () => 'apt install ovmf on that host',
+  'no-v2': (_, { vm }) => `godwit vm set ${vm} --cpu-model kvm64`,
+  'no-cpu-level': ({ best }, { vm }) => `godwit vm set ${vm} --cpu-model ${best}`,
+  'no-cpu-model': portableCpu,
+  'lacks-features': portableCpu,
+  'few-address-bits': (_, { vm }) => `godwit vm set ${vm} --memory SIZE`,
+  'no-bridge': ({ name, has }, { vm, host }) =>
+    has === ''
+      ? `ip link add ${name} type bridge on that host`
+      : `godwit vm move ${vm} --to ${host} --map-bridge ${name}=${has.split(' ')[0]}`,
+  'no-vlans': ({ name }) => `ip link set ${name} type bridge vlan_filtering 1 on that host`,
+  'no-device': (_, { vm }) => `godwit device list; godwit vm set ${vm} --device '' takes its devices away`,
+  'device-held': () => 'godwit device list',
+  'device-kept': ({ vm }) => `godwit vm restart ${vm}`,
+  'device-fault': () => 'godwit doctor on that host',
+  'port-taken': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
+  'no-address': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
+  'lacks-memory': vmsThere,
+  'lacks-cpus': vmsThere,
+  'lacks-disk': vmsThere,
+  'not-met': explain,
+  'not-apart': explain,
+  'not-together': ({ vms }, { vm, host }) => `godwit vm move ${vm} ${vms.replaceAll(',', '')} --to ${host}`,
+  'no-label': withoutLabel,
+  'other-label': withoutLabel,
+}
+
+type Reason = { readonly host: string; readonly why: Words }
+
+/** Sentences that name their own remedy. They are no phrases, because older peers have to show them. */
+const HAS_REMEDY = /install the package|--require/
+
+function nextFor(vm: string, { host, why }: Reason): { next?: string } {
+  if (typeof why === 'string' && HAS_REMEDY.test(why)) return {}
+  const row = typeof why === 'string' ? vmsThere : (REMEDIES[why.say] as typeof vmsThere | undefined)
+  return row === undefined ? {} : { next: row(why, { vm, host }) }
+}
+
+export function whyPinned(vm: { readonly name: string; readonly spec: string }): Failure | undefined {
+  const why = limitOf(specOf(vm), 'move')
+  if (why !== undefined) return { code: 'MOVE_REFUSED', vm: vm.name, why }
+  return specOf(vm).policy === 'pinned' ? refusedPinned(vm.name) : undefined
+}
+
+/** The failure of a move that its destination refuses: the site as a whole, or the host that was chosen. */
+export const refusedMove = (vm: string, reason: Reason): Failure => ({
+  code: 'MOVE_REFUSED',
+  vm,
+  why: `${reason.host} ${spelled(reason.why)}`,
+  ...nextFor(vm, reason),
+})
+
+/** A full disk at the source of a move, with whose it is and why that matters. A path that names a peer is that of the leader. */
+export const atSource = (failure: Failure, vm: string, host: string): Failure =>
+  failure.code === 'DISK_FULL' && !failure.path.includes(':') ? { ...failure, vm, host } : failure
+
+/** The failure of a move for which none of these hosts can be chosen. */
+export function noHostFor(vm: string, reasons: readonly Reason[]): Failure {
+  const [first] = reasons
+  if (first !== undefined) return { code: 'NO_HOST', vm, reasons: [...reasons], ...nextFor(vm, first) }
+  const why = 'its site has no other host; name another site'
+  return { code: 'MOVE_REFUSED', vm, why, next: 'godwit site list' }
+}

@@ -1,0 +1,102 @@
+/**
+ * Reserves a name and capacity for VMs that move to this site. Its leader keeps each reservation until the move ends:
+ *
+ *   reserved ──the mesh's log does not have the move for RESERVATION_MS──▶ lapsed: the name is kept, the capacity is not
+ *      ▲ └──────── the mesh's log has the end of the move, or never had it ────────┴──▶ released
+ *      └── the destination renews it before it makes the disks ──┘
+ *
+ * Invariant: a VM is taken only where its name and capacity are reserved for it.
+ */
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { refusesVms } from '../../../state/mesh.ts'
+import { hostsOf, logsOf, requestOf } from '../../../placement/hosts.ts'
+import { place } from '../../../placement/place.ts'
+import type { Dependencies } from './outcome.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import type { Params } from '../../../rpc/operations.ts'
+import { withDiskSize } from '../../../state/quotas.ts'
+import { whyResting } from '../../../state/sleep.ts'
+
+/** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
+const RESERVATION_MS = 10 * 60_000
+const REASONS_MAX = 64
+
+export class Reservations {
+  readonly #deps: Dependencies
+  /** When this leader first saw each reservation, by move. */
+  readonly #seenMs = new Map<string, number>()
+  readonly #proposals = new SingleFlight()
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps
+  }
+
+  /** At the site's leader. */
+  reserve(params: Params<'move.reserve'>, done: Done<{ host: PeerId }>): void {
+    const { agreement } = this.#deps
+    const { m, vm, name, spec, epoch } = params
+    const known = agreement.site.state.reservations[vm]
+    const hosts = hostsOf(logsOf(agreement), vm)
+      .filter(({ id }) => params.host === null || id === params.host)
+      .map((each) => {
+        const why = refusesVms(agreement.mesh.state, each.id) || whyResting(agreement.site.state, each.id)
+        return why === '' ? each : { ...each, available: false, why }
+      })
+    const placed =
+      known?.m === m && known.lapsed !== true
+        ? ({ ok: true, host: known.host } as const)
+        : place({ ...requestOf(params), id: vm, isMove: true }, hosts)
+    if (!placed.ok) {
+      return done(failed({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) }))
+    }
+    const { host } = placed
+    agreement.proposeSite(
+      { kind: 'reserve', m, vm, name, spec, host, epoch, ...withDiskSize(agreement.site.state, params) },
+      (outcome) => done(outcome.ok ? ok({ host }) : outcome),
+    )
+  }
+
+  tick(nowMs: number): void {
+    const { agreement } = this.#deps
+    const { reservations } = agreement.site.state
+    for (const m of this.#seenMs.keys())
+      if (!Object.values(reservations).some((each) => each.m === m)) this.#seenMs.delete(m)
+    if (agreement.site.role !== 'leader') return
+    for (const { vm, m, lapsed = false } of Object.values(reservations)) {
+      const move = agreement.mesh.state.moves[vm]
+      const seenMs = this.#seenMs.get(m) ?? nowMs
+      this.#seenMs.set(m, seenMs)
+      const unreserve = { kind: 'unreserve', m, vm } as const
+      if (move?.m === m && move.state === 'cancelled')
+        this.#proposals.run(m, (done) => agreement.proposeSite(unreserve, done))
+      if (move?.m === m || nowMs - seenMs <= RESERVATION_MS) continue
+      const keepsName = !lapsed && agreement.site.level >= MOVES_ACROSS_RECOVERIES
+      this.#proposals.run(m, (done) =>
+        keepsName ? agreement.proposeSite({ ...unreserve, keepsName }, done) : this.#release(unreserve, done),
+      )
+    }
+  }
+
+  /** Releases the name too, if the mesh's log does not have the move after this peer has caught up with it. */
+  #release(unreserve: { readonly kind: 'unreserve'; m: string; vm: VmId }, done: () => void): void {
+    const { agreement, caughtUp } = this.#deps
+    caughtUp('mesh', ({ ok: isCurrent }) => {
+      const isKnown = agreement.mesh.state.moves[unreserve.vm]?.m === unreserve.m
+      if (isCurrent && !isKnown) agreement.proposeSite(unreserve, done)
+      else done()
+    })
+  }
+
+  /** At the destination of a move: reserves again what has lapsed. */
+  renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes' | 'diskMiB'>, done: Done<unknown>): void {
+    const { agreement, self } = this.#deps
+    const held = agreement.site.state.reservations[params.vm]
+    if (held?.m === params.m && held.lapsed !== true) return done(ok(undefined))
+    agreement.proposeSite(
+      { kind: 'reserve', ...params, host: self, ...withDiskSize(agreement.site.state, held ?? params) },
+      done,
+    )
+  }
+}

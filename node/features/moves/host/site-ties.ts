@@ -1,0 +1,94 @@
+/**
+ * Keeps the mesh's log informed of this site's VMs that are `apart` or `together` by site. At the site's leader.
+ *
+ * Invariant: a command gives a VM such a hard rule only after the mesh's log has it, so a site that is cut off adds no member.
+ * Everything else follows later: deletions, soft rules, commands that failed halfway, and entries that a recovery has lost.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { PLACEMENT } from '../../../../protocols/features.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
+import { homeOf } from '../../../state/mesh.ts'
+import { deletedUnder } from '../../../state/site.ts'
+import { fellowsIn, groupsOfMesh, isBySite, tiesOf } from '../../../state/ties.ts'
+import { isHard } from '../../../vm/placement-rules.ts'
+import type { Dependencies } from './outcome.ts'
+import type { MeshCommand } from '../../../state/mesh-machine.ts'
+
+type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
+
+/** After a failure. The mesh's log may be out of reach for hours. */
+const RETRY_MS = 10_000
+
+export class SiteTies {
+  readonly #deps: Dependencies
+  /** VMs whose command is between the two logs. */
+  readonly #joining = new Set<VmId>()
+  /** How far the logs were applied when they last agreed. */
+  #agreedAt = ''
+  #dueMs = 0
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps
+  }
+
+  /** Runs `commit`, which writes the spec to the site's log, once the mesh's log has its hard rules by site. */
+  join(vm: Vm, commit: (done: Done<unknown>) => void, done: Done<unknown>): void {
+    const { agreement } = this.#deps
+    const [{ id, name }, ties, before] = [vm, tiesOf(vm).filter(isBySite), agreement.site.state.vms[vm.id]]
+    const added = ties.filter((tie) => !(before && tiesOf(before).some((old) => isDeepStrictEqual(old, tie))))
+    const binds = added.some(
+      (tie) =>
+        isHard(tie) ||
+        fellowsIn(groupsOfMesh(agreement.mesh.state), tie, id).some((each) => isHard(each.tie)),
+    )
+    if (!binds) return commit(done)
+    this.#joining.add(id)
+    const end: Done<unknown> = (outcome) => {
+      this.#joining.delete(id)
+      this.#agreedAt = ''
+      done(outcome)
+    }
+    agreement.proposeMesh({ kind: 'vm-ties', vm: id, name, ties, isNew: before === undefined }, (joined) =>
+      joined.ok ? commit(end) : end(joined),
+    )
+  }
+
+  tick(): void {
+    const { agreement, caughtUp, clock } = this.#deps
+    const { mesh, site } = agreement
+    const at = `${mesh.appliedIndex} ${site.appliedIndex}`
+    if (
+      site.role !== 'leader' ||
+      mesh.level < PLACEMENT ||
+      at === this.#agreedAt ||
+      clock.nowMs() < this.#dueMs
+    )
+      return
+    if (this.#correction() === undefined) return void (this.#agreedAt = at)
+    this.#dueMs = Infinity
+    const end: Done<unknown> = ({ ok }) => void (this.#dueMs = ok ? 0 : clock.nowMs() + RETRY_MS)
+    // A new leader may not have applied the VM that the last one created.
+    caughtUp('site', (read) => {
+      const command = read.ok ? this.#correction() : undefined
+      if (command === undefined) end(read)
+      else agreement.proposeMesh(command, end)
+    })
+  }
+
+  #correction(): MeshCommand | undefined {
+    const { agreement, site: own } = this.#deps
+    const [mesh, site] = [agreement.mesh.state, agreement.site.state]
+    for (const id of [...Object.keys(mesh.tied ?? {}), ...Object.keys(site.vms)]) {
+      const [known, vm] = [mesh.tied?.[id], site.vms[id]]
+      const ties = vm === undefined || vm.deleting ? [] : tiesOf(vm).filter(isBySite)
+      const name = vm?.name ?? known?.name ?? ''
+      if (known === undefined ? ties.length === 0 : isDeepStrictEqual(known, { name, ties })) continue
+      const isArriving =
+        vm === undefined && mesh.moves[id] !== undefined && deletedUnder(site, id) === undefined
+      if (homeOf(mesh, id).site === own && !isArriving && !this.#joining.has(id))
+        return { kind: 'vm-ties', vm: id, name, ties, isNew: false }
+    }
+    return undefined
+  }
+}

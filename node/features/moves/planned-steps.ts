@@ -1,0 +1,103 @@
+/** The planner's part in the plans of a site's log: the destinations of a drain, the last look at a step, and its reason. */
+import { PLACEMENT } from '../../../protocols/features.ts'
+import { planning } from '../../placement/planner/plan.ts'
+import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
+import { advisedSteps, areOne, jobSteps, stepText } from '../../placement/policy/advice.ts'
+import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
+import { inSlices } from '../../placement/slices.ts'
+import type { Plan, PlanDraft, Step } from '../../state/plans.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { tiesOf } from '../../state/ties.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { snapshotting } from '../placement/site-snapshot.ts'
+import { type Costs, readCosts } from './costs.ts'
+import { informed, mapVms } from '../placement/informed.ts'
+import { hostsOfSite } from '../placement/load.ts'
+
+/** One by one, small VMs would take the only room for a large one. A VM that gets no destination here is tried with `auto`. */
+export function withDestinations(context: Context, draft: PlanDraft, done: (plan: PlanDraft) => void): void {
+  const {
+    agreement: { site },
+    ports: { clock },
+  } = context
+  const isAuto = draft.drains !== undefined && draft.terms.includes('"to":"auto"')
+  if (!isAuto || site.level < PLACEMENT || hostsOfSite(context).length < 2) return done(draft)
+  const moving = new Set(
+    draft.steps.flatMap(({ state, subject, waits }) => (state === 'pending' && waits ? subject : [])),
+  )
+  const stateOf = ({ id, state }: SnapshotHost): SnapshotHost['state'] =>
+    id === draft.drains ? 'draining' : state === 'draining' ? 'closed' : state
+  function* placing(all: Snapshot, { priced }: Costs): Generator<void, PlanDraft> {
+    const hosts = all.hosts.map((host) => ({ ...host, state: stateOf(host) }))
+    const snapshot = yield* mapVms({ ...all, hosts }, (vm) =>
+      moving.has(vm.id) ? priced(vm) : { stays: 'is not drained', ...vm },
+    )
+    const steps = advisedSteps(
+      snapshot,
+      yield* planning(snapshot, { ...policyOf(site.state).planner, goals: ['hosts'] }),
+    )
+    const wakes = jobSteps(steps.filter(({ kind }) => kind === 'wake'))
+    const moves = draft.steps.map((step): Step => {
+      const { to, why = '' } = steps.findLast(({ subject }) => subject === step.subject) ?? {}
+      const awaits = wakes.flatMap(({ subject }, at) => (subject === to ? at : []))
+      return {
+        ...step,
+        needs: step.needs.map((at) => at + wakes.length),
+        ...(to && { planned: { why, awaits, to } }),
+      }
+    })
+    return { ...draft, steps: [...wakes, ...moves] }
+  }
+  readCosts(context, (costs) =>
+    inSlices(clock, snapshotting(context), (bare) =>
+      informed(context, bare, (snapshot) => inSlices(clock, placing(snapshot, costs), done)),
+    ),
+  )
+}
+
+/** Why a step of a rebalancing is not wanted any more. Its own job checks room and rules. */
+export function whyDropped(
+  { agreement, config, ports }: Context,
+  plan: Plan,
+  at: number,
+): string | undefined {
+  const { state } = agreement.site
+  const [{ kind, name, planned, subject }, before] = [plan.steps[at] as Step, plan.steps[at - 1]?.planned]
+  if (plan.kind !== 'rebalance' || planned === undefined) return undefined
+  if (kind === 'move' && state.vms[subject]?.host !== planned.from)
+    return `${name} has left its host meanwhile`
+  if (
+    kind === 'sleep' &&
+    Object.values(state.vms).some(({ host, move }) => host === subject || move?.host === subject)
+  )
+    return `${name} has got a VM meanwhile`
+  const vm = state.vms[subject]
+  // VMs that stay together are not left apart.
+  const follows = vm && before && areOne(planned, before) && tiesOf(vm).some((tie) => tie.kind === 'together')
+  if (plan.policy === undefined || follows) return undefined
+  if (plan.policy !== state.policies?.at(-1)?.version) return 'the policy has changed'
+  return isOpen(policyOf(state), () => config.limits.wallTime(ports.clock.wallMs()))
+    ? undefined
+    : 'the hours of the policy have ended'
+}
+
+export function reportStart({ agreement, ports }: Context, id: string, at: number): void {
+  const { state } = agreement.site
+  const { drains, steps = [] } = state.plans?.[id] ?? {}
+  const step = steps[at]
+  if (step?.planned === undefined) return
+  const { job, kind, name, planned, subject } = step
+  // A drain may have taken another destination.
+  const text =
+    drains === undefined
+      ? stepText(state, { kind, name, ...planned })
+      : `${kind} ${name}, because ${planned.why}`
+  ports.events.record('balance-step', { subject, name, job, text })
+}
+
+/** For `job show`: a job that the planner has asked for has its reason. */
+export function withReason({ agreement }: Context, job: JobView): JobView {
+  const steps = Object.values(agreement.site.state.plans ?? {}).flatMap((plan) => plan.steps)
+  const reason = steps.find((step) => step.job === job.id)?.planned?.why
+  return reason === undefined ? job : { ...job, reason }
+}

@@ -1,0 +1,50 @@
+/** A plan as the job that operators list, follow and cancel. */
+import type { Failure } from '../../../../protocols/errors.ts'
+import { timeOfUlid } from '../../../base/ulid.ts'
+import type { JobView, PlanStepView } from '../../../rpc/views.ts'
+import type { Plan, Step } from '../../../state/plans.ts'
+import { type End, endOf, newJob } from '../../../toolkit/jobs/jobs.ts'
+
+/** `peer`: the name of the one that carries it out. */
+export function planView(plan: Plan, peer: string): JobView & { steps: PlanStepView[] } {
+  const { endedMs, id, isCancelled, kind, steps, subject } = plan
+  const phase = isCancelled ? 'cancelling' : 'running'
+  const done = steps.filter(({ state }) => state === 'done').length
+  const view = {
+    ...newJob({ id, kind: kind as JobView['kind'], subject, peer, phase, startedAt: timeOfUlid(id) }),
+    result: { steps: `${done} of ${steps.length} done` },
+    steps: steps.map(stepView),
+  }
+  if (endedMs === undefined) return view
+  const end = endOfPlan(plan)
+  return { ...view, ...end, phase: end.state, endedAt: new Date(endedMs).toISOString() }
+}
+
+function endOfPlan({ id, isCancelled, steps }: Plan): End {
+  const left = steps.filter(({ state }) => state !== 'done')
+  const [first] = left
+  if (first === undefined) return endOf(undefined)
+  if (isCancelled) return endOf({ code: 'CANCELLED', what: `job ${id}` })
+  const { code = '', error = '' } = first
+  const names = left.map(({ name }) => name)
+  const failure: Failure = { code: 'STEPS_FAILED', job: id, names, steps: steps.length, why: error }
+  // That code means that a part has succeeded.
+  return { ...endOf(failure), ...(left.length === steps.length && { code }) }
+}
+
+function stepView(step: Step): PlanStepView {
+  const { code = '', error = '', forecast, hasJob, job, name, refusal, state, typed, warnings } = step
+  return {
+    name,
+    typed,
+    state: state === 'asked' ? 'pending' : state,
+    job: hasJob ? job : '',
+    code,
+    error,
+    ...(step.kind !== 'move' && { kind: step.kind }),
+    ...(step.planned && { reason: step.planned.why }),
+    ...(forecast && { forecast: JSON.parse(forecast) as PlanStepView['forecast'] }),
+    ...(warnings && { warnings: JSON.parse(warnings) as string[] }),
+    ...(refusal && { refusal: JSON.parse(refusal) as Failure }),
+  }
+}

@@ -1,0 +1,37 @@
+/** Port: what a kind of step does. plan-runner.ts has the table of kinds. */
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { STEP_TEXT_MAX } from '../../../../protocols/limits.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import type { Plan, Step } from '../../../state/plans.ts'
+import { clippedJson } from '../../../toolkit/jobs/job-records.ts'
+import { type End, endOf } from '../../../toolkit/jobs/jobs.ts'
+
+export type Asker = Pick<Rpc, 'call' | 'callLocal'>
+
+export type Scene = { readonly rpc: Asker; readonly plan: Plan; readonly step: Step }
+
+export type StepKind = {
+  /** Its job is in the site's log, so its peer need not answer. */
+  readonly isLogged?: true
+  /** The peer that runs the job of the step; undefined if nothing is left to do. */
+  locate(scene: Scene, done: Done<PeerId | undefined>): void
+  measure(scene: Scene, peer: PeerId, done: Done<{ atOnce: number; forecast?: object }>): void
+  /** A repeated call starts no second job. `after`: jobs that take effect first. */
+  start(scene: Scene, after: string[], done: Done<{ job: string; warnings?: string[] | undefined }>): void
+  /** Whether the failure passes when a peer, a link or a leader is back. */
+  isPassing(failure: Pick<End, 'code' | 'error'>): boolean
+}
+
+/** For a field of a step. Empty when it is too long. */
+export function stepJson(value: unknown): string {
+  const json = value === undefined ? '' : clippedJson(value, STEP_TEXT_MAX / 3)
+  return json.length <= STEP_TEXT_MAX ? json : ''
+}
+
+/** The fields of a step that ends without a job. */
+export function refused(failure: Failure): Pick<Step, 'code' | 'error' | 'refusal' | 'state'> {
+  const { code, error } = endOf(failure)
+  return { state: 'failed', code, error: error.slice(0, STEP_TEXT_MAX), refusal: stepJson(failure) }
+}

@@ -1,0 +1,54 @@
+/** Start windows by a site's prices. The site itself works them out, because its table is in its own time zone. */
+import { ok } from '../../../protocols/outcome.ts'
+import { printWindow } from './host/cutover-window.ts'
+import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
+import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
+import { atNamedSite } from '../../toolkit/ask-site.ts'
+
+export const PRICES = {
+  'site.prices'(context, call) {
+    const [{ config, ports }, { done, params }] = [context, call]
+    atNamedSite(context, call, {}, () => {
+      const prices = pricesOf(context)
+      const { wallTime: zone } = config.limits
+      const hours = comingHours(prices, zone, ports.clock.wallMs(), 48)
+      const best = cheapestWindow(hours, params.hours)
+      done(
+        ok({
+          site: config.identity.siteName,
+          unit: prices.unit,
+          window: printWindow(best, zone, best.atMs),
+          startsAt: new Date(best.atMs).toISOString(),
+          price: best.price,
+          priceNow: meanOf(hours.slice(0, params.hours).map(({ price }) => price)),
+          mean: meanOf(prices.hourly),
+        }),
+      )
+    })
+  },
+} satisfies Handlers
+
+/** At the VM's host. @throws GodwitError USAGE */
+export function withCheapestWindow<P extends Params<'vm.forecast'>>(context: Context, params: P): P {
+  if (params.cheapestHours === undefined) return params
+  const hours = comingHours(
+    pricesOf(context),
+    context.config.limits.wallTime,
+    context.ports.clock.wallMs(),
+    24,
+  )
+  const { from, until } = cheapestWindow(hours, params.cheapestHours)
+  return { ...params, window: { from, until } }
+}
+
+function pricesOf({ agreement, config }: Context): Prices {
+  const { siteName } = config.identity
+  const next = `godwit site prices ${siteName} --file prices.csv --unit EUR/kWh`
+  return (
+    policyOf(agreement.site.state).prices ??
+    refuse({ code: 'USAGE', why: `the policy of site ${siteName} has no prices`, next })
+  )
+}

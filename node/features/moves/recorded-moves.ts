@@ -1,0 +1,124 @@
+/**
+ * The job of a move as the logs have it, for when its source does not answer, or was down when the move ended. The logs keep the
+ * newest move of each VM, and none of its figures.
+ *
+ *     undecided: interrupted ──taken──▶ starting ──the destination reports the guest──▶ done, or failed
+ *                     └──────▶ cancelled
+ */
+import { describeFailure, type Failure, nextStep } from '../../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { heard } from '../../../protocols/phrases.ts'
+import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
+import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
+import { fullName } from '../../state/peer-names.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { newJob } from '../../toolkit/jobs/jobs.ts'
+import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
+import type { JobView, VmView } from '../../rpc/views.ts'
+import { compare } from '../../base/collections.ts'
+
+type Recorded = {
+  readonly m: string
+  readonly vm: VmId
+  readonly name: string
+  readonly state: 'intended' | 'taken' | 'cancelled'
+  readonly why: string
+  /** Empty where the log has forgotten it. */
+  readonly source: PeerId
+  readonly host: PeerId
+}
+
+export const RECORDED_MOVES = {
+  /** For a peer of another site, which does not have this site's log. */
+  'job.recorded': (context, { params, done }) =>
+    showRecordedMove(context, params.name, (job) => done(ok({ job }))),
+} satisfies Handlers
+
+/** Whether what an operator typed is the id of this job, or its beginning or end. */
+export const namesJob = (typed: string, id: string): boolean =>
+  id === typed || (typed.length >= 4 && (id.startsWith(typed) || id.endsWith(typed)))
+
+/** `typed`: the id of the job, or the VM. */
+export function showRecordedMove(
+  context: Context,
+  typed: string,
+  done: (job: JobView | undefined) => void,
+): void {
+  const vm = findVm(context, typed)
+  // Stable: for a move between sites the record of the mesh's log, which decides it, comes first.
+  const [move] = recordedMoves(context)
+    .filter((each) => namesJob(typed, each.m) || (vm.ok && each.vm === vm.value.id))
+    .toSorted((a, b) => compare(b.m, a.m))
+  if (move === undefined) return done(undefined)
+  const job = viewOf(context, move)
+  if (move.state === 'intended') return done(job)
+  if (move.state === 'cancelled' && move.why === NOT_BEGUN)
+    return done(ended(job, notBegun(move.name, `${job.toSite}/${job.toPeer}`), 'cancelled'))
+  if (move.state === 'cancelled')
+    return done(ended(job, { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }, 'cancelled'))
+  context.rpc.callLocal('vm.show', { name: move.vm }, (shown) =>
+    done(taken(context, move, job, shown.ok ? shown.value.vm : undefined)),
+  )
+}
+
+function recordedMoves({ agreement: { mesh, site } }: Context): Recorded[] {
+  const inSite = Object.values(site.state.vms).flatMap(({ ended, host, id: vm, move, name }): Recorded[] => {
+    const source = ended?.how === 'taken' ? '' : host
+    return [
+      ...(move
+        ? [{ m: move.m, vm, name, state: 'intended', why: '', source: host, host: move.host } as const]
+        : []),
+      ...(ended
+        ? [{ m: ended.m, vm, name, state: ended.how, why: ended.why, source, host: source ? '' : host }]
+        : []),
+    ]
+  })
+  return [...Object.values(mesh.state.moves), ...inSite]
+}
+
+/** The VM is the destination's. As with a source that reports, the move is done once the guest is there. */
+function taken(context: Context, move: Recorded, job: JobView, vm: VmView | undefined): JobView {
+  const mesh = context.agreement.mesh.state
+  const to = fullName(mesh, move.host) ?? move.host
+  const result = { host: move.host, vm: move.vm, to }
+  const isThere = vm?.hostId === move.host && vm.job !== move.m && !vm.stale
+  if (isThere && vm.state === 'failed' && vm.wanted === 'running') {
+    const back = fullName(mesh, move.source) ?? 'PEER'
+    return ended({ ...job, result }, { code: 'MOVED_NOT_RUNNING', vm: vm.name, host: to, why: vm.why, back })
+  }
+  const hasMovedOn =
+    vm !== undefined &&
+    vm.job !== move.m &&
+    (vm.job !== '' || (vm.hostId !== move.host && vm.hostId !== move.source && move.source !== ''))
+  const isPlaced = isThere && (vm.wanted === 'stopped' || vm.state === 'running' || isPauseOfGuest(vm.why))
+  return isPlaced || hasMovedOn
+    ? { ...job, state: 'done', phase: 'done', result }
+    : { ...job, phase: 'starting' }
+}
+
+const ended = (job: JobView, failure: Failure, state: JobView['state'] = 'failed'): JobView => ({
+  ...job,
+  state,
+  phase: state,
+  code: failure.code,
+  error: describeFailure(failure),
+  next: nextStep(failure) ?? `godwit vm show ${job.subject}`,
+})
+
+function viewOf(context: Context, { host, m, name, source }: Recorded): JobView {
+  const { config, agreement } = context
+  const { peers, sites } = agreement.mesh.state
+  const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? config.identity.siteName
+  const nameOf = (peer: PeerId): string => (peer === '' ? '' : nameOfPeer(context, peer))
+  const peer = nameOf(source)
+  return {
+    ...newJob({ id: m, kind: 'move', subject: name, peer, phase: 'interrupted', startedAt: timeOfUlid(m) }),
+    site: siteOf(source),
+    fromPeer: peer,
+    toSite: siteOf(host),
+    toPeer: nameOf(host),
+    recorded: true,
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * Whether this host could start a VM of another host. As its standby it also gets what the start needs while the VM's host still
+ * answers: the images of changes that wait, and the user data with its secrets.
+ */
+import { imagesOf } from '../../../protocols/disk-state.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { spelled, type Words } from '../../../protocols/phrases.ts'
+import { until } from '../../base/tasks.ts'
+import type { HostFacts } from '../../observation/history/host-facts.ts'
+import { whyNoCpu } from './host/cpu-model-checks.ts'
+import { networkOf } from '../failover/pairing/readiness.ts'
+import { logsOf } from '../../placement/hosts.ts'
+import { whyUnableHere } from '../../placement/needs.ts'
+import { imagesToStart, whyNoStart } from '../../placement/start-needs.ts'
+import { derived } from '../../state/mesh-index.ts'
+import { standbyOf } from '../../state/pair-status.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { forwardsOf, takes } from '../../vm/forwards.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
+
+/** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
+const ANSWER_MS = 1_000
+
+/** `of` names what is fetched. `outcome` is that of the last attempt. */
+type Supply = { readonly of: string; isBusy: boolean; outcome?: Outcome<unknown>; cancel?: () => void }
+
+const suppliesAt = derived((_context: Context) => new Map<VmId, Supply>())
+
+export const START_HERE = {
+  'pair.prepare'(context, { params, done }) {
+    const { agreement, ports } = context
+    const vm = agreement.site.state.vms[params.vm]
+    if (vm === undefined || !isStandby(context, vm.id))
+      return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm }))
+    const supply = supplyFor(context, vm, params.userData)
+    const answer = (outcome: Supply['outcome']): void => {
+      const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
+      const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
+      done(
+        ok({
+          ...(lacks && { lacks: lacks.slice(0, UNPROTECTED_WHY_MAX) }),
+          ...(fault && { fault: fault.slice(0, UNPROTECTED_WHY_MAX) }),
+          isFetching: outcome === undefined,
+        }),
+      )
+    }
+    until(ports.clock, ANSWER_MS, () => supply.outcome, answer)
+  },
+} satisfies Handlers
+
+/** @param isListening The VM's own guest has its ports on this machine, and frees them before the start. */
+export function whyNoStartHere(
+  { agreement, config, ports }: Context,
+  vm: { readonly id: VmId; readonly spec: string },
+  isListening: boolean,
+): Words | undefined {
+  const spec = specOf(vm)
+  const abilities = ports.drivers.abilities()
+  const [missing] = ports.drivers.missingFor(vm)
+  if (missing !== undefined) return { say: 'no-key', key: missing }
+  if (ports.drivers.disks.unknownFolder?.() !== undefined) return LACKS_FOLDER
+  return (
+    whyUnableHere(vm.spec, abilities, agreement.mesh.state) ??
+    whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch)) ??
+    whyNoStart(vm, config.identity.peer, abilities, logsOf(agreement)) ??
+    whyNoForward(spec, ports.host, isListening)
+  )
+}
+
+function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
+  const vm = agreement.site.state.vms[id]
+  // The end of an earlier grant deletes the VM's user data.
+  return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
+}
+
+/** Begins to fetch when the needs have changed, or the last attempt has failed. */
+function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): Supply {
+  const supplies = suppliesAt(context)
+  const copy = context.pairs.copies.of(vm.id)
+  // A copy that is still to be made brings the images of its own disks.
+  const images = copy === undefined ? [] : imagesToStart(vm, copy.point.disks)
+  const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
+  for (const [id, each] of supplies)
+    if (id === vm.id ? each.of !== of : !isStandby(context, id)) {
+      supplies.delete(id)
+      each.cancel?.()
+    }
+  const supply = supplies.get(vm.id) ?? { of, isBusy: false }
+  supplies.set(vm.id, supply)
+  if (supply.isBusy || supply.outcome?.ok === true) return supply
+  supply.isBusy = true
+  const end: Done<unknown> = (outcome) => void Object.assign(supply, { outcome, isBusy: false })
+  const fetchImages: Done<unknown> = (stored) => {
+    if (!stored.ok || images.length === 0 || supplies.get(vm.id) !== supply) return end(stored)
+    const download = context.pull({ images, holders: [vm.host] }, () => {}, end)
+    supply.cancel = () => download.cancel()
+  }
+  if (userData === undefined) fetchImages(ok(undefined))
+  else fetchUserData(context, vm, fetchImages)
+  return supply
+}
+
+/** Storing it makes this host a recipient of its secrets, which the last step proves. */
+function fetchUserData(context: Context, vm: SiteVm, done: Done<unknown>): void {
+  const { ports, rpc, secrets } = context
+  rpc.call(vm.host, 'vm.user-data', { name: vm.id }, (told) => {
+    if (!told.ok || !isStandby(context, vm.id)) return done(told)
+    const { userData } = told.value
+    ports.userData.put(vm.id, userData, (stored) =>
+      stored.ok ? secrets.fill(vm.id, specOf(vm), userData, done) : done(stored),
+    )
+  })
+}
+
+function whyNoForward({ nics }: VmSpec, host: HostFacts, isListening: boolean): Words | undefined {
+  const forwards = forwardsOf(nics)
+  const listeners = forwards.length === 0 || isListening ? [] : host.listeners()
+  for (const forward of forwards) {
+    const { address, port, protocol } = forward
+    if (!hasAddress(host, address)) return { say: 'no-address', address, port: `${port}/${protocol}` }
+    if (listeners.some((each) => takes(each, forward)))
+      return { say: 'port-taken', port: `${port}/${protocol}` }
+  }
+  return undefined
+}
+
+function hasAddress(host: HostFacts, address: string): boolean {
+  if (address === '' || address === '0.0.0.0' || address.startsWith('127.')) return true
+  const own = host.addresses()
+  return (
+    own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
+  )
+}

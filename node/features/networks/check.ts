@@ -1,0 +1,151 @@
+/** `network check`: finds both ends of a connection, and has their hosts probe it (probes.ts). */
+import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
+import type { Card } from './routing/cards.ts'
+import { targetsOf } from './routing/ways-in.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { NetworkCheck } from '../../rpc/operations/network-access.ts'
+import { laptopsOf } from '../../state/network-entries.ts'
+import { type MeshNetwork, networksOf } from '../../state/networks.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { find, findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { askHost } from './changes.ts'
+import { diagnose, type End, notTried } from './diagnosis.ts'
+import { findNetwork } from './networks.ts'
+import { fullName } from './show.ts'
+import { findTarget, whenKnown, withoutDomain } from './targets.ts'
+
+type Asked = Params<'network.check'>
+type Source = End & { readonly network: MeshNetwork; readonly site?: string }
+
+/** Of a service. All are probed at once, with a process each. */
+const TARGETS_MAX = 8
+
+export const NETWORK_CHECK = {
+  'network.check'(context, { params, done }) {
+    const networks =
+      params.network === undefined
+        ? networksOf(context.agreement.mesh.state)
+        : [findNetwork(context, params.network)]
+    whenKnown(
+      context,
+      () => findEnds(context, networks, params),
+      (ends) => {
+        if (!ends.ok) return done(apart(context, networks, params) ?? ends)
+        const { source, targets } = ends.value
+        const why = IPV4.test(params.to)
+          ? 'no VM or laptop has this address'
+          : 'the service has no healthy VM'
+        all<End, NetworkCheck>(
+          targets.slice(0, TARGETS_MAX),
+          (target, checked) => check(context, source, target, params, checked),
+          (checks) =>
+            done(
+              ok(
+                checks.find(({ droppedBy }) => droppedBy) ??
+                  checks[0] ??
+                  notTried({ ...params, network: source.network.name }, 'no-target', params.to, why),
+              ),
+            ),
+        )
+      },
+    )
+  },
+} satisfies Handlers
+
+function check(
+  context: Context,
+  source: Source,
+  target: End,
+  { port, protocol }: Asked,
+  done: (check: NetworkCheck) => void,
+): void {
+  const { id, name: network } = source.network
+  const connection = { network: id, from: source.address, to: target.address, protocol, port }
+  askHost(context, source.host, 'network.probe-source', connection, (atSource) =>
+    askHost(context, target.host, 'network.probe-target', connection, (atTarget) =>
+      done(
+        diagnose({
+          network,
+          source,
+          target,
+          protocol,
+          port,
+          atSource,
+          atTarget,
+          nameOf: (host) => uniqueNameOf(context, host),
+        }),
+      ),
+    ),
+  )
+}
+
+/** On the first network that has both. */
+function findEnds(
+  context: Context,
+  networks: MeshNetwork[],
+  { from, to }: Asked,
+): Outcome<{ source: Source; targets: End[] }> {
+  const sources = findSources(context, networks, from)
+  if (!sources.ok) return sources
+  const tries = sources.value.map((source) => {
+    const targets = findTargets(context, source, to)
+    return targets.ok ? ok({ source, targets: targets.value }) : targets
+  })
+  return tries.find((each) => each.ok) ?? tries[0] ?? failed({ code: 'NOT_FOUND', what: 'vm', name: from })
+}
+
+/** A VM's card on each network, or a laptop. */
+function findSources(
+  { config, routing }: Context,
+  networks: MeshNetwork[],
+  typed: string,
+): Outcome<Source[]> {
+  const cards = networks.flatMap((network) => routing.cardsOf(network.id).map((card) => ({ card, network })))
+  const vms = new Map(cards.map(({ card }) => [card.vm, { ...card, id: card.vm }]))
+  const vm = find('vm', withoutDomain(typed), [...vms.values()], config.identity.siteName)
+  if (vm.ok)
+    return ok(
+      cards.flatMap(({ card, network }) => (card.vm === vm.value.id ? { ...endOf(card), network } : [])),
+    )
+  const laptops = networks.flatMap((network) =>
+    laptopsOf(network).flatMap((each) => (each.name === typed ? { ...each, network } : [])),
+  )
+  return laptops.length > 0 ? ok(laptops) : vm
+}
+
+/** Of a service, those that DNS gives the source. */
+function findTargets(context: Context, { network, site }: Source, typed: string): Outcome<End[]> {
+  const cards = context.routing.cardsOf(network.id)
+  if (IPV4.test(typed))
+    return overlaps(network.subnet, typed)
+      ? ok([...cards.map(endOf), ...laptopsOf(network)].filter(({ address }) => address === typed))
+      : failed({ code: 'USAGE', why: `${typed} is not in network ${network.name}, ${network.subnet}` })
+  const target = findTarget(context, network, typed, site)
+  if (!target.ok) return target
+  const found = targetsOf(target.value, cards)
+  const near = found.filter((card) => card.site === site)
+  return ok((near.length > 0 ? near : found).map(endOf))
+}
+
+/** If both ends exist, but not on one network. */
+function apart(context: Context, networks: MeshNetwork[], asked: Asked): Outcome<NetworkCheck> | undefined {
+  const places = [asked.from, asked.to].map((typed) => {
+    const has = (each: MeshNetwork): boolean =>
+      IPV4.test(typed) ? overlaps(each.subnet, typed) : findTarget(context, each, typed).ok
+    return {
+      typed,
+      on: networksOf(context.agreement.mesh.state)
+        .filter(has)
+        .map(({ name }) => name),
+    }
+  })
+  const isShared = networks.some(({ name }) => places.every(({ on }) => on.includes(name)))
+  if (isShared || places.some(({ on, typed }) => on.length === 0 && !findVm(context, typed).ok))
+    return undefined
+  const why = places.map(({ on, typed }) => `${typed} is on ${on.join(' and ') || 'no network'}`).join(', ')
+  return ok(notTried({ ...asked, network: asked.network ?? '' }, 'other-network', 'network', why))
+}
+
+const endOf = (card: Card): Card => ({ ...card, name: fullName(card) })

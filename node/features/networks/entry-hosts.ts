@@ -1,0 +1,88 @@
+/** Which host can be a way in, at which address, and with which ports. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
+import { failed, must, ok } from '../../../protocols/outcome.ts'
+import { isLoopback } from '../../base/config/loopback.ts'
+import { overlapsOf, PRIVATE } from '../../drivers/network/subnets.ts'
+import { isPort, portsOf } from '../../state/network-entries.ts'
+import { type MeshNetwork, networksOf } from '../../state/networks.ts'
+import { parseForward } from '../../vm/forwards.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findAwakePeer } from '../../toolkit/lookup.ts'
+import { reaches, withNetwork } from './changes.ts'
+
+/** WireGuard's usual one. Each network takes the next that is free. */
+const LAPTOP_PORT = 51_820
+const DIRECT_ADDRESS = /^\/(?:ip|dns)[46]?\/([\w.:-]+)\/tcp\/\d+(?:\/p2p\/\w+)?$/
+
+export const ENTRY_HOSTS = {
+  'network.entrance': (context, { params: { network: name, wanted }, ...call }) =>
+    withNetwork(context, { ...call, params: { name } }, ({ entries, id, subnet }) => {
+      const { agreement, config, ports, vms } = context
+      const [{ peer, peerName: host }, interfaces] = [config.identity, ports.host.addresses() ?? {}]
+      const [lan] = overlapsOf(subnet, interfaces)
+      if (lan !== undefined) return call.done(failed({ code: 'SUBNET_IN_USE', subnet, host, ...lan }))
+      // A stopped VM takes its forwards again when it starts.
+      const forwards = vms.grants().flatMap((vm) => specOf(vm).nics.flatMap((nic) => nic.forwards ?? []))
+      const used = [
+        ...ports.host.listeners(),
+        ...(config.ownPorts ?? []).flatMap(({ port, protocol, last = port }) =>
+          Array.from({ length: last - port + 1 }, (_, at) => ({ protocol, port: port + at })),
+        ),
+        ...forwards.flatMap((text) => parseForward(text) ?? []),
+      ]
+      if (wanted !== undefined && used.some((each) => isPort(each, wanted)))
+        return call.done(failed({ code: 'PORT_IN_USE', host, ...wanted }))
+      const taken = [...used, ...networksOf(agreement.mesh.state).flatMap((each) => portsOf(each, peer))]
+      const free = { protocol: 'udp', port: LAPTOP_PORT }
+      while (taken.some((each) => isPort(each, free))) free.port++
+      const own = Object.values(interfaces)
+        .flat()
+        .map((each) => each.replace(/\/.*/, ''))
+        .filter((each) => IPV4.test(each) && !isLocal(each))
+      call.done(
+        ok({
+          key: ports.routers.laptopKey(id),
+          laptopPort: entries?.[peer]?.laptops?.port ?? free.port,
+          lanAddress: own.find(isPrivate) ?? own[0],
+        }),
+      )
+    }),
+} satisfies Handlers
+
+/** Without a name, this host. @throws GodwitError NOT_FOUND; HOST_ASLEEP, upon which the command wakes it */
+export const entryHost = (
+  context: Context,
+  network: MeshNetwork,
+  typed = context.config.identity.peer,
+): PeerId => must(findAwakePeer(context, typed, `network ${network.name}`)).id
+
+/** A host with a public address if there is one; among equals one that has laptops already, then this one. */
+export function hostForLaptops(context: Context, network: MeshNetwork): PeerId {
+  const self = context.config.identity.peer
+  const score = (peer: PeerId): number =>
+    4 * Number(endpointOf(context, peer).isPublic) +
+    2 * Number(network.entries?.[peer]?.laptops !== undefined) +
+    Number(peer === self)
+  return Object.values(context.agreement.mesh.state.peers)
+    .filter(({ draining, id, sleep }) => !draining && !sleep && reaches(context, id))
+    .reduce((best, { id }) => (score(id) > score(best) ? id : best), self)
+}
+
+/** Of the addresses at which other peers dial the host. */
+export function endpointOf({ agreement }: Context, peer: PeerId): { hostAddress: string; isPublic: boolean } {
+  const { addresses = [], name = '' } = agreement.mesh.state.peers[peer] ?? {}
+  const direct = addresses
+    .flatMap((each) => DIRECT_ADDRESS.exec(each)?.[1] ?? [])
+    .filter((each) => !isLocal(each))
+    // Many laptops have no IPv6.
+    .sort((a, b) => Number(a.includes(':')) - Number(b.includes(':')))
+  const open = direct.find((each) => !isPrivate(each))
+  return { hostAddress: open ?? direct[0] ?? name, isPublic: open !== undefined }
+}
+
+const isLocal = (address: string): boolean => isLoopback(address) || /^(169\.254\.|fe80:)/.test(address)
+
+const isPrivate = (address: string): boolean =>
+  IPV4.test(address) ? PRIVATE.some((each) => overlaps(each, address)) : /^f[cd]\w\w:/.test(address)

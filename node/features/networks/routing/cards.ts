@@ -1,0 +1,81 @@
+/** Which of the claims for an address counts: the higher serial, then the VM's higher epoch. */
+import type { Claim, Page } from '../../../../protocols/cards/messages.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { overlaps } from '../../../../protocols/ipv4.ts'
+import { gatewayOf } from '../../../../protocols/networks.ts'
+import { entriesOf, laptopsOf } from '../../../state/network-entries.ts'
+import type { MeshNetwork } from '../../../state/networks.ts'
+
+/** `site` is a name. `isLost`: its host has not answered for LOST_MS. */
+export type Card = Claim & { readonly host: PeerId; readonly site: string; readonly isLost?: boolean }
+
+/** The hosts that do not answer. */
+export type Silence = ReadonlyMap<PeerId, 'unreachable' | 'lost'>
+
+/** What the pages say about a network. */
+export type Known = {
+  readonly network: MeshNetwork
+  readonly claims: readonly Card[]
+  /** By address, in the same order on every peer. */
+  readonly winners: ReadonlyMap<string, Card>
+  /** Those that have a router of it. */
+  readonly hosts: ReadonlySet<PeerId>
+}
+
+export function knownOf(
+  network: MeshNetwork,
+  pages: readonly Pick<Page, 'claims' | 'host' | 'site'>[],
+): Known {
+  const claims = pages.flatMap(({ claims, host, site }) =>
+    claims.filter((claim) => claim.network === network.id).map((claim) => ({ ...claim, host, site })),
+  )
+  const winners = winnersOf(network, claims)
+  const destinations = winners
+    .values()
+    .flatMap(({ hasLeft, to }) => (hasLeft || to === undefined ? [] : [to]))
+  const hosts = new Set([
+    ...claims.map(({ host }) => host),
+    ...destinations,
+    ...Object.keys(network.entries ?? {}),
+  ])
+  return { network, claims, winners, hosts }
+}
+
+function winnersOf(network: MeshNetwork, claims: readonly Card[]): Map<string, Card> {
+  const taken = new Map(
+    [...entriesOf(network), ...laptopsOf(network)].map(({ address, serial }) => [address, serial]),
+  )
+  taken.set(gatewayOf(network.subnet), Infinity)
+  const winners = new Map<string, Card>()
+  for (const card of claims) {
+    const { address, serial } = card
+    const other = winners.get(address)
+    if (!overlaps(network.subnet, address) || serial <= (taken.get(address) ?? 0)) continue
+    if (other === undefined || compare(card, other) > 0) winners.set(address, card)
+  }
+  return new Map([...winners].sort(([a], [b]) => (a < b ? -1 : 1)))
+}
+
+const compare = (a: Card, b: Card): number =>
+  a.serial - b.serial ||
+  compareEpochs(a.epoch, b.epoch) ||
+  Number(b.hasLeft === true) - Number(a.hasLeft === true) ||
+  (a.host < b.host ? 1 : -1)
+
+/**
+ * The winners as clients should see them. The VMs of an unreachable host are not healthy, unless their services have no other: its peer may
+ * be down while its guests run.
+ */
+export function presentCards(winners: readonly Card[], silence: Silence): Card[] {
+  const cards = winners.filter(({ hasLeft }) => hasLeft !== true)
+  const served = new Set(
+    cards.flatMap(({ healthy, host, services }) => (healthy && !silence.has(host) ? services : [])),
+  )
+  return cards.map((card) => {
+    if (silence.get(card.host) === 'lost') return { ...card, healthy: false, isLost: true }
+    return silence.has(card.host) && card.services.some((each) => served.has(each))
+      ? { ...card, healthy: false }
+      : card
+  })
+}

@@ -1,0 +1,187 @@
+/**
+ * Spreads the cards of all hosts (protocols/cards/). Every peer of a mesh with networks takes part, because hosts that share a network are
+ * seldom neighbours. It needs no leader, and sends nothing while nothing changes.
+ *
+ * A host takes a newer page of its own from others like any other, and its next announcement replaces that. So neither a restored data
+ * folder nor a clock that was set back leaves old cards in force.
+ */
+import type { Broadcast, Verdict } from '../../../../protocols/broadcast.ts'
+import {
+  cardsAnswer,
+  cardsAsk,
+  cardsPage,
+  cardsTopic,
+  type Claim,
+  PROTOCOL,
+  VERSION_MAX,
+} from '../../../../protocols/cards/messages.ts'
+import type { Clock } from '../../../../protocols/clock.ts'
+import { answerOf } from '../../../../protocols/codec.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { CARD_PAGES, CARDS_OF_PAGE_MAX, COMPARE_MS } from '../../../../protocols/limits.ts'
+import { ok } from '../../../../protocols/outcome.ts'
+import { hashOf } from '../../../../protocols/rendezvous.ts'
+import type { Transport } from '../../../../protocols/transport.ts'
+import type { Identity } from '../../../../storage/records.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { Tasks } from '../../../base/tasks.ts'
+import { checksumsOf, difference, type HeldPage, keyOf, type Pages } from './pages.ts'
+
+/** The largest answer at 0.5 Mbit/s. */
+const ANSWER_MS = 12_000
+/** Repairs and connections that come together are followed by one comparison. */
+const SOON_MS = 200
+
+type Ports = { readonly broadcast: Broadcast; readonly clock: Clock; readonly transport: Transport }
+
+type Dependencies = {
+  /** Together these links reach every peer. */
+  neighbours(): readonly PeerId[]
+  isAdmitted(peer: PeerId): boolean
+  /** A page of another peer has arrived. */
+  learned(): void
+}
+
+export class Directory {
+  readonly #identity: Identity
+  readonly #ports: Ports
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
+  readonly #pages: Map<string, HeldPage>
+  readonly #asking = new SingleFlight()
+  /** `changes` at the last comparison with each connected peer. */
+  readonly #compared = new Map<PeerId, number>()
+  /** Connected peers whose checksums differed, and which this peer still has to ask. */
+  readonly #owed = new Set<PeerId>()
+  #changes = 0
+  #isStarted = false
+
+  constructor(identity: Identity, ports: Ports, deps: Dependencies, stored: Pages) {
+    this.#identity = identity
+    this.#ports = ports
+    this.#deps = deps
+    this.#tasks = new Tasks(ports.clock)
+    this.#pages = new Map(stored)
+    ports.transport.serve(PROTOCOL, { request: (from, frame, reply) => reply(ok(this.#answer(from, frame))) })
+  }
+
+  get pages(): Pages {
+    return this.#pages
+  }
+
+  /** Grows whenever `pages` changes. */
+  get changes(): number {
+    return this.#changes
+  }
+
+  /** Once the mesh has a network. Further calls do nothing. */
+  start(): void {
+    if (this.#isStarted) return
+    this.#isStarted = true
+    const { broadcast, transport } = this.#ports
+    broadcast.subscribe(cardsTopic(this.#identity.mesh), (from, frame) => this.#receive(frame, from))
+    transport.watch((peer, up) => {
+      this.#compared.delete(peer)
+      this.#owed.delete(peer)
+      if (up) this.#tasks.soon('connected', SOON_MS, () => this.compare(peer))
+    })
+    this.#tasks.every(COMPARE_MS, () => this.#compareAll(), SOON_MS)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  announced(): Claim[] {
+    const { peer: host } = this.#identity
+    return Array.from(
+      { length: CARD_PAGES },
+      (_, number) => this.#pages.get(keyOf({ host, number }))?.claims ?? [],
+    ).flat()
+  }
+
+  /** Publishes the pages of this host that differ from what others have. */
+  announce(all: readonly Claim[]): void {
+    const { mesh, peer: host, siteName: site } = this.#identity
+    const byPage = Map.groupBy(all, ({ vm }) => hashOf(vm) % CARD_PAGES)
+    for (let number = 0; number < CARD_PAGES; number++) {
+      const claims = byPage.get(number)?.slice(0, CARDS_OF_PAGE_MAX) ?? []
+      const last = this.#pages.get(keyOf({ host, number }))
+      const encode = (version: number): Uint8Array =>
+        cardsPage.encode({ host, number, version, site, claims })
+      if (last === undefined ? claims.length === 0 : Buffer.compare(encode(last.version), last.frame) === 0)
+        continue
+      const next = Math.max((last?.version ?? 0) + 1, Math.floor(this.#ports.clock.wallMs()))
+      const frame = encode(Math.min(VERSION_MAX, next))
+      this.#keep({ ...cardsPage.decode(frame), frame })
+      this.#ports.broadcast.publish(cardsTopic(mesh), frame)
+    }
+  }
+
+  /** Drops the pages of removed peers, and asks again for those of new ones, which were ignored. */
+  peersChanged(): void {
+    for (const [key, { host }] of this.#pages) if (!this.#deps.isAdmitted(host)) this.#pages.delete(key)
+    this.#changes++
+  }
+
+  /** Fetches what a connected peer knows better. Unless `isReturn`, that peer then does the same. */
+  compare(peer: PeerId, isReturn = false, after = ''): void {
+    const { transport } = this.#ports
+    if (this.#tasks.isStopped || transport.path(peer) === undefined) return
+    this.#asking.run(peer, (done) => {
+      const changes = this.#changes
+      if (after === '') this.#owed.delete(peer)
+      const ask = cardsAsk.encode({ checksums: checksumsOf(this.#pages), after, isReturn })
+      transport.request(peer, PROTOCOL, ask, ANSWER_MS, (outcome) => {
+        done()
+        const answer = answerOf(cardsAnswer, outcome)
+        if (!answer.ok && answer.failure.code !== 'UNSUPPORTED') return void this.#owed.add(peer)
+        if (!isReturn) this.#compared.set(peer, changes)
+        if (!answer.ok) return
+        const [{ next = '', pages }, before] = [answer.value, this.#changes]
+        for (const frame of pages) this.#receive(frame)
+        if (next > after) this.compare(peer, true, next)
+        // What gossip has not brought here, the neighbours lack as well.
+        if (this.#changes !== before) this.#tasks.soon('repaired', SOON_MS, () => this.#compareAll())
+      })
+    })
+  }
+
+  #compareAll(): void {
+    for (const peer of this.#deps.neighbours())
+      if (this.#compared.get(peer) !== this.#changes) this.compare(peer)
+    for (const peer of this.#owed) this.compare(peer, true)
+  }
+
+  #answer(from: PeerId, frame: Uint8Array): Uint8Array {
+    const { after, checksums, isReturn } = cardsAsk.decode(frame)
+    const answer = difference(this.#pages, checksums, after)
+    if (answer === undefined) this.#compared.set(from, this.#changes)
+    else if (!isReturn) {
+      this.#owed.add(from)
+      this.compare(from, true)
+    }
+    return cardsAnswer.encode(answer ?? { pages: [] })
+  }
+
+  /** @param author The peer that has signed it, if it came by gossip. */
+  #receive(frame: Uint8Array, author?: PeerId): Verdict {
+    const read = answerOf(cardsPage, ok(frame))
+    if (!read.ok) return read.failure.code === 'UNSUPPORTED' ? 'ignore' : 'reject'
+    const page = read.value
+    if (author !== undefined && page.host !== author) return 'reject'
+    const newer = page.version - (this.#pages.get(keyOf(page))?.version ?? -1)
+    if (newer < 0 || !this.#deps.isAdmitted(page.host)) return 'ignore'
+    // A comparison was faster. Other peers still wait for the gossip.
+    if (newer === 0) return 'accept'
+    // A view would keep the buffer of many messages alive.
+    this.#keep({ ...page, frame: new Uint8Array(frame) })
+    this.#deps.learned()
+    return 'accept'
+  }
+
+  #keep(page: HeldPage): void {
+    this.#pages.set(keyOf(page), page)
+    this.#changes++
+  }
+}

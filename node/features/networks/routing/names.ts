@@ -1,0 +1,47 @@
+/**
+ * The names of one network, as the guests of one site see them.
+ *
+ *   web.hill.internal   the VM of that name at that site; else that site's healthy VMs of the service
+ *   web.internal        of a service: its healthy VMs at the own site, or without any those of all sites
+ *                       else the own site's VM of that name, or the only one
+ *
+ * dnsmasq and resolvers reorder answers, so the own site comes first only if the others are left out.
+ */
+import { ulidOfVm } from '../../../../protocols/ids.ts'
+import { hashOf } from '../../../../protocols/rendezvous.ts'
+import type { Card } from './cards.ts'
+
+/** So many fit into 512 bytes with the longest name; some resolvers do not ask again over TCP. */
+const ANSWERS_MAX = 20
+
+export function namesOf(all: readonly Card[], ownSite: string): Record<string, string[]> {
+  const cards = all.filter(({ isLost }) => isLost !== true)
+  const names = new Map<string, readonly Card[]>()
+  const nearest = (some: readonly Card[]): readonly Card[] =>
+    some.some(({ site }) => site === ownSite) ? some.filter(({ site }) => site === ownSite) : some
+  // A host that is down still claims a VM that was deleted and created again. The newer id is the later one.
+  const byAge = cards.toSorted((a, b) => (ulidOfVm(a.vm) < ulidOfVm(b.vm) ? -1 : 1))
+  const vms = new Map(byAge.map((card) => [`${card.name}.${card.site}`, card]))
+  for (const [name, same] of Map.groupBy(vms.values(), (card) => card.name))
+    if (nearest(same).length === 1) names.set(name, nearest(same))
+  const carried = cards.flatMap((card) => [...new Set(card.services)].map((service) => ({ card, service })))
+  for (const [name, carriers] of Map.groupBy(carried, ({ service }) => service)) {
+    const healthy = carriers.flatMap(({ card }) => (card.healthy ? [card] : []))
+    names.set(name, nearest(healthy))
+    for (const [site, there] of Map.groupBy(healthy, (card) => card.site)) names.set(`${name}.${site}`, there)
+  }
+  for (const [name, card] of vms) names.set(name, [card])
+  return Object.fromEntries(
+    [...names].flatMap(([name, some]) =>
+      some.length === 0 ? [] : [[`${name}.internal`, answersOf(some, ownSite)]],
+    ),
+  )
+}
+
+/** Of too many, each site gets other ones. */
+const answersOf = (cards: readonly Card[], site: string): string[] =>
+  cards
+    .map(({ address }) => address)
+    .sort((a, b) => hashOf(a + site) - hashOf(b + site))
+    .slice(0, ANSWERS_MAX)
+    .sort()

@@ -1,0 +1,45 @@
+/** The newest pages of all hosts (protocols/cards/), and how two peers find those in which they differ. */
+import { ANSWER_BYTES, BUCKETS_MAX, type Page } from '../../../../protocols/cards/messages.ts'
+import { hashOf, weightOf } from '../../../../protocols/rendezvous.ts'
+
+/** `frame` is passed on as it came, with the fields of newer versions. */
+export type HeldPage = Page & { readonly frame: Uint8Array }
+/** By `keyOf`. */
+export type Pages = ReadonlyMap<string, HeldPage>
+
+/** One difference costs an answer of about as many pages. */
+const PAGES_OF_BUCKET = 8
+
+export const keyOf = ({ host, number }: Pick<Page, 'host' | 'number'>): string => `${host}/${number}`
+
+/** Part of the wire format. */
+export function checksumsOf(
+  pages: Pages,
+  buckets = Math.min(BUCKETS_MAX, 1 + Math.floor(pages.size / PAGES_OF_BUCKET)),
+): number[] {
+  const sums = new Uint32Array(buckets)
+  for (const [key, { version }] of pages) {
+    const hash = hashOf(key)
+    sums[hash % buckets] = (sums[hash % buckets] ?? 0) + weightOf(hash, version)
+  }
+  return [...sums]
+}
+
+/** What to answer to the checksums of another peer; undefined when it has the same pages. */
+export function difference(
+  pages: Pages,
+  others: readonly number[],
+  after: string,
+): { pages: Uint8Array[]; next?: string } | undefined {
+  const differs = checksumsOf(pages, others.length).map((sum, at) => sum !== others[at])
+  if (!differs.includes(true)) return undefined
+  const due = [...pages].filter(([key]) => key > after && differs[hashOf(key) % differs.length])
+  const frames: Uint8Array[] = []
+  let bytes = 0
+  for (const [key, { frame }] of due.sort(([a], [b]) => (a < b ? -1 : 1))) {
+    frames.push(frame)
+    bytes += frame.length
+    if (bytes >= ANSWER_BYTES) return { pages: frames, next: key }
+  }
+  return { pages: frames }
+}

@@ -1,0 +1,30 @@
+/** The tunnels of a peer, with what they need to know of its mesh. */
+import type { Identity } from '../../../storage/records.ts'
+import type { Agreement } from '../../cluster/agreement/agreement.ts'
+import type { Observation } from '../../observation/observation.ts'
+import type { SiteTraffic } from '../../observation/site-traffic.ts'
+import type { Ports } from '../../ports.ts'
+import { isRemoved } from '../../state/mesh.ts'
+import { Tunnels } from './tunnels/tunnels.ts'
+import type { Network } from '../../parts/network.ts'
+
+type Parts = {
+  readonly agreement: Agreement
+  readonly network: Pick<Network, 'knownPeers' | 'removal'>
+  readonly observation: Pick<Observation, 'liveness'>
+  readonly traffic: Pick<SiteTraffic, 'addOutside'>
+}
+
+export function tunnelsOf({ site }: Identity, ports: Ports, parts: Parts): Tunnels {
+  const { agreement, network, observation, traffic } = parts
+  const { knownPeers, removal } = network
+  return new Tunnels(ports, {
+    state: () => agreement.mesh.state,
+    known: () => knownPeers.ids(),
+    admits: (peer) => knownPeers.has(peer) && !isRemoved(agreement.mesh.state, peer) && !removal.isOut(),
+    reaches: (peer) => observation.liveness.reaches(peer),
+    count(peer, bytes) {
+      if (agreement.mesh.state.peers[peer]?.site !== site) traffic.addOutside('networks', bytes)
+    },
+  })
+}

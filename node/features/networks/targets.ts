@@ -1,0 +1,42 @@
+/** Finds the VM or the service that an operator has named on a network. */
+import type { VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { until } from '../../base/tasks.ts'
+import type { MeshNetwork } from '../../state/networks.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { find } from '../../toolkit/lookup.ts'
+
+/** For the card of a VM that was just created at another site. */
+const NEWS_MS = 2_000
+
+export const whenKnown = <T>({ ports }: Context, look: () => Outcome<T>, done: Done<T>): void =>
+  until(
+    ports.clock,
+    NEWS_MS,
+    () => look().ok,
+    () => done(look()),
+  )
+
+/** `web.hill.internal` as `hill/web`. */
+export const withoutDomain = (typed: string): string =>
+  typed.endsWith('.internal') ? typed.split('.').slice(0, -1).reverse().join('/') : typed
+
+/** A service has no `vm`. It comes before a VM of its name, which is then `site/name`. */
+export function findTarget(
+  { config, routing }: Context,
+  network: MeshNetwork,
+  typed: string,
+  site = config.identity.siteName,
+): Outcome<{ name: string; vm?: VmId }> {
+  const [cards, name] = [routing.cardsOf(network.id), withoutDomain(typed)]
+  if (cards.some(({ services }) => services.includes(name))) return ok({ name })
+  const found = find(
+    `VM or service of network ${network.name}`,
+    name,
+    cards.map((card) => ({ ...card, id: card.vm })),
+    site,
+  )
+  return !found.ok && found.failure.code === 'NOT_FOUND'
+    ? failed({ ...found.failure, check: `godwit network show ${network.name}` })
+    : found
+}

@@ -1,0 +1,181 @@
+/**
+ * Which path one tunnel takes, and when it looks for a better one or closes.
+ *
+ *   no path ──an echo──▶ mesh ──an echo on a better path──▶ relayed ──▶ direct
+ *      ▲                   └──────── PROBES_MAX probes without an echo ───┴──▶ down ──an echo──▶ that path
+ *      └───────────────────────── a round of offer and answer ──────────────────┘
+ *
+ * Invariant: guests get only a path that has echoed, and a round leaves a working path alone. A path that is down stays set up until
+ * the other peer answers, so the tunnel can recover even while the other host's peer is stopped.
+ */
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { backoffMs } from '../../../../protocols/tasks.ts'
+import { PATHS, type Terms, type TunnelPath } from '../../../../protocols/tunnel/messages.ts'
+import type { GuestBytes, TunnelPlan } from '../../../drivers/network/tunnel-devices.ts'
+
+export const PROBE_MS = 500
+/** At 10 % loss each way, six in a row fail once in 20,000 times. */
+const PROBES_MAX = 6
+/** Between probes while nothing suggests a fault. */
+const WATCH_MS = 25_000
+/** Probes of each better path after a round. */
+const TRIALS = 3
+/** A round costs a connection between the peers, so rounds get rare while some path works. */
+const ROUND_MS = { first: 1_000, downMax: 8_000, upMax: 300_000 }
+/** A tunnel that is down is repaired for this long after its last packet. */
+const REPAIR_MS = 30_000
+/** The other host may send through the relay a little longer than this one. */
+const RELAY_KEPT_MS = 10_000
+/** To keep a tunnel for this long costs about the bytes of opening it again. */
+export const IDLE_MS = 300_000
+
+export type Tunnel = TunnelPlan & {
+  /** This host has, or expects, packets of guests for it. */
+  isWanted: boolean
+  isUp: boolean
+  upMs: number
+  rttMs?: number
+  echoedMs: number
+  probeMs: number
+  unanswered: number
+  trials: number
+  round: number
+  roundMs: number
+  /** Of the last round. */
+  failure?: Failure | undefined
+  /** How many relays were tried. */
+  relayTurn: number
+  usedMs: number
+  closeMs: number
+  guests: GuestBytes
+}
+
+export type Effect = { kind: 'probe'; path: TunnelPath } | { kind: 'apply' | 'offer' | 'close' }
+
+export const newTunnel = (peer: PeerId, nowMs: number): Tunnel => ({
+  peer,
+  carries: false,
+  sessions: { direct: 0, relayed: 0, mesh: 0 },
+  isWanted: false,
+  isUp: false,
+  upMs: nowMs,
+  echoedMs: -Infinity,
+  probeMs: nowMs,
+  unanswered: 0,
+  trials: 0,
+  round: 0,
+  roundMs: nowMs,
+  relayTurn: 0,
+  usedMs: nowMs,
+  closeMs: nowMs,
+  guests: { sentBytes: 0, receivedBytes: 0 },
+})
+
+export const workingPath = (tunnel: Tunnel): TunnelPath | undefined => (tunnel.isUp ? tunnel.path : undefined)
+
+const rank = (path: TunnelPath | undefined): number =>
+  path === undefined ? PATHS.length : PATHS.indexOf(path)
+export const isBetter = (one: TunnelPath | undefined, other: TunnelPath | undefined): boolean =>
+  rank(one) < rank(other)
+
+/** What is due. `isHeld`: by a move, or by a tunnel for which the other host relays. */
+export function due(tunnel: Tunnel, nowMs: number, isHeld: boolean): Effect[] {
+  if (isHeld) tunnel.usedMs = nowMs
+  const idleMs = nowMs - tunnel.usedMs
+  const isNeeded = isHeld || ((tunnel.isWanted || tunnel.carries) && idleMs < REPAIR_MS)
+  const effects = nowMs >= tunnel.probeMs ? probes(tunnel, nowMs, isNeeded) : []
+  const isDirect = workingPath(tunnel) === 'direct'
+  if (isDirect && tunnel.relay !== undefined && nowMs - tunnel.upMs >= RELAY_KEPT_MS) {
+    tunnel.relay = undefined
+    effects.push({ kind: 'apply' })
+  }
+  if (idleMs >= IDLE_MS && nowMs >= tunnel.closeMs) {
+    tunnel.closeMs = nowMs + IDLE_MS
+    effects.push({ kind: 'close' })
+  } else if (isNeeded && nowMs >= tunnel.roundMs && (!isDirect || (tunnel.isWanted && !tunnel.carries)))
+    effects.push({ kind: 'offer' })
+  return effects
+}
+
+function probes(tunnel: Tunnel, nowMs: number, isNeeded: boolean): Effect[] {
+  if (tunnel.isUp && tunnel.unanswered >= PROBES_MAX)
+    Object.assign(tunnel, { isUp: false, round: 0, roundMs: nowMs, relayTurn: 0 })
+  const isTried = (path: TunnelPath): boolean => tunnel.trials > 0 && improves(tunnel, path)
+  const paths = PATHS.filter((path) => path === tunnel.path || isTried(path))
+  tunnel.trials = Math.max(0, tunnel.trials - 1)
+  tunnel.unanswered++
+  tunnel.probeMs = nowMs + (tunnel.isUp || isNeeded ? Math.max(PROBE_MS, tunnel.rttMs ?? 0) : WATCH_MS)
+  return paths.map((path) => ({ kind: 'probe', path }))
+}
+
+/** Whether that path is set up, and better than the one that works. */
+export const improves = (tunnel: Tunnel, path: TunnelPath): boolean =>
+  tunnel.key !== undefined &&
+  { direct: true, relayed: tunnel.carries && tunnel.relay !== undefined, mesh: tunnel.carries }[path] &&
+  isBetter(path, workingPath(tunnel))
+
+export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: number): Effect[] {
+  if (improves(tunnel, path)) {
+    Object.assign(tunnel, { path, isUp: true, upMs: nowMs, echoedMs: nowMs, unanswered: 0 })
+    // The network has changed, so a still better path may work too.
+    if (tunnel.roundMs > nowMs + 2 * ROUND_MS.downMax)
+      Object.assign(tunnel, { round: 1, roundMs: nowMs + ROUND_MS.first })
+    // This probe has waited for the handshake; the next one measures the round trip.
+    return [{ kind: 'apply' }, { kind: 'probe', path }]
+  }
+  if (path !== tunnel.path) return []
+  Object.assign(tunnel, { rttMs, echoedMs: nowMs, unanswered: 0 })
+  if (tunnel.trials === 0) tunnel.probeMs = nowMs + WATCH_MS
+  return []
+}
+
+/** Asks for a sign of life now: a probe, or a round if the last one has failed. @returns Whether a path has echoed since. */
+export function recheck(tunnel: Tunnel, nowMs: number): () => boolean {
+  if (tunnel.unanswered === 0) tunnel.probeMs = nowMs
+  if (tunnel.failure !== undefined || (tunnel.round > 1 && !tunnel.isUp))
+    Object.assign(tunnel, { failure: undefined, round: 0, roundMs: nowMs })
+  return () => tunnel.isUp && tunnel.echoedMs >= nowMs
+}
+
+/** Packets that get no answer are the first sign of a dead path. */
+export function counted(tunnel: Tunnel, guests: GuestBytes, nowMs: number): void {
+  const hasSent = guests.sentBytes !== tunnel.guests.sentBytes
+  const hasReceived = guests.receivedBytes !== tunnel.guests.receivedBytes
+  tunnel.guests = guests
+  if (hasSent || hasReceived) tunnel.usedMs = nowMs
+  if (hasSent && !hasReceived) tunnel.probeMs = Math.min(tunnel.probeMs, nowMs + PROBE_MS)
+}
+
+/**
+ * Sets up a round with the other host's terms. `hosts`: its addresses, the likeliest first. WireGuard tries one at a time, and two NATs
+ * open only if both hosts use what the relay has seen: they do so in odd rounds.
+ */
+export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): void {
+  const kept = terms.key === tunnel.key ? terms.path : undefined
+  for (const path of PATHS) if (isBetter(path, kept)) tunnel.sessions[path]++
+  if (isBetter(tunnel.path, kept))
+    Object.assign(tunnel, { path: kept, isUp: kept !== undefined, unanswered: 0 })
+  tunnel.key = terms.key
+  tunnel.carries = terms.carries
+  tunnel.relay = terms.relay ?? (isBetter(kept, 'mesh') ? tunnel.relay : undefined)
+  tunnel.trials = 0
+  if (kept === 'direct') return
+  const host = hosts[(terms.seen === undefined ? tunnel.round : Math.floor(tunnel.round / 2)) % hosts.length]
+  const own = host === undefined ? undefined : `${host}:${terms.port}`
+  tunnel.endpoint = tunnel.round % 2 === 1 ? (terms.seen ?? own) : (own ?? terms.seen)
+}
+
+/** The host that has answered waits longer, so that the same host leads all rounds. */
+export function endRound(
+  tunnel: Tunnel,
+  nowMs: number,
+  rttMs: number,
+  as: 'asked' | 'answered' | 'failed',
+): void {
+  const maxMs = tunnel.isUp && tunnel.carries ? ROUND_MS.upMax : ROUND_MS.downMax
+  // A handshake and an echo take two round trips, and a relay may double them.
+  const pauseMs = backoffMs(ROUND_MS.first, maxMs, tunnel.round++) + 4 * rttMs
+  tunnel.roundMs = nowMs + pauseMs + (as === 'answered' ? ROUND_MS.downMax : 0)
+  if (as !== 'answered') Object.assign(tunnel, { trials: TRIALS, probeMs: nowMs })
+}

@@ -1,0 +1,397 @@
+/**
+ * This host's tunnels: opens them for a packet, a move or a relayed tunnel, and performs what path-rules.ts decides.
+ *
+ * Invariant: without a tunnel no timer runs, and nothing is sent.
+ */
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { NETWORK_MTU } from '../../../../protocols/networks.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { Transport } from '../../../../protocols/transport.ts'
+import {
+  ENDPOINT,
+  type Offer,
+  PACKETS,
+  PROTOCOL,
+  type TunnelAsk,
+  tunnelAsk,
+  tunnelClosed,
+  type TunnelFrame,
+  tunnelFrame,
+  type TunnelPath,
+  tunnelSeen,
+  tunnelTerms,
+} from '../../../../protocols/tunnel/messages.ts'
+import { Tasks } from '../../../base/tasks.ts'
+import type {
+  OwnEnd,
+  Probe,
+  TunnelDevices,
+  TunnelPlan,
+  Wire,
+} from '../../../drivers/network/tunnel-devices.ts'
+import type { MeshState } from '../../../state/mesh.ts'
+import { PacketWindow } from './packet-window.ts'
+import {
+  counted,
+  due,
+  echoed,
+  type Effect,
+  IDLE_MS,
+  improves,
+  newTunnel,
+  PROBE_MS,
+  recheck,
+  workingPath,
+} from './path-rules.ts'
+import { answer, ask, offer, type OpenTunnel, type RoundHost } from './rounds.ts'
+
+const TICK_MS = PROBE_MS / 2
+/** Each reading runs a program. Those of guests also show a dead path. */
+const READ_MS = { guests: 2_000, wires: 10_000 }
+const OPEN_MS = 10_000
+/** A knock may overtake the handshake that was sent before it. */
+const KNOCK_MS = 50
+/** The sizes that `probe` tries, and for how long. */
+const SIZES = [NETWORK_MTU, 1_280, 1_200, 1_100, 1_000, 576, 68]
+const SIZES_MS = 2_000
+
+type Ports = { readonly clock: Clock; readonly transport: Transport; readonly tunnels: TunnelDevices }
+type Mesh = {
+  state(): MeshState
+  /** Also those that a log which is still being read lacks. */
+  known(): readonly PeerId[]
+  /** False once that peer, or this one, is removed. */
+  admits(peer: PeerId): boolean
+  reaches(peer: PeerId): boolean
+  /** Bytes of UDP that were exchanged with a host. */
+  count(peer: PeerId, bytes: number): void
+}
+
+/** `mtu`: the largest packet of a guest that passed. */
+export type TunnelReport = { path: TunnelPath | 'down'; via?: PeerId; rttMs?: number; mtu?: number }
+
+export class Tunnels {
+  readonly #ports: Ports
+  readonly #mesh: Mesh
+  readonly #tasks: Tasks
+  readonly #host: RoundHost
+  readonly #tunnels = new Map<PeerId, OpenTunnel>()
+  /** By reason. */
+  readonly #kept = new Map<string, Set<PeerId>>()
+  readonly #measurements = new Set<{ readonly peer: PeerId; mtu: number }>()
+  #isReading = false
+
+  constructor(ports: Ports, mesh: Mesh) {
+    this.#ports = ports
+    this.#mesh = mesh
+    this.#tasks = new Tasks(ports.clock)
+    this.#host = {
+      clock: ports.clock,
+      transport: ports.transport,
+      tasks: this.#tasks,
+      tunnels: this.#tunnels,
+      peers: () => mesh.state().peers,
+      reaches: (peer) => mesh.reaches(peer),
+      open: (peer) => this.#open(peer),
+      isRelay: (peer) => this.#isRelay(peer),
+      apply: (done) => this.#apply(done),
+      probe: (peer, path) => this.#probe(peer, path),
+      step: (tunnel) => this.#step(tunnel),
+    }
+  }
+
+  start(): void {
+    const { transport, tunnels } = this.#ports
+    const tasks = this.#tasks
+    tunnels.watch(
+      {
+        peers: () => this.#mesh.known(),
+        wanted: tasks.guard((peer) => void this.#want(peer)),
+        echoed: tasks.guard((peer, probe) => this.#echoed(peer, probe)),
+        probed: tasks.guard((peer, path) => this.#try(peer, path)),
+        packet: tasks.guard((peer, data) => this.#carry(peer, data)),
+        left: tasks.guard(() => this.#left()),
+      },
+      tasks.guard((plans) => {
+        for (const plan of plans) this.#adopt(plan)
+        this.#apply()
+      }),
+    )
+    transport.serve(PROTOCOL, {
+      request: tasks.guard((from, frame, reply) => this.#asked(from, tunnelAsk.decode(frame), reply)),
+    })
+    transport.serve(PACKETS, {
+      frame: tasks.guard((from, frame) => this.#received(from, tunnelFrame.decode(frame))),
+    })
+    transport.watch((peer, isConnected) => {
+      const tunnel = this.#tunnels.get(peer)
+      if (isConnected && tunnel?.failure !== undefined) Object.assign(tunnel, { round: 0, roundMs: 0 })
+    })
+  }
+
+  /** The tunnels stay, unless this peer has left its mesh. */
+  stop(): void {
+    for (const tunnel of this.#tunnels.values()) if (!this.#mesh.admits(tunnel.peer)) this.#remove(tunnel)
+    this.#tasks.stop()
+  }
+
+  /** Opens the tunnel and keeps it until `release`, also after a failure. `done` once it carries packets. */
+  keep(peer: PeerId, reason: string, done: Done<void>): void {
+    this.#kept.set(reason, (this.#kept.get(reason) ?? new Set<PeerId>()).add(peer))
+    this.#whenUp(peer, done)
+  }
+
+  release(reason: string): void {
+    this.#kept.delete(reason)
+  }
+
+  /** Whether there is a tunnel for guests. */
+  has(peer: PeerId): boolean {
+    return this.#tunnels.get(peer)?.carries === true
+  }
+
+  /** Without relays that were tried in vain. */
+  list(): readonly Readonly<OpenTunnel>[] {
+    return [...this.#tunnels.values()].filter(({ carries, isUp, isWanted }) => carries || isUp || isWanted)
+  }
+
+  /** Opens the tunnel if need be, and measures it with packets. */
+  probe(peer: PeerId, done: Done<TunnelReport>): void {
+    this.#whenUp(peer, (opened) => {
+      const tunnel = this.#tunnels.get(peer)
+      if (!opened.ok || tunnel === undefined) return done(ok({ path: 'down' }))
+      const found = { peer, mtu: 0 }
+      const look = (): boolean => {
+        for (const bytes of SIZES) if (bytes > found.mtu && tunnel.path) this.#probe(peer, tunnel.path, bytes)
+        return found.mtu === NETWORK_MTU
+      }
+      const report = (): void => {
+        this.#measurements.delete(found)
+        done(ok(found.mtu === 0 ? { path: 'down' } : { ...reportOf(tunnel), mtu: found.mtu }))
+      }
+      this.#measurements.add(found)
+      this.#tasks.until(SIZES_MS, look, report, TICK_MS)
+    })
+  }
+
+  /** Waits for a fresh echo: the other host may have booted since the last one. */
+  #whenUp(peer: PeerId, done: Done<void>): void {
+    const tunnel = this.#want(peer)
+    const hasEchoed = tunnel && recheck(tunnel, this.#ports.clock.nowMs())
+    if (tunnel !== undefined) this.#step(tunnel)
+    const isUp = (): boolean => this.has(peer) && hasEchoed?.() === true
+    const end = (): void => {
+      if (isUp()) return this.#apply((applied) => done(applied.ok ? ok(undefined) : applied))
+      const what = `the tunnel to ${this.#mesh.state().peers[peer]?.name ?? peer}`
+      done(failed(tunnel?.failure ?? { code: 'TIMEOUT', what, afterMs: OPEN_MS }))
+    }
+    this.#tasks.until(OPEN_MS, isUp, end)
+  }
+
+  #want(peer: PeerId): OpenTunnel | undefined {
+    if (peer === this.#ports.transport.self || !this.#mesh.admits(peer)) return undefined
+    const tunnel = this.#open(peer)
+    if (!tunnel.isWanted && !tunnel.carries) Object.assign(tunnel, { round: 0, roundMs: 0 })
+    Object.assign(tunnel, { isWanted: true, usedMs: this.#ports.clock.nowMs() })
+    this.#step(tunnel)
+    return tunnel
+  }
+
+  #open(peer: PeerId): OpenTunnel {
+    const found = this.#tunnels.get(peer)
+    if (found !== undefined) return found
+    const tunnel = { ...newTunnel(peer, this.#ports.clock.nowMs()), window: new PacketWindow(), udpBytes: 0 }
+    this.#tunnels.set(peer, tunnel)
+    this.#schedule()
+    return tunnel
+  }
+
+  /** A move or the other peer may have asked for the tunnel while the devices were read. */
+  #adopt(plan: TunnelPlan): void {
+    const tunnel = this.#open(plan.peer)
+    if (tunnel.key === undefined) Object.assign(tunnel, plan, { isUp: plan.path !== undefined })
+  }
+
+  #remove(tunnel: OpenTunnel): void {
+    if (this.#tunnels.get(tunnel.peer) !== tunnel) return
+    this.#tunnels.delete(tunnel.peer)
+    Object.assign(tunnel, { current: undefined, isUp: false })
+    for (const other of this.#tunnels.values()) if (other.relay === tunnel.peer) other.probeMs = 0
+    if (tunnel.relay !== undefined) this.#giveUpRelay(tunnel.relay)
+    this.#apply()
+  }
+
+  #schedule(): void {
+    this.#tasks.soon('guests', READ_MS.guests, () => this.#readGuests())
+    this.#tasks.soon('wires', READ_MS.wires, () => this.#readWires())
+    this.#tasks.soon('tick', TICK_MS, () => {
+      for (const tunnel of this.#tunnels.values()) this.#step(tunnel)
+      if (this.#tunnels.size > 0) this.#schedule()
+    })
+  }
+
+  #step(tunnel: OpenTunnel): void {
+    const { peer } = tunnel
+    if (!this.#mesh.admits(peer)) return this.#remove(tunnel)
+    this.#perform(tunnel, due(tunnel, this.#ports.clock.nowMs(), this.#isKept(peer) || this.#isRelay(peer)))
+  }
+
+  #perform(tunnel: OpenTunnel, effects: readonly Effect[]): void {
+    for (const effect of effects) {
+      if (effect.kind === 'probe') this.#probe(tunnel.peer, effect.path)
+      else if (effect.kind === 'apply') this.#apply()
+      else if (effect.kind === 'close') this.#close(tunnel)
+      else if (tunnel.current === undefined) offer(this.#host, tunnel)
+    }
+  }
+
+  #isKept(peer: PeerId): boolean {
+    return this.#kept.values().some((peers) => peers.has(peer))
+  }
+
+  #isRelay(peer: PeerId): boolean {
+    return this.#tunnels.values().some(({ relay, current }) => relay === peer || current?.relay === peer)
+  }
+
+  #apply(done?: Done<OwnEnd | undefined>): void {
+    const applied: Done<OwnEnd | undefined> = (outcome) => {
+      if (!outcome.ok) this.#tasks.soon('apply', READ_MS.guests, () => this.#apply())
+      done?.(outcome)
+    }
+    this.#ports.tunnels.apply(() => [...this.#tunnels.values()].map(planOf), this.#tasks.guard(applied))
+  }
+
+  #probe(peer: PeerId, path: TunnelPath, bytes = 0): void {
+    this.#ports.tunnels.probe(peer, { path, bytes, sentMs: this.#ports.clock.nowMs() })
+  }
+
+  #try(peer: PeerId, path: TunnelPath): void {
+    const tunnel = this.#tunnels.get(peer)
+    if (tunnel !== undefined && improves(tunnel, path)) this.#probe(peer, path)
+  }
+
+  #echoed(peer: PeerId, { path, sentMs, bytes }: Probe): void {
+    const [tunnel, nowMs] = [this.#tunnels.get(peer), this.#ports.clock.nowMs()]
+    const rttMs = nowMs - sentMs
+    // The time comes back from the other host.
+    if (tunnel === undefined || !(rttMs >= 0 && rttMs < OPEN_MS)) return
+    for (const each of this.#measurements) if (each.peer === peer) each.mtu = Math.max(each.mtu, bytes)
+    this.#perform(tunnel, echoed(tunnel, path, rttMs, nowMs))
+  }
+
+  /** A working tunnel to a peer that does not answer stays, because only that peer could open it again. */
+  #close(tunnel: OpenTunnel): void {
+    if (tunnel.key === undefined) return this.#remove(tunnel)
+    const hasLeft = !this.#ports.tunnels.hasRouters()
+    ask(this.#host, tunnel.peer, { kind: 'close', hasLeft }, tunnelClosed, (outcome) => {
+      if (!tunnel.isUp || (outcome.ok && outcome.value.isClosed)) this.#closed(tunnel)
+    })
+  }
+
+  #closed(tunnel: OpenTunnel): void {
+    this.#remove(tunnel)
+    if (this.#isKept(tunnel.peer)) this.#want(tunnel.peer)
+  }
+
+  #giveUpRelay(peer: PeerId): void {
+    const leg = this.#tunnels.get(peer)
+    if (leg !== undefined && !((leg.carries || leg.isWanted) && this.#ports.tunnels.hasRouters()))
+      Object.assign(leg, { usedMs: -Infinity, closeMs: 0 })
+  }
+
+  #left(): void {
+    for (const tunnel of this.#tunnels.values())
+      Object.assign(tunnel, { isWanted: this.#isKept(tunnel.peer), usedMs: -Infinity, closeMs: 0 })
+    this.#apply()
+  }
+
+  #asked(from: PeerId, question: TunnelAsk, reply: Done<Uint8Array>): void {
+    if (question.kind === 'offer') return this.#offered(from, question, reply)
+    const tunnel = this.#tunnels.get(from)
+    if (question.kind === 'where')
+      return this.#readWires((wires) => {
+        const seen = wires?.get(from)?.seen ?? ''
+        reply(ok(tunnelSeen.encode(ENDPOINT.test(seen) ? { seen } : {})))
+      })
+    const isUsed = tunnel?.carries === true && this.#ports.clock.nowMs() - tunnel.usedMs < IDLE_MS / 2
+    const isClosed = tunnel === undefined || (!this.#isRelay(from) && (question.hasLeft || !isUsed))
+    reply(ok(tunnelClosed.encode({ isClosed })))
+    if (isClosed && tunnel !== undefined) this.#closed(tunnel)
+  }
+
+  #offered(from: PeerId, offered: Offer, reply: Done<Uint8Array>): void {
+    if (!this.#mesh.admits(from)) return reply(failed({ code: 'NOT_ADMITTED', peer: from }))
+    const { networks = {}, peers } = this.#mesh.state()
+    const isCarried = this.has(from) && this.#tunnels.get(from)?.key === offered.key
+    const carries = isCarried || (offered.carries && (this.#ports.tunnels.hasRouters() || this.#isKept(from)))
+    if (!carries && !(offered.needsRelay && Object.keys(networks).length > 0)) {
+      const name = peers[this.#ports.transport.self]?.name ?? ''
+      return reply(failed({ code: 'NO_TUNNEL', host: name }))
+    }
+    const isNew = !this.#tunnels.has(from)
+    const tunnel = this.#open(from)
+    answer(this.#host, tunnel, { ...offered, carries }, (terms) => {
+      if (!terms.ok && isNew && !tunnel.isWanted && tunnel.current === undefined) this.#remove(tunnel)
+      reply(terms.ok ? ok(tunnelTerms.encode(terms.value)) : terms)
+    })
+  }
+
+  #carry(peer: PeerId, data: Uint8Array): void {
+    const sent = this.#tunnels.get(peer)?.window.admit(data.length, this.#ports.clock.nowMs())
+    if (sent !== undefined) this.#send(peer, { kind: 'packet', sent, data })
+  }
+
+  #received(from: PeerId, frame: TunnelFrame): void {
+    const window = this.#tunnels.get(from)?.window
+    if (window === undefined) return
+    if (frame.kind === 'knock') return this.#tasks.soon(from, KNOCK_MS, () => this.#try(from, 'direct'))
+    if (frame.kind === 'ack') return window.acknowledge(frame.sent)
+    this.#ports.tunnels.deliver(from, frame.data)
+    if (window.receive(frame.sent)) this.#send(from, { kind: 'ack', sent: frame.sent })
+  }
+
+  #send(peer: PeerId, frame: TunnelFrame): void {
+    this.#ports.transport.send(peer, PACKETS, tunnelFrame.encode(frame))
+  }
+
+  #readGuests(): void {
+    if (this.#isReading || !this.#ports.tunnels.hasRouters()) return
+    this.#isReading = true
+    this.#ports.tunnels.guestBytes((read) => {
+      this.#isReading = false
+      for (const [peer, bytes] of read.ok ? read.value : []) {
+        const tunnel = this.#tunnels.get(peer)
+        if (tunnel !== undefined) counted(tunnel, bytes, this.#ports.clock.nowMs())
+      }
+    })
+  }
+
+  #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
+    this.#ports.tunnels.wires((read) => {
+      // Devices may go on forwarding in a namespace that can no longer be entered.
+      if (!read.ok && !this.#tasks.isStopped) this.#apply()
+      for (const [peer, { bytes }] of read.ok ? read.value : []) {
+        this.#mesh.count(peer, bytes)
+        const tunnel = this.#tunnels.get(peer)
+        if (tunnel !== undefined) tunnel.udpBytes += bytes
+      }
+      done?.(read.ok ? read.value : undefined)
+    })
+  }
+}
+
+export function reportOf(tunnel: Readonly<OpenTunnel>): TunnelReport {
+  const { relay, rttMs } = tunnel
+  const path = workingPath(tunnel)
+  if (path === undefined) return { path: 'down' }
+  return {
+    path,
+    ...(path === 'relayed' && relay !== undefined && { via: relay }),
+    ...(rttMs !== undefined && { rttMs: Math.round(rttMs * 10) / 10 }),
+  }
+}
+
+function planOf({ peer, key, carries, endpoint, relay, path, sessions }: TunnelPlan): TunnelPlan {
+  return { peer, key, carries, endpoint, relay, path, sessions: { ...sessions } }
+}

@@ -1,0 +1,43 @@
+/** Lists named devices. A site's log has their names and holders, and the samples of its hosts their faults. */
+import { ok } from '../../../protocols/outcome.ts'
+import { compare } from '../../base/collections.ts'
+import { faultAmong } from '../../placement/devices.ts'
+import type { DeviceView } from '../../rpc/operations/devices.ts'
+import { holds, vmsAt } from '../../state/devices.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { withCurrent } from '../mesh/raft-handlers.ts'
+import { askEachSite } from '../../toolkit/ask-site.ts'
+
+export const DEVICE_HANDLERS = {
+  'device.list': (context, { done }) =>
+    askEachSite(context, ['device.here', {}], {}, (answers, silent) => {
+      const devices = answers.flatMap(({ answer, site }) => answer.map((each) => ({ ...each, site })))
+      done(ok({ devices, silent }))
+    }),
+
+  'device.here': (context, { done }) => withCurrent(context, ['site'], () => done(ok(showDevices(context)))),
+} satisfies Handlers
+
+function showDevices({ agreement, config: { identity }, observation, ports }: Context): DeviceView[] {
+  const { state } = agreement.site
+  const all = Object.values(state.hosts).flatMap(({ devices, id, name: host }) => {
+    if (devices === undefined) return []
+    const sample = observation.liveness.stateOf(id) === 'alive' ? observation.sample(id)?.sample : undefined
+    const has = id === identity.peer ? ports.drivers.abilities() : sample?.abilities
+    const vms = vmsAt(state, id)
+    return Object.entries(devices).map(([name, address]): DeviceView => {
+      const [fault, holder] = [faultAmong([name], has), vms.find((vm) => holds(vm, name))]
+      return {
+        name,
+        site: identity.siteName,
+        host,
+        address,
+        state: has === undefined ? 'unknown' : fault ? 'unavailable' : 'present',
+        why: fault?.why ?? '',
+        holder: holder?.name ?? null,
+        releasing: holder?.releasing?.includes(name) ?? false,
+      }
+    })
+  })
+  return all.sort((a, b) => compare(a.host, b.host) || compare(a.name, b.name))
+}

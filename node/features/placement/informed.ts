@@ -1,0 +1,75 @@
+/** Adds to a snapshot what is not in the specs: recorded load, earlier moves, and the answer of the administrator's program. */
+import { isMeasured, lengthOf, loadOf, type SiteLoad } from '../../observation/history/site-load.ts'
+import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
+import { clip } from '../../placement/policy/advice.ts'
+import { withPast } from '../../placement/policy/past-moves.ts'
+import { applying, inputOf, type Opinion, opinionIn } from '../../placement/policy/program.ts'
+import { inSlices } from '../../placement/slices.ts'
+import type { Context } from '../../toolkit/context.ts'
+
+/** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
+const VMS_AT_ONCE = 64
+
+export function* mapVms(
+  snapshot: Snapshot,
+  change: (vm: SnapshotVm) => SnapshotVm,
+): Generator<void, Snapshot> {
+  const vms: SnapshotVm[] = []
+  for (const vm of snapshot.vms) if (vms.push(change(vm)) % VMS_AT_ONCE === 0) yield
+  return { ...snapshot, vms }
+}
+
+/** @param load By default what this peer has read last. A VM that is wanted off has none, whatever it has used. */
+export function* withLoad(
+  context: Context,
+  snapshot: Snapshot,
+  load: SiteLoad | undefined = context.balance.load,
+): Generator<void, Snapshot> {
+  const { agreement, ports } = context
+  const [site, nowMs] = [agreement.site.state, ports.clock.wallMs()]
+  const past = withPast(site, agreement.mesh.state, nowMs)
+  if (load === undefined) return yield* mapVms(snapshot, past)
+  const length = lengthOf(load)
+  // A host that sleeps or is only imagined has no load to know.
+  const hosts = snapshot.hosts.map((host) =>
+    host.state === 'asleep' || !(host.id in site.hosts) || isMeasured(load, host.id, nowMs)
+      ? host
+      : { ...host, isUnmeasured: true },
+  )
+  return yield* mapVms({ ...snapshot, hosts, stepMs: load.stepMs }, (vm) => ({
+    ...past(vm),
+    load: loadOf(load, site.vms[vm.id]?.wanted === 'running' ? vm.id : '', length),
+  }))
+}
+
+/** Undefined without a program, and if it fails: the default applies then. The journal gets each new fault once. */
+export function askProgram(
+  { balance, config, ports }: Context,
+  snapshot: Snapshot,
+  done: (opinion?: Opinion) => void,
+): void {
+  if (ports.placementProgram === undefined) return done()
+  const { peerName: peer, siteName } = config.identity
+  ports.placementProgram(inputOf(siteName, snapshot), (result) => {
+    const opinion = 'fault' in result ? result.fault : opinionIn(result.output)
+    const why = typeof opinion === 'string' ? clip(`placement.command of ${peer} has failed: ${opinion}`) : ''
+    if (why !== '' && why !== balance.fault) ports.events.record('placement-program-failed', { peer, why })
+    balance.fault = why
+    done(typeof opinion === 'string' ? undefined : opinion)
+  })
+}
+
+export function informed(
+  context: Context,
+  snapshot: Snapshot,
+  done: (snapshot: Snapshot) => void,
+  load?: SiteLoad,
+): void {
+  const { clock } = context.ports
+  inSlices(clock, withLoad(context, snapshot, load), (loaded) =>
+    askProgram(context, loaded, (opinion) => {
+      if (opinion === undefined) done(loaded)
+      else inSlices(clock, mapVms(loaded, applying(opinion, loaded.hosts)), done)
+    }),
+  )
+}

@@ -1,0 +1,99 @@
+/** Reads the recorded load from the hosts of this site, and from no other peer. A repeated read asks each for its two newest values. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { all } from '../../base/tasks.ts'
+import {
+  addHost,
+  addVm,
+  carriedOver,
+  LOAD_MEASURES,
+  type SiteLoad,
+  timeAt,
+  unreadFrom,
+} from '../../observation/history/site-load.ts'
+import { floorTo, HOST, TIERS } from '../../rpc/history-tiers.ts'
+import { inSlices } from '../../placement/slices.ts'
+import { isWitness } from '../../state/site.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { canAsk } from '../../toolkit/lookup.ts'
+
+/** After the end of a step, hosts have recorded it. */
+export const RECORDED_MS = 2_000
+/** VMs times values in one answer: 400 KB at most. */
+const ANSWER_VALUES_MAX = 12_000
+/** A host also has the history of VMs that have left it. */
+const FORMER_VMS = 128
+/** Their answers may arrive in one turn of the event loop. */
+const HOSTS_AT_ONCE = 4
+
+/** Without witnesses. */
+export const hostsOfSite = ({ agreement }: Context): PeerId[] =>
+  Object.values(agreement.site.state.hosts).flatMap((host) => (isWitness(host) ? [] : host.id))
+
+export const reachedHosts = (context: Context): PeerId[] =>
+  hostsOfSite(context).filter((id) => canAsk(context, id))
+
+/** Undefined on a peer that keeps no history, as in the simulator. */
+export function readLoad(
+  context: Context,
+  stepMs: number,
+  spanMs: number,
+  known: SiteLoad | undefined,
+  done: (load: SiteLoad | undefined) => void,
+): void {
+  const { agreement, ports } = context
+  if (ports.loadHistory === undefined) return done(undefined)
+  const { hosts, vms } = agreement.site.state
+  const stretch = {
+    endMs: floorTo(ports.clock.wallMs() - RECORDED_MS, stepMs),
+    stepMs,
+    points: Math.ceil(spanMs / stepMs),
+  }
+  const placed = Map.groupBy(Object.values(vms), ({ host }) => host)
+  inSlices(
+    ports.clock,
+    carriedOver(known, stretch, (id) => id in vms || id in hosts),
+    (load) => {
+      const read = (host: PeerId, ended: () => void): void =>
+        readHost(
+          context,
+          load,
+          host,
+          unreadFrom(load, host),
+          Math.ceil(ANSWER_VALUES_MAX / (FORMER_VMS + (placed.get(host)?.length ?? 0))),
+          ended,
+        )
+      all(reachedHosts(context), read, () => done(load), HOSTS_AT_ONCE)
+    },
+  )
+}
+
+function readHost(
+  context: Context,
+  load: SiteLoad,
+  host: PeerId,
+  from: number,
+  pointsMax: number,
+  done: () => void,
+): void {
+  const until = Math.min(load.points, from + pointsMax)
+  if (from >= until) return done()
+  const endMs = Math.max(0, timeAt(load, until) + aheadMs(context, host))
+  const question = { endMs, stepMs: load.stepMs, points: until - from, measures: LOAD_MEASURES }
+  context.rpc.call(host, 'history.read', question, (outcome) => {
+    if (!outcome.ok) return done()
+    addHost(load, host, from, until, outcome.value.series[HOST])
+    for (const [id, series] of Object.entries(outcome.value.series)) {
+      const vm = context.agreement.site.state.vms[id]
+      if (vm?.id === id) addVm(load, id, agreedSpec(vm), from, series)
+    }
+    readHost(context, load, host, until, pointsMax, done)
+  })
+}
+
+/** A host records by its own clock. In whole readings, rounded down so that the newest one exists. */
+function aheadMs({ observation, ports }: Context, host: PeerId): number {
+  const seen = observation.sample(host)
+  if (seen?.sample.wallMs === undefined) return 0
+  return floorTo(seen.sample.wallMs + seen.ageMs - ports.clock.wallMs() + RECORDED_MS, TIERS[0].stepMs)
+}

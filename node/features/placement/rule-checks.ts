@@ -1,0 +1,56 @@
+/** Whether a site accepts the rules of a VM, and which rules are broken. */
+import type { Failure } from '../../../protocols/errors.ts'
+import { PLACEMENT } from '../../../protocols/features.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Breach, findingBreaches, hasRules, whyHopeless } from '../../placement/breaches.ts'
+import { vmsAround } from '../../placement/group-index.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import { finish } from '../../placement/planner/work.ts'
+import { inSlices } from '../../placement/slices.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { isBySite } from '../../state/ties.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
+import type { NewSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { hostsWithoutLoad } from './reachable-hosts.ts'
+
+/** Compares them with those of the site's other VMs. */
+export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
+  const ties = tiesIn(spec.placement)
+  if (ties.length === 0) return undefined
+  const near = vmsAround(agreement.site.state, ties).filter((vm) => vm.id !== id && !vm.deleting)
+  // Rules have no defaults, and `specOf` takes long for a spec that it has not read yet.
+  const why = contradiction(
+    spec,
+    near.map((vm) => ({ ...agreedSpec(vm), name: vm.name })),
+  )
+  if (why !== undefined) return { code: 'USAGE', why: `placement: ${why}` }
+  return ties.some(isBySite) ? agreement.mesh.lacks(PLACEMENT) : undefined
+}
+
+/** For a VM with a changed spec. A rule that its host breaks is accepted with a warning, if a move could mend that. */
+export function checkNewRules(context: Context, vm: SiteVm): Outcome<string[]> {
+  const refused = refusesRules(context, specOf(vm), vm.id)
+  if (refused !== undefined) return failed(refused)
+  const hosts = hostsWithoutLoad(context)
+  const why = whyHopeless(requestOf(vm), hosts)
+  if (why === undefined) return ok(finish(findingBreaches([vm], hosts)).map(warningOf))
+  const reasons = [{ host: context.config.identity.siteName, why }]
+  return failed({ code: 'NO_HOST', vm: vm.name, reasons, next: 'godwit peer list -o wide' })
+}
+
+export const warningOf = ({ name, why }: Breach): string =>
+  `${name} breaks a rule until it has moved: ${why}; see godwit vm explain ${name}`
+
+export const breachOf = (context: Context, vm: SiteVm): Breach | undefined =>
+  hasRules(vm) ? finish(findingBreaches([vm], hostsWithoutLoad(context)))[0] : undefined
+
+/** Of all VMs of this site. */
+export function findBreaches(context: Context, done: (breaches: Breach[]) => void): void {
+  const vms = Object.values(context.agreement.site.state.vms).filter(hasRules)
+  if (vms.length === 0) done([])
+  else inSlices(context.ports.clock, findingBreaches(vms, hostsWithoutLoad(context)), done)
+}

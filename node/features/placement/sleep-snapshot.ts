@@ -1,0 +1,36 @@
+/** What the planner has to know of sleep. */
+import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
+import { awakeMin } from '../sleep/needs.ts'
+import { refusesVms } from '../../state/mesh.ts'
+import { isWitness } from '../../state/site.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { needsOf, whyStaysAwake } from '../sleep/site-needs.ts'
+
+export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
+  const {
+    agreement: { mesh, site },
+    observation,
+    ports,
+  } = context
+  const { hosts, sleep } = site.state
+  if (sleep === undefined) return snapshot
+  const needs = needsOf(context)
+  const whyStays = whyStaysAwake(context, needs)
+  const isUpgraded = observation.versions().length === 1
+  const completed = (host: SnapshotHost): SnapshotHost => {
+    const record = sleep[host.id]
+    if (record === undefined || isWitness(hosts[host.id]) || refusesVms(mesh.state, host.id) !== '')
+      return host
+    // Were one that is being woken closed, the next plan would wake a second one.
+    if (record.state === 'asleep' || record.state === 'waking') return { ...host, state: 'asleep' }
+    return {
+      ...host,
+      maySleep: record.isTested && isUpgraded && whyStays(host.id) === undefined,
+      // Also since a sleep that was undone, so that it is not tried again at once.
+      awakeMs: Math.max(0, ports.clock.wallMs() - record.sinceMs),
+    }
+  }
+  // The planner counts a witness as a host.
+  const witnesses = snapshot.hosts.filter(({ id, state }) => state === 'awake' && isWitness(hosts[id]))
+  return { ...snapshot, hosts: snapshot.hosts.map(completed), awakeMin: awakeMin(needs) + witnesses.length }
+}

@@ -1,0 +1,304 @@
+/**
+ * Makes recovery points: of a VM of this host, of disks that were set aside, and of the state to which a VM goes back. It reads
+ * disks through the same capture as moves do, so each continues from the changes that the other has stored.
+ *
+ *   capture the disks ─▶ store variables and user data ─▶ check that all images are still here ─▶ sync the record
+ *
+ * Invariant: a point that is answered is whole. A crash before that leaves only images without a reference.
+ */
+import type { Clock } from '../../../../protocols/clock.ts'
+import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { newUlid, type VmId } from '../../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import {
+  attachedTo,
+  type Cause,
+  lineageAfter,
+  type Origin,
+  type Point,
+  withoutMemory,
+} from '../../../../protocols/points.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import { inOrder } from '../../../base/tasks.ts'
+import type { KeptCopy } from '../../../drivers/disks.ts'
+import type { Drivers } from '../../../drivers/drivers.ts'
+import type { Moment, Taken } from '../../../drivers/moment.ts'
+import { asRunning } from '../../../vm/changed-spec.ts'
+import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
+import { type Holding, type Holdings, imagesIn } from './holdings.ts'
+import { describing } from '../../../vm/disk-slots.ts'
+import type { SnapshotTerms } from '../../../reconcile/wanted-state.ts'
+import type { DiskRevision } from '../../../../protocols/fleets.ts'
+
+export type CapturerPorts = Stores & {
+  readonly clock: Clock
+  readonly dice: () => number
+  readonly drivers: Drivers
+  readonly userData: UserDataFiles
+  readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
+  /** Undefined for a VM of no fleet. */
+  revisionOf(vm: VmId): DiskRevision | undefined
+  /** Keeps an image until `release`. */
+  use(image: string): { release(): void }
+  readonly discard: (images: readonly string[]) => void
+  /** Frees room in the store if necessary, or fails with QUOTA. */
+  reserve(what: string, bytes: number, done: Done<{ release(): void }>): void
+}
+
+/** `keepMs` absent: until an operator deletes it. */
+export type Order = Pick<Point, 'snapshot' | 'description'> & {
+  readonly cause: Cause
+  readonly keepMs?: number
+  readonly moment?: Moment
+}
+
+type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
+  readonly disks: DiskState
+  readonly lineage?: Point['lineage']
+}
+
+type Terms = Omit<Holding, 'point' | 'storedMs'>
+
+/** What a point is expected to take. The store leaves a share of the disk to guests (node/features/images/store/quota.ts). */
+const POINT_BYTES = 1024 ** 2
+/** Of the point that marks a restore in the history of a VM. */
+const RESTORE_KEEP_MS = 86_400_000
+
+export class Capturer {
+  readonly #ports: CapturerPorts
+  readonly #holdings: Holdings
+  readonly #inProgress = new Set<VmId>()
+
+  constructor(ports: CapturerPorts, holdings: Holdings) {
+    this.#ports = ports
+    this.#holdings = holdings
+  }
+
+  isCapturing(vm: VmId): boolean {
+    return this.#inProgress.has(vm)
+  }
+
+  /** BUSY while the VM is started, stopped, captured or handed over. */
+  capture(vm: VmId, { keepMs, moment, ...order }: Order, answer: Done<Point>): void {
+    const { clock, dice, drivers, vms } = this.#ports
+    const grant = vms.grantOf(vm)
+    if (grant === undefined)
+      return answer(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+    const { epoch, name } = grant
+    if (this.#inProgress.has(vm))
+      return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
+    this.#inProgress.add(vm)
+    let taken: Taken = {}
+    const note = (now: Taken): void => {
+      taken = now
+      moment?.taken?.(now)
+    }
+    const end: Done<Point> = (outcome) => {
+      this.#inProgress.delete(vm)
+      if (taken.unused !== undefined) this.#ports.discard(imagesOf(taken.unused))
+      answer(outcome)
+    }
+    this.#withRoom(name, end, (done) => {
+      // Before the capture: all that the guest has written by this time is in the point.
+      const atMs = Math.round(clock.wallMs())
+      const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
+      // The spec of an update is ahead of the disks until they are renewed.
+      const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
+      const revision = this.#ports.revisionOf(vm)
+      const started = vms.startedSpec(vm)
+      vms.capture(
+        vm,
+        (captured) => {
+          if (!captured.ok) return done(captured)
+          const { disks, guest } = captured.value
+          const draft = {
+            id: newUlid(atMs, dice),
+            vm,
+            name,
+            epoch,
+            atMs,
+            guest,
+            spec,
+            disks,
+            ...order,
+            ...(revision && { revision }),
+            ...partsOf(taken, spec, started),
+          }
+          drivers.disks.variables(vm, (read) =>
+            read.ok
+              ? this.#attach(
+                  draft,
+                  read.value,
+                  { role: 'own', ...(keepMs !== undefined && { keepMs }) },
+                  done,
+                )
+              : done(read),
+          )
+        },
+        { ...moment, taken: note },
+      )
+    })
+  }
+
+  /** Makes a snapshot of disks that reconciliation has captured while the guest is off. `done` with its name. */
+  keep(
+    { epoch, name, spec, vm }: Grant,
+    disks: DiskState,
+    { keepMs, ...terms }: SnapshotTerms,
+    done: Done<string>,
+  ): void {
+    const { clock, dice, drivers } = this.#ports
+    const earlier = this.#holdings.of(vm).find(({ point }) => point.id === terms.id)?.point.snapshot
+    if (earlier !== undefined) return done(ok(earlier))
+    const atMs = Math.round(clock.wallMs())
+    const snapshot = this.#freeName(vm, atMs)
+    const revision = this.#ports.revisionOf(vm)
+    const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, ...terms, guest: 'off' } as const
+    drivers.disks.variables(vm, (read) => {
+      if (!read.ok) return done(read)
+      this.#attach(
+        { ...named, vm, name, epoch, atMs, spec, disks, ...(revision && { revision }) },
+        read.value,
+        { role: 'own', ...(keepMs && { keepMs }) },
+        (made) => done(made.ok ? ok(snapshot) : made),
+      )
+    })
+  }
+
+  /** Disks that a restore has replaced become a snapshot, all others a point of role `kept`. */
+  captureKept(
+    copy: KeptCopy,
+    record: NonNullable<KeptCopy['point']> & { id: string },
+    answer: Done<Point>,
+  ): void {
+    const { vm } = copy
+    this.#withRoom(record.name, answer, (done) =>
+      this.#ports.drivers.disks.captureKept(copy.name, (captured) => {
+        if (!captured.ok) return done(captured)
+        const { disks, variables, writtenAtMs = Infinity } = captured.value
+        const atMs = Math.round(Math.min(record.atMs ?? copy.atMs, writtenAtMs))
+        const draft = { guest: 'running', ...record, vm, atMs, disks } as const
+        if (record.cause !== 'replaced')
+          return this.#attach(draft, variables, { role: 'kept', copy: copy.name }, done)
+        this.#attach({ ...draft, snapshot: this.#freeName(vm, copy.atMs) }, variables, { role: 'own' }, done)
+      }),
+    )
+  }
+
+  /**
+   * Before disks are made from an origin: stores the user data, and records the state as the VM's newest point, so that later points
+   * descend from it. May be repeated. `done` with the UEFI variables.
+   */
+  prepare(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void {
+    const { clock } = this.#ports
+    const { disks, epoch, name, spec, vm } = grant
+    const { id } = origin
+    // Not empty: the state does not descend from the epoch before it.
+    const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
+    const atMs = Math.round(clock.wallMs())
+    const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
+    const { resumeFrom } = this.#ports.drivers.of(vm)
+    const saved = origin.memory && { image: origin.memory.image, spec }
+    const steps: ((next: Done<unknown>) => void)[] = [
+      (next) => (resumeFrom === undefined ? next(ok(undefined)) : resumeFrom(vm, saved, next)),
+      (next) => restoreUserData(this.#ports, vm, origin.userData, next),
+      (next) =>
+        this.#holdings.has(vm, id)
+          ? next(ok(undefined))
+          : this.#hold(
+              { ...draft, ...attachedTo(withoutMemory(origin)) },
+              { role: 'own', keepMs: RESTORE_KEEP_MS },
+              next,
+            ),
+    ]
+    inOrder(
+      steps,
+      (step, next: Done<unknown>) => step(next),
+      (outcome) => (outcome.ok ? readBytes(this.#ports, origin.variables, done) : done(outcome)),
+    )
+  }
+
+  #withRoom(name: string, answer: Done<Point>, run: (done: Done<Point>) => void): void {
+    this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, (room) => {
+      if (!room.ok) return answer(room)
+      run((outcome) => {
+        room.value.release()
+        answer(outcome)
+      })
+    })
+  }
+
+  #attach(draft: Draft, variables: Uint8Array | undefined, terms: Terms, done: Done<Point>): void {
+    this.#ports.userData.get(draft.vm, (text) => {
+      if (!text.ok) return done(text)
+      inOrder(
+        [variables, text.value === undefined ? undefined : Buffer.from(text.value)],
+        (bytes, next: Parameters<typeof storeBytes>[2]) => storeBytes(this.#ports, bytes, next),
+        (stored) => {
+          if (!stored.ok) return done(stored)
+          const [first, second] = stored.value
+          const attached = { ...(first && { variables: first }), ...(second && { userData: second }) }
+          this.#hold({ ...draft, ...attached }, terms, done)
+        },
+      )
+    })
+  }
+
+  #hold(draft: Draft, terms: Terms, answer: Done<Point>): void {
+    const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
+    const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) === 0)
+    const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
+    const point = {
+      lineage: lineageAfter(before),
+      ...(addresses && { addresses }),
+      ...draft,
+      disks: sized(draft.disks),
+      spec: specFor(draft),
+      number: (before?.number ?? 0) + 1,
+    }
+    const uses = imagesIn(point).map((image) => this.#ports.use(image))
+    const done: Done<unknown> = (outcome) => {
+      for (const each of uses) each.release()
+      answer(outcome.ok ? ok(point) : outcome)
+    }
+    // Until now the images had no reference, so `image prune` may have deleted one.
+    inOrder(
+      imagesIn(point),
+      (image, next: Done<unknown>) => this.#ports.manifests.get(image, next),
+      (found) => {
+        if (found.ok) this.#holdings.add({ point, ...terms }, done)
+        else if (found.failure.code !== 'NOT_FOUND') done(found)
+        else done(failed({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' }))
+      },
+    )
+  }
+
+  #freeName(vm: VmId, atMs: number): string {
+    const plain = `before-${new Date(atMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}`
+    const same = this.#holdings.of(vm).filter(({ point }) => point.snapshot?.startsWith(plain))
+    return same.length === 0 ? plain : `${plain}.${same.length + 1}`
+  }
+}
+
+/** Memory fits the machine that runs, which lacks the changes that wait for its next start. */
+function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = spec): Partial<Draft> {
+  if (memory === undefined) return isFrozen ? { guest: 'frozen' } : {}
+  return {
+    memory,
+    ...(engine && { engine }),
+    spec: writeSpec(asRunning(specOf({ spec }), specOf({ spec: started }))),
+  }
+}
+
+const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))
+
+/** A change of disks that waits for the next start is no part of a point. */
+function specFor(draft: Draft): string {
+  const spec = specOf(draft)
+  const own = draft.cause === 'restore' ? spec : describing(sized(draft.disks), spec)
+  return own === spec ? draft.spec : writeSpec(own)
+}

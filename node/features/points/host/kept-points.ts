@@ -1,0 +1,171 @@
+/**
+ * Makes a recovery point of each kept copy, and deletes files that a point has made needless.
+ *
+ *   disks that were set aside by   become                 their files
+ *   a restore                      a snapshot             are deleted at once
+ *   a move                         a point of role kept   stay, and speed up a move back. Once the VM is back, or has left again, they
+ *                                                         are deleted, and the point stays for SUPERSEDED_MS
+ *   anything else                  a point of role kept   stay until an operator deletes them: their writes exist nowhere else
+ *
+ * Invariants: files are deleted only after their point is on disk, and the store has all of its chunks. A point of role kept ends with
+ * its copy.
+ */
+import { hash } from 'node:crypto'
+import { missingOf } from '../../../../migration/availability/missing-chunks.ts'
+import type { Clock } from '../../../../protocols/clock.ts'
+import { describeFailure } from '../../../../protocols/errors.ts'
+import { newUlid, type VmId } from '../../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { Point } from '../../../../protocols/points.ts'
+import { inOrder } from '../../../base/tasks.ts'
+import type { KeptCopy } from '../../../drivers/disks.ts'
+import type { Drivers } from '../../../drivers/drivers.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import { writeSpec } from '../../../vm/stored-spec.ts'
+import type { Stores } from './attachments.ts'
+import type { Capturer } from './capturer.ts'
+import { type Holding, type Holdings, imagesIn } from './holdings.ts'
+
+type Ports = Stores & {
+  readonly clock: Clock
+  readonly drivers: Pick<Drivers, 'disks'>
+  readonly events: Events
+  readonly rpc: Rpc
+  readonly vms: Pick<Vms, 'grantOf'>
+}
+
+/** Of a point from which its VM has gone on. */
+const SUPERSEDED_MS = 7 * 86_400_000
+/** The disks of a move are read once the CPU is no longer needed for that move, or for its way back. */
+const SETTLE_MS = 10_000
+/** After a failure. The copy stays as it is meanwhile. */
+const AGAIN_MS = 300_000
+
+export class KeptPoints {
+  readonly #ports: Ports
+  readonly #holdings: Holdings
+  readonly #capturer: Capturer
+  /** By the name of the copy. `why`: of its last failure. */
+  readonly #waits = new Map<string, { readonly untilMs: number; readonly why?: string }>()
+  #isWorking = false
+
+  constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
+    this.#ports = ports
+    this.#holdings = holdings
+    this.#capturer = capturer
+  }
+
+  /** Whether disks that a restore has replaced are yet to become a point, or why they have not. */
+  conversionOf(vm: VmId): 'running' | { readonly why: string } | undefined {
+    const copy = this.#ports.drivers.disks.keptCopies().find((each) => each.vm === vm && isReplaced(each))
+    if (copy === undefined) return undefined
+    const why = this.#waits.get(copy.name)?.why
+    return why === undefined ? 'running' : { why }
+  }
+
+  /** Does one thing at a time. */
+  update(): void {
+    if (this.#isWorking) return
+    const { clock, drivers, events } = this.#ports
+    const copies = drivers.disks.keptCopies()
+    const names = new Set(copies.map(({ name }) => name))
+    for (const name of this.#waits.keys()) if (!names.has(name)) this.#waits.delete(name)
+    const ended = this.#holdings.ofCopies().find(({ copy = '' }) => !names.has(copy))
+    if (ended !== undefined) {
+      this.#isWorking = true
+      return this.#holdings.remove(ended.point.vm, [ended.point], () => (this.#isWorking = false))
+    }
+    const copy = copies.find((each) => this.#isDue(each) && this.#needsWork(each, copies))
+    if (copy === undefined) return
+    this.#isWorking = true
+    this.#work(copy, (outcome) => {
+      this.#isWorking = false
+      if (outcome.ok || outcome.failure.code === 'BUSY') return
+      const why = describeFailure(outcome.failure)
+      if (this.#waits.get(copy.name)?.why === undefined)
+        events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
+      this.#waits.set(copy.name, { untilMs: clock.nowMs() + AGAIN_MS, why })
+    })
+  }
+
+  #isDue(copy: KeptCopy): boolean {
+    const nowMs = this.#ports.clock.nowMs()
+    // Only disks left by a move can wait. Any others may have the newest writes, which a failover cannot use until they are a point.
+    const isOfMove = !isReplaced(copy) && copy.content.length > 0
+    const wait = this.#waits.get(copy.name) ?? { untilMs: nowMs + (isOfMove ? SETTLE_MS : 0) }
+    this.#waits.set(copy.name, wait)
+    return nowMs >= wait.untilMs
+  }
+
+  #needsWork(copy: KeptCopy, all: readonly KeptCopy[]): boolean {
+    const { drivers, vms } = this.#ports
+    if (isReplaced(copy) || this.#holdingOf(copy) === undefined) return true
+    const isBack = vms.grantOf(copy.vm) !== undefined && drivers.disks.has(copy.vm)
+    return copy.content.length > 0 && (isBack || all.findLast(({ vm }) => vm === copy.vm) !== copy)
+  }
+
+  #holdingOf(copy: KeptCopy): Holding | undefined {
+    const id = idOf(copy)
+    return this.#holdings.of(copy.vm).find(({ point }) => point.id === id)
+  }
+
+  #work(copy: KeptCopy, done: Done<unknown>): void {
+    const holding = this.#holdingOf(copy)
+    if (holding === undefined)
+      return this.#recordOf(copy, (record) =>
+        record.ok
+          ? this.#capturer.captureKept(copy, { ...record.value, id: idOf(copy) }, done)
+          : done(record),
+      )
+    const { point } = holding
+    const steps: ((next: Done<void>) => void)[] = [
+      (next) => this.#checkWhole(point, next),
+      (next) =>
+        holding.role === 'kept'
+          ? this.#holdings.add({ point, role: 'own', keepMs: SUPERSEDED_MS }, next)
+          : next(ok(undefined)),
+      (next) => this.#ports.drivers.disks.dropKeptCopy(copy.name, next),
+    ]
+    inOrder(steps, (step, next: Done<void>) => step(next), done)
+  }
+
+  /** Earlier versions kept no spec with a copy, so it gets the VM's present one. Their disks of a VM never changed. */
+  #recordOf({ name, point, vm }: KeptCopy, done: Done<NonNullable<KeptCopy['point']>>): void {
+    if (point !== undefined) return done(ok(point))
+    // Its name has the epoch, unless that is of a recovered group or unknown. Then it counts as the oldest.
+    const [, home = 0, placement = 0] = (/^\.(\d+)\.(\d+)/.exec(name.slice(vm.length)) ?? []).map(Number)
+    const epoch = [0, home, 0, placement] as const
+    this.#ports.rpc.callLocal('vm.show', { name: vm }, (shown) =>
+      done(
+        shown.ok
+          ? ok({ cause: 'kept', epoch, name: shown.value.spec.name, spec: writeSpec(shown.value.spec) })
+          : shown,
+      ),
+    )
+  }
+
+  #checkWhole(point: Point, done: Done<void>): void {
+    const { chunks, manifests } = this.#ports
+    const check = (image: string, next: Done<void>): void =>
+      manifests.get(image, (found) => {
+        if (!found.ok) return next(found)
+        missingOf(found.value, chunks, (missing) => {
+          if (!missing.ok) return next(missing)
+          const { count } = missing.value
+          next(count === 0 ? ok(undefined) : failed({ code: 'CHUNK_MISSING', image, chunks: count }))
+        })
+      })
+    inOrder(imagesIn(point), check, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+  }
+}
+
+const isReplaced = ({ point }: KeptCopy): boolean => point?.cause === 'replaced'
+
+/** The same after a restart, so that a copy becomes one point. */
+function idOf({ atMs, name }: KeptCopy): string {
+  const digest = hash('sha256', `${name} ${atMs}`, 'buffer')
+  let at = 0
+  return newUlid(Math.floor(atMs), () => (digest[at++] ?? 0) / 256)
+}

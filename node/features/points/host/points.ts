@@ -1,0 +1,161 @@
+/**
+ * The recovery points of this peer (protocols/points.ts), and what it does for them without being asked.
+ *
+ *     holdings.ts   which points it holds          schedule.ts   when it makes one
+ *     capturer.ts   how it makes one               expiry.ts     when it deletes one
+ *     replica-sender.ts, replica-receiver.ts   how one gets to another peer
+ *     kept-points.ts   of disks that were set aside   following.ts   where snapshots go after a move
+ */
+import { describeFailure } from '../../../../protocols/errors.ts'
+import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import type { Store } from '../../../../storage/store.ts'
+import type { Agreement } from '../../../cluster/agreement/agreement.ts'
+import { SingleFlight } from '../../../base/single-flight.ts'
+import { Tasks } from '../../../base/tasks.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import type { VmMarks } from '../../../vm/vm-marks.ts'
+import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../vm/protection.ts'
+import { protection, type Protection } from '../../../vm/spec-protection.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { BackupTurns } from '../../backups/backup-turns.ts'
+import { Capturer, type CapturerPorts } from './capturer.ts'
+import { expired } from './expiry.ts'
+import { Holdings } from './holdings.ts'
+import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
+import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
+import { pointRuleOf } from '../../../state/replica-targets.ts'
+import { standbyOf } from '../../../state/pair-status.ts'
+import { Schedule } from './schedule.ts'
+import type { Pull } from '../../images/store/downloads.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import { Following } from './following.ts'
+import { KeptPoints } from './kept-points.ts'
+import { limitOf } from '../../../vm/runtime-limits.ts'
+import { revisionOfDisks } from '../../fleets/rules/replaced-disks.ts'
+
+type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
+  ReceiverPorts &
+  Omit<SenderPorts, 'ruleOf' | 'vms'> & {
+    readonly store: Store
+    readonly events: Events
+    readonly agreement: Pick<Agreement, 'mesh' | 'site'>
+    readonly vms: Vms
+    readonly self: PeerId
+    readonly rpc: Rpc
+    readonly pull: Pull
+    readonly discard: (images: readonly ImageId[]) => void
+  }
+
+const TICK_MS = 1_000
+/** Between two deletions of expired points. Each reads all references of this peer. */
+const PRUNE_MS = 30_000
+
+export class Points {
+  readonly backups: BackupTurns
+  readonly holdings: Holdings
+  readonly capturer: Capturer
+  readonly schedule: Schedule
+  readonly receiver: ReplicaReceiver
+  readonly sender: ReplicaSender
+  readonly kept: KeptPoints
+  readonly following: Following
+  readonly #ports: Ports
+  readonly #tasks: Tasks
+  readonly #work = new SingleFlight()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.backups = new BackupTurns(ports)
+    this.holdings = new Holdings(ports)
+    const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
+      revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
+    this.capturer = new Capturer({ ...ports, revisionOf }, this.holdings)
+    this.kept = new KeptPoints(ports, this.holdings, this.capturer)
+    const ruleOf = (grant: Grant): Protection => this.#pointRuleOf(grant)
+    this.schedule = new Schedule({ ...ports, ruleOf }, this.holdings, this.capturer)
+    this.receiver = new ReplicaReceiver(ports, this.holdings)
+    this.sender = new ReplicaSender({ ...ports, ruleOf }, this.holdings, this.schedule)
+    this.following = new Following(ports, this.holdings)
+  }
+
+  /** Called once the guests that run already are known. */
+  start(): void {
+    this.#tasks.every(TICK_MS, () => this.update())
+    this.#tasks.every(PRUNE_MS, () => this.#prune())
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+    this.receiver.stop()
+    this.sender.stop()
+  }
+
+  update(): void {
+    if (this.#tasks.isStopped) return
+    this.schedule.update()
+    this.sender.update()
+    this.kept.update()
+    this.following.update()
+  }
+
+  /** What operators see of the protection of a VM of this host. Without new points its replicas are late too, so that cause goes first. */
+  marksOf(vm: VmId): VmMarks {
+    const failure = this.schedule.failureOf(vm)
+    const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
+    return {
+      ...this.sender.marksOf(vm),
+      ...this.backups.marksOf(vm),
+      ...(why && { unprotected: { kind: 'paused', why } }),
+    }
+  }
+
+  /** The VM's own rule, also an empty one, or else as much of that of its site as its runtime allows. */
+  ruleOf(vm: Pick<Grant, 'spec'>): Protection {
+    if (limitOf(specOf(vm), 'recovery point') !== undefined) return {}
+    const rule = specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
+    if (!isSynchronous(rule) || limitOf(specOf(vm), 'synchronous copy') === undefined) return rule
+    const { remoteRpo, rpo: _, ...rest } = rule
+    return { ...rest, ...(remoteRpo !== undefined && { rpo: remoteRpo }) }
+  }
+
+  #pointRuleOf(grant: Grant): Protection {
+    const { agreement, self, site } = this.#ports
+    const record = agreement.site.state.vms[grant.vm]
+    const place = { site, host: self, standby: record && standbyOf(record) }
+    return pointRuleOf(agreement.mesh.state, place, this.ruleOf(grant))
+  }
+
+  #prune(): void {
+    const { holdings } = this
+    const vms = holdings.vms()
+    if (vms.length > 0) holdings.saveUptime()
+    for (const vm of vms) {
+      const grant = this.#ports.vms.grantOf(vm)
+      const rule = grant && this.#pointRuleOf(grant)
+      const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
+      const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
+      const points = this.isDeleted(vm)
+        ? own
+        : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
+      if (points.length > 0) this.#work.run(`prune ${vm}`, (done) => holdings.remove(vm, points, done))
+    }
+  }
+
+  /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */
+  isDeleted(vm: VmId): boolean {
+    const { tombstones = [] } = this.#ports.agreement.site.state
+    return tombstones.some((each) => each.vm === vm && each.name === undefined)
+  }
+}
+
+let parsed: { readonly text: string; readonly rule: Protection } = { text: '{}', rule: {} }
+
+/** Keys of later versions are left out. */
+export function siteRule(text = '{}'): Protection {
+  if (parsed.text !== text) parsed = { text, rule: protection.strip().safeParse(JSON.parse(text)).data ?? {} }
+  return parsed.rule
+}

@@ -1,0 +1,336 @@
+/**
+ * The host's half of replication: it offers the newest scheduled point of each VM to the holders that its rule names, and knows which
+ * point is safe there. It needs no quorum. Points that were made during a transfer or a cut are skipped, so there is no backlog.
+ *
+ * Invariant: a point counts as safe only after its holder has answered that it is synced.
+ */
+import type { Clock } from '../../../../protocols/clock.ts'
+import { codec } from '../../../../protocols/codec.ts'
+import type { DiskState } from '../../../../protocols/disk-state.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import { type ImageId, type PeerId, peerId, ulid, type VmId, vmId } from '../../../../protocols/ids.ts'
+import { REPLICA_ANSWER_MS, UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import { boolean, integer, type Of, record, text } from '../../../../protocols/shape.ts'
+import { key } from '../../../../storage/keyspace.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import type { Store } from '../../../../storage/store.ts'
+import type { Agreement } from '../../../cluster/agreement/agreement.ts'
+import { backoffMs, Tasks } from '../../../base/tasks.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import type { Rpc } from '../../../rpc/rpc.ts'
+import { uniqueName } from '../../../state/peer-names.ts'
+import { DEFAULT_KEEP, DEFAULT_RPO, historyMsOf, rpoMsOf } from '../../../vm/protection.ts'
+import type { Protection } from '../../../vm/spec-protection.ts'
+import type { VmMarks } from '../../../vm/vm-marks.ts'
+import { type Holding, type Holdings, imagesIn } from './holdings.ts'
+import { holdersFor, inOrderFor } from '../../../state/replica-targets.ts'
+import type { Schedule } from './schedule.ts'
+import { isResting } from '../../../state/sleep.ts'
+
+export type SenderPorts = {
+  readonly self: PeerId
+  readonly site: string
+  readonly clock: Clock
+  readonly store: Store
+  readonly events: Events
+  readonly rpc: Pick<Rpc, 'call'>
+  readonly agreement: Pick<Agreement, 'mesh' | 'site'>
+  readonly vms: Pick<Vms, 'grants'>
+  /** The name of the site for whose budget bulk data to that peer has to wait. */
+  readonly spentOn: (peer: PeerId) => string | undefined
+  ruleOf(grant: Grant): Protection
+  use(image: ImageId): { release(): void }
+  readonly discard: (images: readonly ImageId[]) => void
+}
+
+/** That a holder has a point. It is on disk, so that a host that restarts while it is cut off still knows the age. */
+const receiptShape = record({
+  vm: vmId,
+  target: text(256),
+  holder: peerId,
+  point: ulid,
+  atMs: integer(0, 2 ** 48),
+  /** By `uptimeMs`. */
+  madeMs: integer(0, 2 ** 52),
+  images: text(2_048, 0),
+  wasOff: boolean,
+})
+type Receipt = Of<typeof receiptShape>
+const receiptRecord = codec('replica receipt', receiptShape)
+
+/** One VM and one entry of its `replicas`. Times are by `uptimeMs`. */
+type Stream = {
+  readonly vm: VmId
+  readonly target: string
+  receipt: Receipt | undefined
+  holder: PeerId | undefined
+  isSending: boolean
+  notBeforeMs: number
+  /** When the holder last said that it has the point of the receipt. */
+  confirmedMs: number
+  /** When the VM last had nothing that the holder lacks, or else when replication began. */
+  completeMs: number | undefined
+  failures: number
+  failure: { readonly why: string; readonly sinceMs: number } | undefined
+  /** No peer of the mesh fits the target, so waiting for the rpo would only delay the news. */
+  lacksHolder: boolean
+  isLate: boolean
+}
+
+const [RETRY_MS_MIN, RETRY_MS_MAX] = [1_000, 10_000]
+/** Between an answer that the point is not stored yet, and the next offer. */
+const AGAIN_MS = 100
+/** Of a VM that is off: the holder may have lost its replica. */
+const CONFIRM_MS = 60_000
+/** After this another peer of the site takes over. It may need all data again, so a reboot of the holder is waited for. */
+const CHANGE_HOLDER_MS = 10 * 60_000
+/** The offer and its answer may queue behind the data on a slow link. */
+const OFFER_MS = REPLICA_ANSWER_MS + 10_000
+
+export class ReplicaSender {
+  readonly #ports: SenderPorts
+  readonly #holdings: Holdings
+  readonly #schedule: Pick<Schedule, 'isUnchanged'>
+  readonly #tasks: Tasks
+  readonly #streams = new Map<VmId, Stream[]>()
+  /** Read at the start, until their streams exist. */
+  #recovered: Receipt[]
+
+  constructor(ports: SenderPorts, holdings: Holdings, schedule: Pick<Schedule, 'isUnchanged'>) {
+    this.#ports = ports
+    this.#holdings = holdings
+    this.#schedule = schedule
+    this.#tasks = new Tasks(ports.clock)
+    this.#recovered = ports.store.recovered(key('receipt')).map(([, value]) => receiptRecord.decode(value))
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** Called each second. */
+  update(): void {
+    const grants = this.#ports.vms.grants().filter(({ deleting }) => !deleting)
+    const here = new Set(grants.map(({ vm }) => vm))
+    for (const vm of this.#streams.keys()) if (!here.has(vm)) this.#follow(vm, [])
+    // Those of VMs that are here wait for the site's rule, which is unknown until its log is applied.
+    for (const { target, vm } of this.#recovered) if (!here.has(vm)) this.#forget(vm, target)
+    this.#recovered = this.#recovered.filter(({ vm }) => here.has(vm))
+    for (const grant of grants) {
+      const rule = this.#ports.ruleOf(grant)
+      for (const stream of this.#follow(grant.vm, rule.replicas ?? [])) {
+        this.#send(stream, grant, rule)
+        this.#judge(stream, grant, rule)
+      }
+    }
+  }
+
+  marksOf(vm: VmId): Pick<VmMarks, 'safeAt' | 'unprotected'> {
+    const streams = this.#streams.get(vm) ?? []
+    const safeMs = Math.max(...streams.map(({ receipt }) => receipt?.atMs ?? -Infinity))
+    const late = streams.find(({ isLate }) => isLate)
+    return {
+      ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
+      ...(late && { unprotected: { kind: 'late', why: whyLate(late).slice(0, UNPROTECTED_WHY_MAX) } }),
+    }
+  }
+
+  /** Of a point that both this host and a holder have: that host, or a peer of that site if it is another one. */
+  sharedDisks(vm: VmId, to: { readonly site: string; readonly host: PeerId }): DiskState | undefined {
+    const { agreement, site } = this.#ports
+    const isThere = (holder: PeerId): boolean =>
+      holder === to.host || (to.site !== site && agreement.mesh.state.peers[holder]?.site === to.site)
+    const ids = (this.#streams.get(vm) ?? []).flatMap(({ receipt }) =>
+      receipt && isThere(receipt.holder) ? [receipt.point] : [],
+    )
+    return this.#holdings.of(vm).findLast(({ point }) => ids.includes(point.id))?.point.disks
+  }
+
+  /** Gives the VM one stream for each target. */
+  #follow(vm: VmId, targets: readonly string[]): Stream[] {
+    const known = this.#streams.get(vm) ?? []
+    for (const { target } of known) if (!targets.includes(target)) this.#forget(vm, target)
+    const streams = [...new Set(targets)].map(
+      (target) => known.find((each) => each.target === target) ?? this.#open(vm, target),
+    )
+    if (streams.length === 0) this.#streams.delete(vm)
+    else this.#streams.set(vm, streams)
+    return streams
+  }
+
+  #open(vm: VmId, target: string): Stream {
+    const receipt = this.#recovered.find((each) => each.vm === vm && each.target === target)
+    this.#recovered = this.#recovered.filter((each) => each !== receipt)
+    // Of a VM that is still off, the next point shows whether it has changed.
+    const isOpen = receipt === undefined || receipt.wasOff
+    return {
+      vm,
+      target,
+      receipt,
+      holder: receipt?.holder,
+      isSending: false,
+      notBeforeMs: 0,
+      confirmedMs: -Infinity,
+      completeMs: isOpen ? this.#holdings.uptimeMs() : undefined,
+      failures: 0,
+      failure: undefined,
+      lacksHolder: false,
+      isLate: false,
+    }
+  }
+
+  #forget(vm: VmId, target: string): void {
+    this.#ports.store.write([{ kind: 'del', key: key('receipt', vm, target) }], false, () => {})
+  }
+
+  #send(stream: Stream, grant: Grant, rule: Protection): void {
+    const { agreement, self, site } = this.#ports
+    const nowMs = this.#holdings.uptimeMs()
+    if (stream.isSending || nowMs < stream.notBeforeMs) return
+    const newest = this.#newest(grant)
+    if (newest === undefined) return
+    const isConfirmed = newest.point.id === stream.receipt?.point && nowMs < stream.confirmedMs + CONFIRM_MS
+    if (isConfirmed && !this.#isResting(stream.holder ?? '')) return
+    const peers = holdersFor(agreement.mesh.state, stream.target, { site, host: self })
+    stream.lacksHolder = !peers.ok && agreement.mesh.state.peers[self] !== undefined
+    if (!peers.ok) return this.#fail(stream, peers.failure)
+    const awake = peers.value.filter((peer) => !this.#isResting(peer))
+    if (awake.length === 0) return this.#wake(stream, peers.value[0] as PeerId, grant.name)
+    const holder = this.#holderOf(stream, inOrderFor(stream.vm, awake))
+    stream.holder = holder
+    const spent = this.#ports.spentOn(holder)
+    if (spent !== undefined) return this.#fail(stream, { code: 'BUDGET_SPENT', site: spent })
+    stream.isSending = true
+    // The point may expire here during a long transfer.
+    const images = imagesIn(newest.point)
+    const uses = images.map((image) => this.#ports.use(image))
+    this.#offer(stream, holder, newest, rule, () => {
+      stream.isSending = false
+      for (const each of uses) each.release()
+      if (!this.#holdings.has(stream.vm, newest.point.id)) this.#ports.discard(images)
+    })
+  }
+
+  #isResting(peer: PeerId): boolean {
+    const { mesh, site } = this.#ports.agreement
+    return site.state.hosts[peer] ? isResting(site.state, peer) : mesh.state.peers[peer]?.sleep !== undefined
+  }
+
+  /** The holder's site may not know the rule. A sleep that has only begun is refused by this. */
+  #wake(stream: Stream, holder: PeerId, vm: string): void {
+    const { rpc, self } = this.#ports
+    stream.holder = holder
+    this.#fail(stream, { code: 'PEER_UNREACHABLE', peer: holder, afterMs: 0 })
+    if (this.#ports.agreement.mesh.state.peers[holder]?.draining === true) return
+    rpc.call(
+      self,
+      'peer.wake',
+      { name: holder, dryRun: false, why: `the rule of ${vm} keeps its replicas there` },
+      () => {},
+    )
+  }
+
+  /** A holder that has no point yet is passed over at its first failure. */
+  #holderOf({ failure, holder = '', receipt }: Stream, peers: readonly PeerId[]): PeerId {
+    const at = peers.indexOf(holder)
+    const patienceMs = receipt?.holder === holder ? CHANGE_HOLDER_MS : 0
+    const isGivenUp = failure !== undefined && this.#holdings.uptimeMs() - failure.sinceMs >= patienceMs
+    return peers[at < 0 ? 0 : (at + Number(isGivenUp)) % peers.length] as PeerId
+  }
+
+  #offer(stream: Stream, holder: PeerId, holding: Holding, rule: Protection, done: () => void): void {
+    const { rpc, self } = this.#ports
+    const { point } = holding
+    const everyMs = historyMsOf(rule)
+    const terms = { keep: rule.keep ?? DEFAULT_KEEP, ...(everyMs !== undefined && { everyMs }) }
+    rpc.call(
+      holder,
+      'replica.offer',
+      { vm: stream.vm, host: self, point, ...terms },
+      this.#tasks.guard((outcome) => {
+        if (this.#streams.get(stream.vm)?.includes(stream) !== true) return done()
+        if (!outcome.ok) {
+          this.#fail(stream, outcome.failure)
+          return done()
+        }
+        Object.assign(stream, { failures: 0, failure: undefined })
+        if (outcome.value.isStored) {
+          this.#note(stream, holder, holding)
+          return done()
+        }
+        if (stream.receipt?.point === point.id) {
+          stream.receipt = undefined
+          this.#forget(stream.vm, stream.target)
+        }
+        this.#tasks.after(AGAIN_MS, () => this.#offer(stream, holder, holding, rule, done))
+      }),
+      { timeoutMs: OFFER_MS },
+    )
+  }
+
+  #note(stream: Stream, holder: PeerId, { point, storedMs }: Holding): void {
+    const { target, vm } = stream
+    stream.confirmedMs = this.#holdings.uptimeMs()
+    if (stream.receipt?.point === point.id && stream.receipt.holder === holder) return
+    const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
+    if (stream.receipt === undefined) stream.completeMs = undefined
+    stream.receipt = { vm, target, holder, ...made, images: imagesIn(point).join('') }
+    // If it is lost, the replica only seems older than it is.
+    const value = receiptRecord.encode(stream.receipt)
+    this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
+  }
+
+  #fail(stream: Stream, failure: Failure): void {
+    const nowMs = this.#holdings.uptimeMs()
+    const name = uniqueName(this.#ports.agreement.mesh.state, stream.holder ?? '') ?? stream.target
+    const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
+    // The wait for a budget is no reason for another holder, which would need all data again.
+    const sinceMs = failure.code === 'BUDGET_SPENT' ? nowMs : (stream.failure?.sinceMs ?? nowMs)
+    stream.failure = { why, sinceMs }
+    stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
+  }
+
+  /** Late is a replica that lacks what the VM may have written more than the rpo ago. */
+  #judge(stream: Stream, grant: Grant, rule: Protection): void {
+    const { clock, events } = this.#ports
+    const { receipt, target, vm } = stream
+    const nowMs = this.#holdings.uptimeMs()
+    const newest = this.#schedule.isUnchanged(vm) ? this.#newest(grant) : undefined
+    if (newest !== undefined && imagesIn(newest.point).join('') === receipt?.images) stream.completeMs = nowMs
+    // By both clocks: the wall clock may have been set back, and the other does not count while this peer is off.
+    const ageMs = receipt ? Math.max(clock.wallMs() - receipt.atMs, nowMs - receipt.madeMs) : Infinity
+    const isLate =
+      stream.lacksHolder || Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)
+    if (isLate === stream.isLate) return
+    stream.isLate = isLate
+    const { name } = grant
+    if (isLate)
+      events.record('replica-late', { vm, name, rpo: rule.rpo ?? DEFAULT_RPO, why: whyLate(stream) })
+    else events.record('replica-current', { vm, name, target })
+  }
+
+  #newest({ epoch, vm }: Grant): Holding | undefined {
+    const newest = this.#holdings
+      .of(vm)
+      .findLast(({ point, role }) => role === 'own' && point.cause === 'schedule')
+    return newest && compareEpochs(newest.point.epoch, epoch) === 0 ? newest : undefined
+  }
+}
+
+/** Failures whose own text would name the holder by its id, or not at all. */
+const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
+  PEER_UNREACHABLE: (holder) => `${holder} does not answer`,
+  TIMEOUT: (holder) => `${holder} does not answer`,
+  NO_SOURCE: (holder) => `the data do not reach ${holder}`,
+  UNSUPPORTED: (holder) => `${holder} runs a godwit that holds no replicas`,
+  DISK_FULL: (holder) => `${holder} has no room: its disk is full`,
+  QUOTA: (holder) => `${holder} has no room; see godwit image prune --dry-run there`,
+}
+
+function whyLate({ failure, isSending, receipt, target }: Stream): string {
+  if (failure !== undefined) return failure.why
+  if (receipt === undefined) return `the first copy to ${target} is not complete yet`
+  return isSending ? `the transfer to ${target} takes too long` : 'no newer point could be made yet'
+}

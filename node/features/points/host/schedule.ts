@@ -1,0 +1,134 @@
+/**
+ * Makes the points that the rules of this host's VMs ask for. It needs no quorum: the rule is in the VM's grant, or in this peer's copy of the
+ * site's state. A failure pauses the points of a VM for a while, and never its guest.
+ */
+import type { Clock } from '../../../../protocols/clock.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import { backoffMs } from '../../../base/tasks.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import { captureMsOf, DEFAULT_KEEP, historyMsOf, lifetimeMs } from '../../../vm/protection.ts'
+import type { Protection } from '../../../vm/spec-protection.ts'
+import type { Capturer } from './capturer.ts'
+import type { Holdings } from './holdings.ts'
+
+type Ports = {
+  readonly clock: Clock
+  readonly events: Events
+  readonly vms: Pick<Vms, 'grants' | 'hasGuest'>
+  ruleOf(grant: Grant): Protection
+}
+
+type Turn = {
+  /** Not before this, whatever the rule says. */
+  notBeforeMs: number
+  /** When the capture of its newest scheduled point began, by `uptimeMs`. */
+  lastMs: number | undefined
+  failures: number
+  failure: Failure | undefined
+  /** Its newest point was made while it was off, and it has been off since. */
+  isUnchanged: boolean
+}
+
+/** Each has two threads of the store at work. */
+const AT_ONCE = 2
+/** After a point. A move asks for the disks once a second. */
+const GAP_MS = 2_000
+const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
+/** Stands for "for ever" in a record. */
+const KEEP_MS_MAX = 2 ** 50
+
+export class Schedule {
+  readonly #ports: Ports
+  readonly #holdings: Holdings
+  readonly #capturer: Capturer
+  readonly #turns = new Map<VmId, Turn>()
+  readonly #running = new Set<VmId>()
+
+  constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
+    this.#ports = ports
+    this.#holdings = holdings
+    this.#capturer = capturer
+  }
+
+  /** Why the last scheduled point of a VM was not made; undefined if it was. */
+  failureOf(vm: VmId): Failure | undefined {
+    return this.#turns.get(vm)?.failure
+  }
+
+  /** Whether the VM has been off since its newest scheduled point. */
+  isUnchanged(vm: VmId): boolean {
+    return this.#turns.get(vm)?.isUnchanged === true
+  }
+
+  /** Called each second. The VM that has waited longest goes first. */
+  update(): void {
+    const { vms } = this.#ports
+    const all = vms.grants().flatMap((grant) => {
+      const rule = this.#ports.ruleOf(grant)
+      const everyMs = captureMsOf(rule)
+      return everyMs === undefined || grant.deleting
+        ? []
+        : [{ grant, rule, everyMs, turn: this.#turnOf(grant.vm) }]
+    })
+    for (const vm of this.#turns.keys()) if (!all.some(({ grant }) => grant.vm === vm)) this.#turns.delete(vm)
+    const nowMs = this.#holdings.uptimeMs()
+    all.sort((a, b) => (a.turn.lastMs ?? -1) - (b.turn.lastMs ?? -1))
+    for (const { everyMs, grant, rule, turn } of all) {
+      turn.isUnchanged &&= !vms.hasGuest(grant.vm) && this.#isOfNewest(grant)
+      const isDue = nowMs >= Math.max(turn.notBeforeMs, (turn.lastMs ?? -Infinity) + everyMs)
+      if (isDue && !turn.isUnchanged && this.#running.size < AT_ONCE && !this.#running.has(grant.vm))
+        this.#capture(grant, rule, turn)
+    }
+  }
+
+  #capture({ name, vm }: Grant, rule: Protection, turn: Turn): void {
+    const { keep = DEFAULT_KEEP } = rule
+    const { clock, events } = this.#ports
+    const beganMs = this.#holdings.uptimeMs()
+    const keepMs = Math.min(
+      KEEP_MS_MAX,
+      lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs, historyMsOf(rule)),
+    )
+    this.#running.add(vm)
+    this.#capturer.capture(vm, { cause: 'schedule', keepMs }, (outcome) => {
+      this.#running.delete(vm)
+      const nowMs = this.#holdings.uptimeMs()
+      turn.notBeforeMs = nowMs + GAP_MS
+      if (outcome.ok) {
+        if (turn.failure !== undefined) events.record('protection-resumed', { vm, name })
+        const isUnchanged = outcome.value.guest === 'off'
+        Object.assign(turn, { lastMs: beganMs, failures: 0, failure: undefined, isUnchanged })
+      } else if (outcome.failure.code !== 'BUSY') {
+        const why = describeFailure(outcome.failure)
+        if (turn.failure?.code !== outcome.failure.code) events.record('protection-paused', { vm, name, why })
+        turn.failure = outcome.failure
+        turn.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++)
+      }
+    })
+  }
+
+  #turnOf(vm: VmId): Turn {
+    const known = this.#turns.get(vm)
+    if (known !== undefined) return known
+    const newest = this.#newest(vm)
+    // The time for which this peer was off counts here: at worst a point is made early.
+    const ageMs = newest && this.#ports.clock.wallMs() - newest.point.atMs
+    const lastMs = newest && Math.min(newest.storedMs, this.#holdings.uptimeMs() - (ageMs ?? 0))
+    const turn = { notBeforeMs: 0, lastMs, failures: 0, failure: undefined, isUnchanged: false }
+    this.#turns.set(vm, turn)
+    return turn
+  }
+
+  #newest(vm: VmId): ReturnType<Holdings['of']>[number] | undefined {
+    return this.#holdings.of(vm).findLast(({ point, role }) => role === 'own' && point.cause === 'schedule')
+  }
+
+  #isOfNewest({ epoch, spec, vm }: Grant): boolean {
+    const newest = this.#newest(vm)?.point
+    return newest?.spec === spec && compareEpochs(newest.epoch, epoch) === 0
+  }
+}

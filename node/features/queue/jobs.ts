@@ -1,0 +1,61 @@
+/** Queued commands as operators see them: jobs that every peer reads from the mesh's log. */
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import { QUEUED_TEXT_MAX } from '../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
+import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Fault, Queued } from '../../state/queue.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { withCurrent } from '../mesh/raft-handlers.ts'
+import { namesJob } from '../moves/recorded-moves.ts'
+
+export const showQueued = (context: Context): JobView[] =>
+  (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))
+
+/** By an id, or the open ones of `SITE/VM`: many sites have a VM of one name. */
+export const queuedNamed = (context: Context, name: string): JobView[] =>
+  showQueued(context).filter(
+    ({ endedAt, id, site, subject }) =>
+      namesJob(name, id) || (endedAt === null && `${site}/${subject}` === name),
+  )
+
+export function jobOf(
+  context: Context,
+  { by, end, expiresMs, id, isTaken, method, project, vm, ...queued }: Queued,
+): JobView {
+  const site = context.agreement.mesh.state.sites[queued.site]?.name ?? queued.site
+  const phase = `${method.replace('.', ' ')} at ${site}`
+  const job = {
+    ...newJob({ id, kind: 'queued', subject: vm, peer: '', phase, startedAt: timeOfUlid(id) }),
+    site,
+    result: { command: phase, project, from: uniqueNameOf(context, by) },
+  }
+  if (end === undefined)
+    return isTaken
+      ? job
+      : { ...job, state: 'pending', waitsFor: site, cancelsAt: new Date(expiresMs).toISOString() }
+  const { atMs, fault } = end
+  const state = fault === undefined ? 'done' : fault.code === 'CANCELLED' ? 'cancelled' : 'failed'
+  return { ...job, ...fault, state, endedAt: new Date(atMs).toISOString() }
+}
+
+export const faultOf = (failure: Failure): Fault => ({
+  code: failure.code,
+  error: describeFailure(failure).slice(0, QUEUED_TEXT_MAX).toWellFormed(),
+})
+
+/** Ends one that its site has not taken. */
+export function dropQueued(context: Context, id: string, why: Failure, done: Done<JobView>): void {
+  const { agreement, ports } = context
+  const queued = agreement.mesh.state.queue?.find((each) => each.id === id)
+  if (queued === undefined) return done(failed({ code: 'NOT_FOUND', what: 'job', name: id }))
+  const end = { atMs: Math.round(ports.clock.wallMs()), fault: faultOf(why) }
+  agreement.proposeMesh({ kind: 'queue-drop', id, ...end }, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const job = jobOf(context, { ...queued, end })
+    recordEnd(ports.events, job)
+    withCurrent(context, ['mesh'], () => done(ok(job)))
+  })
+}

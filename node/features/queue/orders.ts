@@ -1,0 +1,158 @@
+/** The content of a queued command: checked and put into the mesh's log at one site, read and carried out at another. */
+import type { z } from 'zod'
+import { namesSigners } from '../../state/signers.ts'
+import { parseJson } from '../../../protocols/ask/answers.ts'
+import { FLEETS } from '../../../protocols/features.ts'
+import { QUEUED_LENGTH_MAX, QUEUED_MS_MAX, REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { refusesUnsigned } from '../fleets/rules/signed.ts'
+import { answering } from '../../rpc/call.ts'
+import { OPERATIONS, type Params } from '../../rpc/operations.ts'
+import { QUEUE_OPERATIONS } from '../../rpc/operations/queue.ts'
+import { VMS } from '../../rpc/operations/vms.ts'
+import { DEFAULT_PROJECT, projectOf } from '../../state/projects.ts'
+import { isAsSeen, type Queued } from '../../state/queue.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { refusesEntry } from '../../toolkit/closed-guests.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { checkConverted } from '../images/converted.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
+import { withCurrent } from '../mesh/raft-handlers.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
+import { changeAtLeader } from '../vms/changes.ts'
+import { createNew } from '../vms/creation.ts'
+import { jobOf } from './jobs.ts'
+
+type Order = Params<'queue.add'>
+type Command = { [M in Order['method']]: { readonly method: M; readonly params: Params<M> } }[Order['method']]
+
+export const QUEUE_ORDERS = {
+  'queue.add'(context, { params, done }) {
+    const { agreement, config, ports } = context
+    const { dryRun, expiresMs, id, method, project, vm } = params
+    const off = agreement.mesh.lacks(FLEETS)
+    if (off !== undefined) refuse(off)
+    commandOf(params)
+    if (expiresMs > ports.clock.wallMs() + QUEUED_MS_MAX)
+      usage(`a command waits for ${QUEUED_MS_MAX / 86_400_000} days at most`)
+    const order = JSON.stringify(params)
+    if (Buffer.byteLength(order) > QUEUED_LENGTH_MAX)
+      usage(`a queued command has ${QUEUED_LENGTH_MAX} bytes at most`)
+    const entry = {
+      id,
+      site: findSite(context, params.site).id,
+      vm,
+      project,
+      method,
+      by: config.identity.peer,
+      expiresMs,
+      order,
+    }
+    const job = jobOf(context, { ...entry, isTaken: false })
+    if (dryRun) return done(ok(job))
+    // The site would refuse it, days later.
+    if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
+      refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
+    const added: Done<unknown> = (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
+      // The operator's next command looks for it in this peer's copy.
+      withCurrent(context, ['mesh'], () => done(ok(job)))
+    }
+    const claims = (params.images ?? []).map((each) => ({
+      ...each,
+      name: `${each.site}/${each.name.split('/').at(-1)}`,
+    }))
+    checkConverted(context, claims, (found) =>
+      found.ok ? agreement.proposeMesh({ kind: 'queue-add', ...entry }, added) : done(found),
+    )
+  },
+} satisfies Handlers
+
+/** Any peer of the mesh may have written it. @throws GodwitError unless this site accepts it. */
+export function readOrder({ config }: Context, queued: Queued): Order {
+  const order = checked(
+    QUEUE_OPERATIONS['queue.add'].params,
+    parseJson(queued.order, 'order', REQUEST_KEYS_MAX),
+  )
+  const { dryRun: _, signature, ...content } = order
+  const isListed = order.id === queued.id && order.vm === queued.vm && order.method === queued.method
+  if (!isListed || order.site !== config.identity.siteName) usage('it was written for another job or site')
+  const unsigned = refusesUnsigned(config, 'a queued command', 'queued', content, signature)
+  return unsigned === undefined ? order : refuse(unsigned)
+}
+
+/** At the site's leader. `done` once the site's log has the change. @throws GodwitError */
+export function carryOut(context: Context, order: Order, done: Done<unknown>): void {
+  const { agreement, ports } = context
+  const { method, params } = commandOf(order)
+  const closed = refusesEntry(context, { from: '', isPassedOn: true, method, params })
+  if (closed !== undefined) refuse(closed)
+  const nowMs = Math.round(ports.clock.wallMs())
+  if (nowMs >= order.expiresMs) refuse({ code: 'EXPIRED', site: order.site })
+  if (method === 'vm.create') return create(context, order, params, done)
+  const vm = vmNamed(context, order.vm)
+  if (vm === undefined || projectOf(vm) !== order.project || !isAsSeen(agreement.site.state, vm, order.seen))
+    return refuse({ code: 'VM_CHANGED', vm: order.vm })
+  const queued = { id: order.id, seen: order.seen }
+  if (method === 'vm.set') return changeAtLeader(context, vm.id, { method, params, done, hops: 0, queued })
+  if (method === 'vm.delete') return agreement.proposeSite({ kind: 'vm-delete', vm: vm.id, queued }, done)
+  const [wanted, kill] =
+    method === 'vm.stop' ? (['stopped', params.kill] as const) : (['running', false] as const)
+  agreement.proposeSite({ kind: 'vm-want', vm: vm.id, wanted, kill, askedMs: nowMs, queued }, done)
+}
+
+export const vmNamed = ({ agreement }: Context, name: string): SiteVm | undefined =>
+  Object.values(agreement.site.state.vms).find((vm) => vm.name === name)
+
+function create(
+  context: Context,
+  { id, images = [], sealed }: Order,
+  params: Params<'vm.create'>,
+  done: Done<unknown>,
+): void {
+  const foreign = images.filter(({ name }) => !Object.hasOwn(context.agreement.site.state.images, name))
+  const start = (whole: typeof params): void =>
+    createNew(context, { ...whole, queued: { id, seen: id } }, foreign, done)
+  if (sealed === undefined) return start(params)
+  const { spec } = params
+  context.secrets.open(spec, [sealed], (opened) =>
+    answering(done, () => {
+      const userData =
+        (opened.ok ? opened.value.values.get('user-data') : undefined) ??
+        refuse({ code: 'PEER_UNREACHABLE', peer: 'a host that can open its user data', afterMs: 0 })
+      start(
+        checked(VMS['vm.create'].params, {
+          ...params,
+          spec: { ...spec, cloudInit: { ...spec.cloudInit, userData } },
+        }),
+      )
+    }),
+  )
+}
+
+/** @throws GodwitError USAGE for what cannot be queued. */
+export function commandOf({ method, params, project, vm }: Order): Command {
+  const whole = method === 'vm.create' ? params : { ...params, name: vm }
+  const command = { method, params: checked(OPERATIONS[method].params, whole) } as Command
+  if (['dryRun', 'force', 'ifPluggable'].some((key) => params[key] === true))
+    usage('--force and --now need a site that answers')
+  if (
+    command.method === 'vm.set' &&
+    ['cloudInit', 'name', 'project'].some((key) => key in command.params.changes)
+  )
+    usage('a queued command changes neither the name, the project nor the user data of a VM')
+  if (command.method !== 'vm.create') return command
+  const { cloudInit, name, project: own = DEFAULT_PROJECT } = command.params.spec
+  if (name !== vm || own !== project) usage(`the spec is not that of ${vm} in project ${project}`)
+  if (cloudInit?.userData) usage('user data is queued only in an envelope')
+  return command
+}
+
+function checked<T>(schema: z.ZodType<T>, value: unknown): T {
+  const parsed = schema.safeParse(value)
+  const [issue] = parsed.error?.issues ?? []
+  return parsed.success ? parsed.data : usage(`${issue?.path.join('.')}: ${issue?.message}`)
+}
+
+const usage = (why: string): never => refuse({ code: 'USAGE', why })

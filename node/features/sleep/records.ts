@@ -1,0 +1,101 @@
+/** Changes the record of a host that sleeps, and shows its jobs. */
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { STEP_TEXT_MAX } from '../../../protocols/limits.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
+import { endOf, isExpired, newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { SiteCommand } from '../../state/site-machine.ts'
+import { openJobs, type SleepJob, type SleepRecord } from '../../state/sleep.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { withCurrent } from '../mesh/raft-handlers.ts'
+
+type Untimed<C> = C extends { kind: `sleep-${string}` } ? Omit<C, 'atMs'> : never
+type Command = Untimed<SiteCommand>
+export type Change = Omit<Extract<Command, { kind: 'sleep-step' }>, 'host' | 'kind' | 'turn' | 'why'> & {
+  readonly why?: string
+}
+
+export const recordOf = ({ agreement }: Context, host: PeerId): SleepRecord | undefined =>
+  agreement.site.state.sleep?.[host]
+
+/** Fails unless the record is still at this turn. */
+export function commitStep(
+  context: Context,
+  host: PeerId,
+  turn: number,
+  change: Change,
+  done: Done<unknown>,
+): void {
+  commit(
+    context,
+    { kind: 'sleep-step', host, turn, ...change, why: (change.why ?? '').slice(0, STEP_TEXT_MAX) },
+    done,
+  )
+}
+
+/** `done` once this peer's copy has the entry. The peer whose entry changes the state or ends a job reports that. */
+export function commit(context: Context, command: Command, done: Done<unknown>): void {
+  const { agreement, config, ports } = context
+  const { host } = command
+  const atMs = Math.floor(ports.clock.wallMs())
+  const before = recordOf(context, host)?.state
+  agreement.proposeSite({ ...command, atMs }, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    withCurrent(context, agreement.site.role === 'leader' ? [] : ['site'], () => {
+      const record = recordOf(context, host)
+      if (record === undefined) return done(outcome)
+      const peer = { peer: host, name: nameOfPeer(context, host), site: config.identity.siteName }
+      const state = record.sinceMs === atMs ? record.state : undefined
+      if (state === 'asleep') ports.events.record('peer-asleep', peer)
+      if (state === 'waking')
+        ports.events.record('peer-waking', { ...peer, why: openJobs(record)[0]?.why || ASKED })
+      if (state === 'awake' && before !== 'leaving') ports.events.record('peer-awake', peer)
+      for (const job of record.jobs)
+        if (job.end?.atMs === atMs) recordEnd(ports.events, viewOf(context, host, record, job))
+      done(outcome)
+    })
+  })
+}
+
+const ASKED = 'an operator has asked for it'
+
+export const showSleepJobs = (context: Context): JobView[] =>
+  Object.entries(context.agreement.site.state.sleep ?? {})
+    .flatMap(([host, record]) => record.jobs.map((job) => viewOf(context, host, record, job)))
+    .filter((view) => !isExpired(view, context.ports.clock.wallMs()))
+
+/** False if it is no open job of this kind. */
+export function cancelSleepJob(context: Context, id: string, done: Done<unknown>): boolean {
+  const records = Object.entries(context.agreement.site.state.sleep ?? {})
+  const [host] = records.find(([, record]) => openJobs(record).some((job) => job.id === id)) ?? []
+  if (host !== undefined) commit(context, { kind: 'sleep-cancel', host, id }, done)
+  return host !== undefined
+}
+
+function viewOf(
+  context: Context,
+  host: PeerId,
+  record: SleepRecord,
+  { does, end, id, why }: SleepJob,
+): JobView {
+  const peer = nameOfPeer(context, host)
+  const kind = does === 'wake' ? 'wake' : does === 'test' ? 'wake-test' : 'sleep'
+  const phase = record.phase ?? (record.state === 'missing' ? 'waking' : record.state)
+  const view = {
+    ...newJob({ id, kind, subject: peer, peer, phase, startedAt: timeOfUlid(id) }),
+    site: context.config.identity.siteName,
+    result: { ...(why !== '' && { why }) },
+  }
+  if (end === undefined) return view
+  const failures: Record<typeof end.how, Failure | undefined> = {
+    done: undefined,
+    refused: { code: 'SLEEP_REFUSED', peer, why: end.why || 'an operator has asked to wake it' },
+    unwoken: { code: 'NOT_WOKEN', peer, why: end.why },
+    cancelled: { code: 'CANCELLED', what: `job ${id}` },
+  }
+  const ended = endOf(failures[end.how])
+  return { ...view, ...ended, phase: ended.state, endedAt: new Date(end.atMs).toISOString() }
+}

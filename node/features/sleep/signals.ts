@@ -1,0 +1,104 @@
+/** Sends the signal that wakes a host: magic packets, or a hook. The peers that can do so take turns. */
+import { describeFailure } from '../../../protocols/errors.ts'
+import { newUlid, type PeerId } from '../../../protocols/ids.ts'
+import type { Switched } from '../../drivers/power/power-switch.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { recordOf } from './records.ts'
+import { awakePeers } from './site-needs.ts'
+
+/** A host that is still shutting down ignores a signal, so they are repeated. */
+const SIGNAL_MS = 5_000
+/** A hook has 30 s. */
+const ANSWER_MS = 35_000
+export const LOOK_MS = 500
+
+/** The signals of one attempt to wake a host. */
+export class Signals {
+  isSending = false
+  readonly #context: Context
+  readonly #host: PeerId
+  #count = 0
+  #dueMs = 0
+  #isSent = false
+  #fault: string | undefined
+
+  constructor(context: Context, host: PeerId) {
+    this.#context = context
+    this.#host = host
+  }
+
+  /** Why none was sent, if any was tried. */
+  get fault(): string | undefined {
+    return this.#isSent ? undefined : this.#fault
+  }
+
+  get whyUnanswered(): string {
+    return this.fault ?? `it has not answered within ${timeoutMsOf(this.#context, this.#host) / 1_000} s`
+  }
+
+  sendIfDue(pauseMs = SIGNAL_MS): void {
+    const context = this.#context
+    const { clock } = context.ports
+    if (this.isSending || clock.nowMs() < this.#dueMs) return
+    const awake = awakePeers(context)
+    const known = recordOf(context, this.#host)?.sleeper?.wakers.filter((peer) => awake.includes(peer)) ?? []
+    const wakers = known.length > 0 ? known : awake
+    const waker = wakers[this.#count++ % wakers.length] ?? context.config.identity.peer
+    this.isSending = true
+    context.rpc.call(
+      waker,
+      'sleep.signal',
+      { host: this.#host },
+      (outcome) => {
+        const fault = outcome.ok ? outcome.value.fault : describeFailure(outcome.failure)
+        if (fault === undefined) this.#isSent = true
+        else this.#fault = `on ${nameOfPeer(context, waker)}, ${fault}`
+        this.isSending = false
+        this.#dueMs = clock.nowMs() + pauseMs
+      },
+      { timeoutMs: ANSWER_MS },
+    )
+  }
+}
+
+export const timeoutMsOf = (context: Context, host: PeerId): number =>
+  (recordOf(context, host)?.sleeper ?? context.ports.power).timeoutMs
+
+export function signalHere(context: Context, host: PeerId, done: Switched): void {
+  const { agreement, config, ports } = context
+  const name = agreement.site.state.hosts[host]?.name
+  if (name === undefined) return done('it is no host of this site')
+  ports.power.wake(
+    { name, site: config.identity.siteName, card: recordOf(context, host)?.sleeper?.card },
+    done,
+  )
+}
+
+/** A job of this peer, for a site without a majority: its recovery needs every host. */
+export function wakeWithoutLog(context: Context, host: PeerId, started: (job: string) => void): void {
+  const {
+    jobs,
+    observation,
+    ports: { clock, dice },
+  } = context
+  const peer = nameOfPeer(context, host)
+  const known = jobs
+    .list()
+    .find(({ kind, state, subject }) => kind === 'wake' && state === 'running' && subject === peer)
+  if (known !== undefined) return started(known.id)
+  const id = newUlid(clock.wallMs(), dice)
+  const signals = new Signals(context, host)
+  const endMs = clock.nowMs() + timeoutMsOf(context, host)
+  const look = (): void => {
+    if (jobs.get(id)?.state !== 'running') return
+    if (observation.liveness.answers(host)) return jobs.end(id, undefined)
+    if (clock.nowMs() >= endMs) return jobs.end(id, { code: 'NOT_WOKEN', peer, why: signals.whyUnanswered })
+    if (context.isReady()) signals.sendIfDue()
+    clock.after(LOOK_MS, look)
+  }
+  jobs.begin(id, 'wake', peer, () => jobs.end(id, { code: 'CANCELLED', what: `job ${id}` }))
+  jobs.progress(id, { phase: 'waking' })
+  jobs.accept(id, undefined, () => started(id))
+  look()
+}

@@ -1,0 +1,43 @@
+/** The synchronous copy of a VM of this site, where the report of its host does not tell it. */
+import { isArmed, pairOf } from '../../state/pair-status.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { CopyMark } from '../../vm/vm-marks.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { isWithoutEffect } from './automatic-failover.ts'
+import { limitOf } from '../../vm/runtime-limits.ts'
+import { isSynchronous } from '../../vm/protection.ts'
+import { siteRule } from '../points/host/points.ts'
+
+/** A list has thousands of VMs, and most specs need not be parsed. */
+const isAutomatic = (vm: SiteVm): boolean =>
+  vm.spec.includes('"automatic"') && specOf(vm).failover === 'automatic'
+
+/** For a VM whose host reports no copy. */
+export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | undefined {
+  const why = vm.spec.includes('"runtime"') && !specOf(vm).protect && limitOf(specOf(vm), 'synchronous copy')
+  if (why && isSynchronous(siteRule(agreement.site.state.protect))) return { state: 'off', at: '', why }
+  if (!isAutomatic(vm) || !isWithoutEffect(agreement.site.state, specOf(vm))) return undefined
+  return { state: 'off', at: '', why: 'automatic failover has no effect without rpo 0', isAutomatic: true }
+}
+
+/** For a VM whose host does not answer: its last report is stale, and the site's log decides what happens. */
+export function copyByLog(context: Context, vm: SiteVm): CopyMark | undefined {
+  const { agreement, config, observation } = context
+  const { standby, state } = pairOf(vm) ?? {}
+  if (standby === undefined) return undefined
+  const at = nameOfPeer(context, standby)
+  const known = { at, ...(isAutomatic(vm) && { isAutomatic: true }) }
+  if (state === 'behind')
+    return { ...known, state: 'out-of-sync', why: 'it was behind when its host was lost' }
+  if (!isArmed(agreement.site.state, vm))
+    return { ...known, state: 'in-sync', why: 'its host was lost, and may have written more' }
+  const isAway = standby !== config.identity.peer && observation.liveness.silent.get(standby) !== undefined
+  const why = isAway
+    ? `${at} does not answer either`
+    : agreement.site.contact.missing().length > 0
+      ? `${at} takes it over once its site has a majority`
+      : `${at} takes it over in a few seconds`
+  return { ...known, state: 'armed', why }
+}

@@ -1,0 +1,104 @@
+/** `vm explain`: each host of a VM's site as a place for it. Any peer of the site answers, so it works without a leader. */
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { compare } from '../../base/collections.ts'
+import type { Host } from '../../placement/filters.ts'
+import { requestOf, supposing } from '../../placement/hosts.ts'
+import { withMachine } from '../../placement/new-machine.ts'
+import { verdictsOn } from '../../placement/place.ts'
+import { pointsAt } from '../../placement/rules.ts'
+import type { HostVerdict } from '../../rpc/operations/placement.ts'
+import { explainedTerms, type SiteTerms } from '../placement/terms.ts'
+import { withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { findVm } from '../../toolkit/lookup.ts'
+import { passToSite } from '../../toolkit/ask-site.ts'
+import { checkedDisks } from './creation.ts'
+import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
+import { refusesRules } from '../placement/rule-checks.ts'
+import { staysOnHost } from '../../vm/runtimes.ts'
+
+export const EXPLANATIONS = {
+  'vm.explain'(context, call) {
+    const found = call.found ? ok(call.found) : findVm(context, call.params.name)
+    // Not through its host, which may be the one older peer of that site.
+    if (found.ok && found.value.siteId !== context.config.identity.site) {
+      const { id: name, site, siteId } = found.value
+      return passToSite(
+        context,
+        { id: siteId, name: site },
+        { ...call, params: { name } },
+        { timeoutMs: SETTLE_MS },
+      )
+    }
+    atSite(context, call, (vm) =>
+      learnHosts(context, specOf(vm).placement, (abilities) => {
+        // Its own host is judged without it, like the others.
+        const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
+        const isPinned = staysOnHost(specOf(vm))
+        const open = hosts.map((host) =>
+          isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
+        )
+        explainedTerms(context, requestOf(vm), open, (terms) =>
+          call.done(ok(explain(context, vm, open, terms))),
+        )
+      }),
+    )
+  },
+
+  'spec.explain'(context, { params, done }) {
+    const { cloudInit: _, ...written } = withoutDiskHistory(params.spec)
+    const [disks, refused] = [checkedDisks(context, written), refusesRules(context, written)]
+    if (refused !== undefined) return done(failed(refused))
+    learnHosts(context, written.placement, (abilities) => {
+      const hosts = reachableHosts(context, abilities)
+      const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
+      const vm = { name: written.name, spec, disks }
+      explainedTerms(context, requestOf(vm), hosts, (terms) => done(ok(explain(context, vm, hosts, terms))))
+    })
+  },
+} satisfies Handlers
+
+const tenths = (points: number): number => Math.round(points * 10) / 10 + 0
+
+/** The best host first. Of equal ones a VM keeps its own. */
+function explain(
+  context: Context,
+  vm: Parameters<typeof requestOf>[0] & { host?: string },
+  hosts: readonly Host[],
+  terms: SiteTerms,
+): HostVerdict[] {
+  const request = requestOf(vm)
+  const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(({ host, verdict }) => ({
+    host,
+    verdict,
+    view: {
+      host: host.name,
+      id: host.id,
+      site: context.config.identity.siteName,
+      isPresent: host.id === vm.host,
+    },
+  }))
+  const scored = all
+    .flatMap(({ verdict, ...rest }) => (verdict.refusal === undefined ? [{ ...verdict, ...rest }] : []))
+    .sort((a, b) => b.score - a.score || Number(b.view.isPresent) - Number(a.view.isPresent))
+    .map(({ host, parts: { rules, ...others }, score, view }, at) => {
+      const named = [...pointsAt(host, request), ...(terms.parts.get(host.id) ?? [])]
+      const rest = rules - named.reduce((sum, { points }) => sum + points, 0)
+      const parts = [
+        ...Object.entries(others).map(([of, points]) => ({ of, points: tenths(points) })),
+        ...named.map(({ points, rule }) => ({ of: rule, points: tenths(points) })),
+        { of: 'other rules', points: tenths(rest) },
+      ].filter(({ of, points }) => of === 'memory' || points !== 0)
+      return { ...view, isChosen: at === 0, score: tenths(score), parts, refusal: '' }
+    })
+  const refused = all.flatMap(({ verdict: { refusal }, view }) =>
+    refusal === undefined
+      ? []
+      : [{ ...view, isChosen: false, score: null, parts: [], refusal: spelled(refusal) }],
+  )
+  return [...scored, ...refused.sort((a, b) => compare(a.host, b.host))]
+}

@@ -1,0 +1,227 @@
+/** Watches the guests of this host that have `health` or a watchdog, by the rules of rules.ts. It needs no other peer. */
+import type { Clock } from '../../../../protocols/clock.ts'
+import type { HealthMark } from '../../../../protocols/health.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
+import { healthNote } from '../../../../storage/health-records.ts'
+import { key } from '../../../../storage/keyspace.ts'
+import type { Grant } from '../../../../storage/records.ts'
+import type { Op, Store } from '../../../../storage/store.ts'
+import { Tasks } from '../../../base/tasks.ts'
+import type { GuestPort } from '../../../drivers/guest-port.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import { tryChecks } from '../../../drivers/guest-access/checks.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import { nameOfCheck } from '../../../vm/check-text.ts'
+import { type HealthRule, healthRuleOf, whyUnreachable } from '../../../vm/health.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import {
+  type Effect,
+  type Event,
+  type Kept,
+  markOf,
+  newWatch,
+  type Sight,
+  step,
+  type Watch,
+} from './rules.ts'
+
+type Ports = {
+  readonly clock: Clock
+  readonly store: Pick<Store, 'recovered' | 'write'>
+  readonly events: Events
+  readonly guests: GuestPort
+  readonly vms: Vms
+  /** Whether the VM moves, is captured or waits for its synchronous copy. */
+  isHeldUp(vm: VmId): boolean
+  changed(): void
+}
+
+/** `text`: of the rule, to see when it changes. */
+type Watched = { readonly watch: Watch; readonly text: string }
+
+/** The shortest interval of checks. */
+const TICK_MS = 1_000
+
+export class HealthWatcher {
+  readonly #ports: Ports
+  readonly #tasks: Tasks
+  readonly #watched = new Map<VmId, Watched>()
+  /** As in the store. */
+  readonly #kept = new Map<VmId, Kept>()
+  #isDue = false
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    for (const [, value] of ports.store.recovered(key('health'))) {
+      const { vm, ...kept } = healthNote.decode(value)
+      this.#kept.set(vm, kept)
+    }
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** A grant or a guest has changed. A host without such VMs keeps no timer. */
+  update(): void {
+    if (this.#isDue || this.#tasks.isStopped) return
+    if (this.#watched.size + this.#kept.size === 0 && !this.#ports.vms.grants().some(isWatched)) return
+    this.#isDue = true
+    this.#tasks.after(TICK_MS, () => {
+      this.#isDue = false
+      this.#tick()
+      this.update()
+    })
+  }
+
+  /** Undefined without a guest that runs, unless it is being restarted. */
+  markOf(vm: VmId): HealthMark | undefined {
+    const { vms } = this.#ports
+    const [grant, machine, watched] = [vms.grantOf(vm), vms.machineOf(vm), this.#watched.get(vm)]
+    if (grant === undefined || grant.wanted === 'stopped') return undefined
+    const isCurrent = watched?.watch.guest === (machine?.pid ?? 0) && watched.text === textOf(grant)
+    if (watched?.watch.phase === 'ending' && (isCurrent || machine === undefined))
+      return markOf(watched.watch)
+    if (machine?.paused === 'watchdog' && isCurrent) return markOf(watched.watch)
+    if (machine?.state !== 'running' || this.#ruleOf(grant).checks.length === 0) return undefined
+    return markOf(isCurrent ? watched.watch : newWatch(machine.pid ?? 0, this.#kept.get(vm), 0))
+  }
+
+  /** An operator has reset the guest: it gets its start period and its restarts again. */
+  forget(vm: VmId): void {
+    this.#watched.delete(vm)
+    this.#keep(vm, undefined)
+  }
+
+  #tick(): void {
+    const { vms } = this.#ports
+    if (!vms.isStarted) return
+    const grants = vms.grants().filter((grant) => isWatched(grant) || this.#hasWatchdog(grant.vm))
+    const wanted = new Set(grants.flatMap(({ vm, wanted }) => (wanted === 'running' ? [vm] : [])))
+    for (const vm of [...this.#watched.keys(), ...this.#kept.keys()]) if (!wanted.has(vm)) this.forget(vm)
+    for (const vm of wanted) this.#feed(vm, { kind: 'tick' })
+  }
+
+  /** `of`: the watch that the event is about. */
+  #feed(vm: VmId, event: Event, of?: Watch): void {
+    const { clock, vms } = this.#ports
+    const [grant, sight] = [vms.grantOf(vm), this.#sightOf(vm)]
+    if (grant === undefined || sight === undefined) return
+    const watch = this.#watchOf(grant, sight)
+    if (of !== undefined && of !== watch) return
+    const [rule, before] = [this.#ruleOf(grant), JSON.stringify(markOf(watch))]
+    for (const effect of step(watch, event, sight, rule, clock.nowMs()))
+      this.#perform(effect, grant, rule, watch)
+    const { guest, phase, restarts } = watch
+    this.#keep(vm, restarts === 0 ? undefined : { guest, restarts, phase })
+    if (JSON.stringify(markOf(watch)) !== before) this.#ports.changed()
+  }
+
+  #sightOf(vm: VmId): Sight | undefined {
+    const { vms } = this.#ports
+    const machine = vms.machineOf(vm)
+    if (machine === undefined) return undefined
+    const isStopping = vms.view(vm)?.state === 'stopping'
+    const rest = machine.paused === 'watchdog' ? 'fired' : machine.state === 'running' ? 'running' : 'paused'
+    return {
+      guest: machine.pid ?? 0,
+      state: isStopping ? 'stopping' : rest,
+      isHeldUp:
+        this.#ports.isHeldUp(vm) ||
+        vms.power.isHostEnding ||
+        vms.grantOf(vm)?.wanted !== 'running' ||
+        (!isStopping && !vms.isAsGranted(vm)),
+    }
+  }
+
+  #watchOf(grant: Grant, { guest }: Sight): Watch {
+    const [known, text] = [this.#watched.get(grant.vm), textOf(grant)]
+    const isSameRule = known === undefined || known.text === text
+    // A restart that has begun goes on under a new rule.
+    if (known?.watch.guest === guest && (isSameRule || known.watch.phase === 'ending')) return known.watch
+    const before = isSameRule ? this.#kept.get(grant.vm) : undefined
+    const watch = newWatch(guest, before, this.#ports.clock.nowMs())
+    this.#watched.set(grant.vm, { watch, text })
+    return watch
+  }
+
+  /** Without the checks of ports that the guest gets only at its next start. */
+  #ruleOf(grant: Grant): HealthRule {
+    const rule = healthRuleOf(specOf(grant).health)
+    const { nics } = this.#startedSpec(grant)
+    return { ...rule, checks: rule.checks.filter((check) => whyUnreachable(check, nics) === undefined) }
+  }
+
+  #startedSpec({ spec, vm }: Grant) {
+    return specOf({ spec: this.#ports.vms.startedSpec(vm) ?? spec })
+  }
+
+  /** A guest keeps the device until its next start, whatever its spec says. */
+  #hasWatchdog(vm: VmId): boolean {
+    const spec = this.#ports.vms.startedSpec(vm)
+    return spec !== undefined && specOf({ spec }).watchdog === true
+  }
+
+  #perform(effect: Effect, grant: Grant, rule: HealthRule, watch: Watch): void {
+    const { events, vms } = this.#ports
+    const { name, vm } = grant
+    const { restarts } = watch
+    switch (effect.kind) {
+      case 'try':
+        return this.#try(grant, rule, watch)
+      case 'shut-down':
+      case 'kill': {
+        const ended: Done<void> = (outcome) => {
+          if (!outcome.ok && outcome.failure.code === 'BUSY' && watch.phase === 'ending')
+            this.#feed(vm, { kind: 'refused' }, watch)
+        }
+        return vms.power.restart(vm, effect.kind === 'kill', this.#tasks.guard(ended))
+      }
+      case 'healthy':
+        return events.record('vm-healthy', { vm, name })
+      case 'unhealthy':
+        return events.record('vm-unhealthy', { vm, name, why: effect.why })
+      case 'restarted':
+        if (watch.phase === 'ending')
+          events.record('vm-health-restart', { vm, name, why: effect.why, restarts })
+        return
+      case 'given-up':
+        return events.record('vm-given-up', { vm, name, why: effect.why, restarts })
+    }
+  }
+
+  #try(grant: Grant, { checks, timeoutMs }: HealthRule, watch: Watch): void {
+    const { name, vm } = grant
+    const written = specOf(grant).health?.checks ?? []
+    const tried = (results: string[]): void => {
+      const at = results.findIndex((why) => why !== '')
+      const check = checks[at]
+      const why = check === undefined ? '' : `${nameOfCheck(check, written.indexOf(check))}: ${results[at]}`
+      this.#feed(vm, { kind: 'tried', why: why.slice(0, UNPROTECTED_WHY_MAX) }, watch)
+    }
+    const guest = { id: vm, name, spec: this.#startedSpec(grant) }
+    tryChecks(this.#ports, guest, checks, this.#tasks.guard(tried), timeoutMs)
+  }
+
+  /** A write that fails costs no more than the count, so a full disk holds up no restart. */
+  #keep(vm: VmId, kept: Kept | undefined): void {
+    if (JSON.stringify(kept) === JSON.stringify(this.#kept.get(vm))) return
+    if (kept === undefined) this.#kept.delete(vm)
+    else this.#kept.set(vm, kept)
+    const at = key('health', vm)
+    const op: Op = kept
+      ? { kind: 'put', key: at, value: healthNote.encode({ vm, ...kept }) }
+      : { kind: 'del', key: at }
+    this.#ports.store.write([op], true, () => {})
+  }
+}
+
+function isWatched(grant: Grant): boolean {
+  const { health, watchdog } = specOf(grant)
+  return health !== undefined || watchdog === true
+}
+
+const textOf = (grant: Grant): string => JSON.stringify(specOf(grant).health ?? {})

@@ -1,0 +1,243 @@
+/**
+ * The VMs of the mesh as this peer knows them. Those of this site are in its log; their states come from their hosts, by gossip. VMs of
+ * other sites come from the digests of those sites. What gossip leaves out was asked for by all-vms.ts.
+ */
+import { printEpoch } from '../../../protocols/epoch.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { STALE_MS } from '../../../protocols/limits.ts'
+import { compare } from '../../base/collections.ts'
+import { vmsIn } from '../../observation/reports.ts'
+import { isHostSilent, marksOf, type VmMarks } from '../../vm/vm-marks.ts'
+import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
+import { openWish } from '../../reconcile/wishes.ts'
+import { isRemoved, takenEpoch } from '../../state/mesh.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import { type ArrivingVm, arrivingVms, onceEach } from '../../toolkit/arriving-vms.ts'
+import { copyByLog, copyWithoutRule } from './copy-view.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import type { ReportedVm, VmView } from '../../rpc/views.ts'
+import { createdAt } from '../../observation/vm-facts.ts'
+import { inProject, projectOf } from '../../state/projects.ts'
+import { runOf } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+
+type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
+type Host = {
+  readonly name: string
+  readonly state: VmView['hostState']
+  readonly here: boolean
+  reported(vm: VmId): (Reported & { readonly ageMs: number }) | undefined
+}
+
+/** A VM of this site. The state of a VM on another host is the one that this host published last. */
+export const showVm = (context: Context, vm: SiteVm): VmView => vmViewer(context)(vm)
+
+export function showVms(context: Context): VmView[] {
+  const { agreement } = context
+  const { vms } = agreement.site.state
+  const own = Object.values(vms).map(vmViewer(context))
+  const others = onceEach(context, vmsElsewhere(context)).filter(({ id }) => vms[id] === undefined)
+  const listed = new Set([...own, ...others].map(({ id }) => id))
+  const arriving = arrivingVms(context, (vm) => listed.has(vm)).map((each) => showArriving(context, each))
+  return [...own, ...others, ...arriving].toSorted(
+    (a, b) => compare(a.site, b.site) || compare(a.name, b.name),
+  )
+}
+
+/** As the mesh's log has it. */
+export function showArriving(context: Context, { isHere, move, site }: ArrivingVm): VmView {
+  const { cpus, memoryMiB, labels } = agreedSpec(move)
+  const { mesh } = context.agreement
+  const { ageMs, stale } = mesh.freshness()
+  const hostId = isHere ? move.host : move.source
+  return {
+    ...UNREPORTED,
+    id: move.vm,
+    name: move.name,
+    ...inProject(projectOf(move)),
+    ...runOf(specOf(move)),
+    site: mesh.state.sites[site]?.name ?? site,
+    host: nameOfPeer(context, hostId),
+    hostId,
+    epoch: printEpoch(takenEpoch(move)),
+    wanted: move.wanted,
+    state: isHere ? 'unknown' : 'moving',
+    cpus,
+    memoryMiB,
+    labels,
+    job: isHere ? '' : move.m,
+    createdAt: createdAt(move.vm),
+    hostState: hostState(context, hostId),
+    ageMs: stale ? Math.round(ageMs) : 0,
+    stale,
+  }
+}
+
+/** As a copy of another site's log has it. */
+export function showLastSeen(context: Context, site: string, vm: SiteVm, ageMs: number): VmView {
+  const [{ host, id, name, wanted }, { cpus, memoryMiB, labels }] = [vm, agreedSpec(vm)]
+  return {
+    ...UNREPORTED,
+    id,
+    name,
+    site,
+    host: nameOfPeer(context, host),
+    hostId: host,
+    epoch: printEpoch(vm.epoch),
+    wanted,
+    state: 'unknown',
+    cpus,
+    memoryMiB,
+    labels,
+    createdAt: createdAt(id),
+    hostState: hostState(context, host),
+    // A copy that has not heard from its site since this peer started does not know its age.
+    ageMs: Math.round(Math.min(ageMs, context.ports.clock.nowMs() - context.startedMs)),
+    stale: true,
+  }
+}
+
+/** Looks up what all VMs share only once: a list may have thousands. */
+export function vmViewer(context: Context): (vm: SiteVm) => VmView {
+  const { agreement, config, vms } = context
+  const agreed = agreement.site.freshness()
+  const hosts = new Map<PeerId, Host>()
+  const hostOf = (id: PeerId): Host => {
+    const host = hosts.get(id) ?? lookUp(context, id)
+    hosts.set(id, host)
+    return host
+  }
+  return (vm) => {
+    const { cpus, memoryMiB, labels } = agreedSpec(vm)
+    const host = hostOf(vm.host)
+    const told = host.reported(vm.id)
+    const view = host.here ? vms.view(vm.id) : undefined
+    const state = host.here ? (view?.state ?? 'stopped') : (told?.state ?? 'unknown')
+    const ageMs = Math.round(Math.max(host.here ? 0 : (told?.ageMs ?? 0), agreed.stale ? agreed.ageMs : 0))
+    const why = host.here ? (view?.why ?? '') : (told?.why ?? '')
+    const { copy: reported, ...marks } = marksOf(host.here ? view : told)
+    const copy =
+      (isHostSilent(host.state) ? copyByLog(context, vm) : reported) ?? copyWithoutRule(context, vm)
+    return {
+      id: vm.id,
+      name: vm.name,
+      ...inProject(projectOf(vm)),
+      ...runOf(specOf(vm)),
+      site: config.identity.siteName,
+      host: host.name,
+      hostId: vm.host,
+      epoch: printEpoch(vm.epoch),
+      wanted: wantedNow(context, vm),
+      state: isDownForMove(vm, state, why) ? 'moving' : state,
+      why: why || whyLost(vm, host) || whyMoving(context, vm) || whyWished(context, vm),
+      ...marks,
+      ...(vm.deleting && { deleting: true }),
+      ...(copy && { copy }),
+      cpus,
+      memoryMiB,
+      labels,
+      job: vm.move?.m ?? '',
+      cpuSeconds: told?.cpuSeconds ?? null,
+      memoryBytes: state === 'stopped' ? null : (told?.memoryBytes ?? null),
+      createdAt: createdAt(vm.id),
+      hostState: host.state,
+      ageMs,
+      stale: agreed.stale || (!host.here && (told === undefined || ageMs > STALE_MS)),
+    }
+  }
+}
+
+/** On its host a wish goes before the site's log. */
+export const wantedNow = ({ vms }: Context, vm: SiteVm): SiteVm['wanted'] =>
+  (openWish(vms.grantOf(vm.id), vm) ?? vm).wanted
+
+const whyWished = ({ vms }: Context, vm: SiteVm): string =>
+  openWish(vms.grantOf(vm.id), vm) === undefined ? '' : 'its site has not recorded this yet'
+
+/** Not where the guest has failed, sleeps, or is as an operator has asked during its move. */
+function isDownForMove({ move, wanted, wantedMs = 0 }: SiteVm, state: VmView['state'], why: string): boolean {
+  if (move === undefined || state === 'running' || state === 'failed' || isPauseOfGuest(why)) return false
+  return !(state === 'stopped' && wanted === 'stopped' && wantedMs > (move.markedMs ?? Infinity))
+}
+
+/** Only its host knows the hours. */
+function whyMoving(context: Context, { move }: SiteVm): string {
+  if (move === undefined) return ''
+  const window = context.jobs.get(move.m)?.window
+  return `it moves to ${uniqueNameOf(context, move.host)}${window === undefined ? '' : ` at ${window}`}`
+}
+
+function whyLost(
+  { deleting }: Pick<VmView, 'deleting'>,
+  { name, state }: Pick<Host, 'name' | 'state'>,
+): string {
+  const isLost = isHostSilent(state)
+  if (deleting) return isLost ? `it is deleted when ${name} is back` : 'it is being deleted'
+  if (!isLost) return ''
+  return state === 'removed' ? `${name} was removed from the mesh` : `${name} is ${state}`
+}
+
+function lookUp(context: Context, id: PeerId): Host {
+  const { observation } = context
+  const seen = observation.sample(id)
+  const byId = seen && vmsIn(seen.sample)
+  const more = observation.moreVms(id)
+  return {
+    name: nameOfPeer(context, id),
+    state: hostState(context, id),
+    here: id === context.config.identity.peer,
+    reported(vm) {
+      const sampled = byId?.get(vm)
+      if (sampled !== undefined && seen !== undefined) return { ...sampled, ageMs: seen.ageMs }
+      const asked = more?.vms.get(vm)
+      return asked && more && { ...asked, ageMs: more.ageMs }
+    },
+  }
+}
+
+function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
+  if (id === config.identity.peer) return 'alive'
+  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.liveness.stateOf(id)
+}
+
+/** Whether a host of this site does not answer, as far as this peer sees. */
+export const isHostLost = (context: Context, id: PeerId): boolean =>
+  !['alive', 'suspect'].includes(hostState(context, id))
+
+/** VMs of other sites. A digest is newer than an answer, or names what the answer has as well. */
+function vmsElsewhere(context: Context): VmView[] {
+  const { agreement, config, observation } = context
+  const { moves, sites } = agreement.mesh.state
+  return Object.values(sites).flatMap((site): VmView[] => {
+    const seen = site.id === config.identity.site ? undefined : observation.digest(site.id)
+    if (seen === undefined) return []
+    const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
+      ...vm,
+      why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
+      // A digest does not say it, and the mesh's log has each move between sites.
+      job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
+      site: site.name,
+      createdAt: createdAt(vm.id),
+      hostState: hostState(context, vm.hostId),
+      ageMs,
+      stale: isLate || isHostSilent(hostState(context, vm.hostId)),
+    })
+    const digested = seen.digest.vms.map(({ host, hostName, ...vm }) =>
+      view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale),
+    )
+    const known = new Set(digested.map(({ id }) => id))
+    const more = observation.moreVms(site.id)
+    const asked = [...(more?.vms.values() ?? [])].filter(({ id }) => !known.has(id))
+    return [...digested, ...asked.map((vm) => view(vm, more?.ageMs ?? 0, (more?.ageMs ?? 0) > STALE_MS))]
+  })
+}
+
+/** What a digest does not say of a VM. */
+const UNREPORTED = { why: '', labels: {}, job: '', cpuSeconds: null, memoryBytes: null }
+
+/** Whether the VM's host is lost, or has lost the disks of which a standby has a copy. */
+export const isLostAtHost = (context: Context, vm: SiteVm): boolean =>
+  isHostLost(context, vm.host) ||
+  (vm.pair?.standby !== undefined && showVm(context, vm).lacksDisks !== undefined)

@@ -1,0 +1,38 @@
+/** The disk that a VM is still to get, and whose data its host cannot download. */
+import { printEpoch } from '../../../protocols/epoch.ts'
+import { missingImageOf } from '../monitoring/problems/lost-data.ts'
+import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { isRemoved } from '../../state/mesh.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { recordNamed } from '../../state/volumes.ts'
+import { diskIn, slotted } from '../../vm/disk-slots.ts'
+import { IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../../toolkit/context.ts'
+
+export function findUnmadeDisk(
+  { agreement: { mesh, site } }: Context,
+  vm: SiteVm,
+  view: VmView,
+): UnmadeDisk | undefined {
+  // A fleet has its own way back from an update whose images are missing.
+  if (vm.deleting || vm.renewal !== undefined) return undefined
+  const spec = specOf(vm)
+  const missing = missingImageOf(view)
+  const isNew = printEpoch(vm.epoch) === '1.1' && vm.origin === undefined && view.state !== 'running'
+  for (const disk of [...slotted(spec), ...slotted({ disks: spec.removedDisks ?? [] })]) {
+    const { media, slot, source, volume } = disk
+    const image = (source ?? vm.disks[slot])?.image
+    const host = recordNamed(site.state, volume ?? '')?.host
+    const isHostRemoved = host !== undefined && isRemoved(mesh.state, host)
+    if (image === undefined || !(isHostRemoved || (missing && image.startsWith(missing)))) continue
+    const found = { slot, image, isHostRemoved, ...(volume && { volume }) }
+    // A host makes the disks of the VM's record before it applies any change, so it needs those even after their removal.
+    if (image === vm.disks[slot]?.image) return { ...found, kind: isNew ? 'initial' : 'essential' }
+    if (diskIn(spec, slot) === undefined) continue
+    const isEssential = isContainer(spec) && (slot === IMAGE_SLOT || media === 'cdrom')
+    return { ...found, kind: isEssential ? 'essential' : 'added' }
+  }
+  return undefined
+}

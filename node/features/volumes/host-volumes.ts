@@ -1,0 +1,357 @@
+/**
+ * What a host does for the volumes of its site (node/state/volumes.ts):
+ *
+ *   it has made the disk of one that is attaching        commit that
+ *   one is leaving a VM here, and no guest has it        capture ─▶ shelve ─▶ commit; only then may the disk go
+ *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
+ *   a recovered log lacks one of those in a kept point   shelve it under the old generation; the last row adds it
+ *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
+ *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
+ *
+ * Invariant: before the log names this host for an image, all of it is in the store, and a synced record on the shelf refers to it. So it
+ * outlasts a log that is replayed or lost. No start of a guest waits for a commit.
+ */
+import type { Clock } from '../../../protocols/clock.ts'
+import { type DiskImage, type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
+import { compareEpochs, compareHomes, type Epoch, nextPlacement } from '../../../protocols/epoch.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { ImageId, PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
+import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
+import { dataBytesOf } from '../../../storage/images/manifest.ts'
+import type { Store } from '../../../storage/store.ts'
+import type { Agreement } from '../../cluster/agreement/agreement.ts'
+import { backoffMs, inOrder } from '../../base/tasks.ts'
+import type { Drivers } from '../../drivers/drivers.ts'
+import type { Events } from '../../base/events/event-log.ts'
+import type { Pull } from '../images/store/downloads.ts'
+import type { Reference } from '../images/store/references.ts'
+import type { Holding, Holdings } from '../points/host/holdings.ts'
+import type { Vms } from '../../reconcile/vms.ts'
+import { isRemoved, refusesVms } from '../../state/mesh.ts'
+import { isWitness, type SiteVm } from '../../state/site.ts'
+import { isResting } from '../../state/sleep.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
+import {
+  type HeldVolume,
+  holderOf,
+  isLeaving,
+  isTaken,
+  recordFrom,
+  recordNamed,
+  volumeIn,
+  volumesOf,
+} from '../../state/volumes.ts'
+import { diskIn, GAP, isGap, type SlottedDisk } from '../../vm/disk-slots.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { volumeDisk } from '../../vm/volume-disks.ts'
+import { Shelf, type Shelved } from './shelf.ts'
+
+type Ports = {
+  readonly self: PeerId
+  readonly agreement: Agreement
+  readonly clock: Clock
+  readonly drivers: Pick<Drivers, 'disks'>
+  readonly events: Events
+  readonly holdings: Pick<Holdings, 'add' | 'of' | 'ofCopies'>
+  readonly manifests: ManifestStore
+  readonly store: Store
+  readonly vms: Vms
+  readonly pull: Pull
+  readonly use: (image: ImageId) => { release(): void }
+  readonly discard: (images: readonly ImageId[]) => void
+  readonly reaches: (peer: PeerId) => boolean
+  readonly hasTakenCopy: (vm: VmId) => boolean
+  /** Its disks came with a replaced data folder, and may be old. */
+  readonly isUnconfirmed: (vm: VmId) => boolean
+  /** `done` once this peer has applied all that the site has committed. */
+  readonly caughtUp: (done: Done<unknown>) => void
+}
+
+type Chore = readonly [volume: string, run: (done: Done<unknown>) => void]
+type Holder = { readonly vm: VmId; readonly epoch: Epoch }
+
+/** After failures in a row. Each attempt may read a whole disk. */
+const RETRY_MS = [1_000, 60_000] as const
+/** A large volume does not hold up a small one, and a drain does not start all downloads at once. */
+const AT_ONCE = 4
+
+export class VolumeKeeper {
+  readonly #ports: Ports
+  readonly #shelf: Shelf
+  readonly #busy = new Set<string>()
+  readonly #failures = new Map<string, { count: number; untilMs: number; why: string }>()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#shelf = new Shelf(ports.store)
+  }
+
+  references(): Reference[] {
+    return this.#shelf
+      .all()
+      .map(({ image, volume }) => ({ kind: 'volume', name: volume.name, images: [image] }))
+  }
+
+  /** Why the last attempt for it has failed. */
+  whyStuck(name: string): string | undefined {
+    return this.#failures.get(name)?.why
+  }
+
+  /** Whether a guest here may write to the slot. */
+  isInUse(vm: VmId, slot: number): boolean {
+    const machine = this.#ports.vms.machineOf(vm)
+    if (machine?.spec === undefined) return machine !== undefined
+    return diskIn(specOf({ spec: machine.spec }), slot) !== undefined
+  }
+
+  update(): void {
+    const { agreement, clock, events, holdings, vms } = this.#ports
+    const { state } = agreement.site
+    const chores = [
+      ...vms.grants().flatMap(({ vm }) => (state.vms[vm] ? this.#forHolder(state.vms[vm]) : [])),
+      ...(state.volumes ?? []).flatMap((record) => this.#forRecord(record)),
+      ...holdings.ofCopies().flatMap((kept) => this.#forKept(kept)),
+      ...this.#shelf
+        .all()
+        .flatMap((item): Chore[] =>
+          this.#isNeeded(item) ? [] : [[item.volume.name, (done) => this.#clear(item, done)]],
+        ),
+    ]
+    for (const name of this.#failures.keys())
+      if (chores.every(([volume]) => volume !== name)) this.#failures.delete(name)
+    for (const [volume, run] of chores) {
+      const { count = 0, untilMs = 0 } = this.#failures.get(volume) ?? {}
+      if (this.#busy.has(volume) || this.#busy.size >= AT_ONCE || clock.nowMs() < untilMs) continue
+      this.#busy.add(volume)
+      run((outcome) => {
+        this.#busy.delete(volume)
+        if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
+          return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
+        const why = describeFailure(outcome.failure)
+        // One failure is often only an election.
+        if (count === 2) events.record('volume-stuck', { volume, why })
+        this.#failures.set(volume, {
+          count: count + 1,
+          untilMs: clock.nowMs() + backoffMs(...RETRY_MS, count),
+          why,
+        })
+      })
+    }
+  }
+
+  #forHolder(vm: SiteVm): Chore[] {
+    const { agreement, drivers, isUnconfirmed, self, vms } = this.#ports
+    const [grant, holder] = [vms.grantOf(vm.id), { vm: vm.id, epoch: vm.epoch }]
+    const isGranted =
+      grant?.spec === vm.spec && grant.deleting === vm.deleting && compareEpochs(grant.epoch, vm.epoch) === 0
+    if (!isGranted || vm.host !== self || vm.move !== undefined) return []
+    return volumesOf(vm).flatMap((held): Chore[] => {
+      const name = held.volume
+      const [disk, record] = [volumeDisk(specOf(vm), name), recordNamed(agreement.site.state, name)]
+      if (disk === undefined || isUnconfirmed(vm.id)) return []
+      if (isLeaving(vm, name))
+        return this.isInUse(vm.id, disk.slot)
+          ? []
+          : [[name, (done) => this.#store(vm, disk, recordFrom(vm, held), done)]]
+      if (!record || !vms.isAsGranted(vm.id) || isGap(drivers.disks.stateOf(vm.id)?.[disk.slot])) return []
+      const made = { name, ...holder, ...(record.content && { image: record.content.image }) }
+      return [[name, (done) => agreement.proposeSite({ kind: 'volume-attached', ...made }, done)]]
+    })
+  }
+
+  #forRecord(record: VolumeRecord): Chore[] {
+    const { agreement, self } = this.#ports
+    const { content, host, lostWith, name } = record
+    if (lostWith !== undefined) {
+      const point = this.#keptPoint(lostWith)
+      // The VM's host may have written more than its standby has.
+      const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
+      const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
+      return found ? [[name, (done) => this.#release(lostWith, record, found, done)]] : []
+    }
+    if (content === undefined) return []
+    if (host === self)
+      return this.#shelf.find(name, content.image)?.generation === agreement.site.generation
+        ? []
+        : [[name, (done) => this.#ifCurrent(record, done, () => this.#shelve(record, content, done))]]
+    if (!this.#isNextHost(record)) return []
+    const kept = {
+      kind: 'volume-keep',
+      name,
+      image: content.image,
+      host: self,
+      ...(host && { from: host }),
+    } as const
+    const take = (done: Done<unknown>): void =>
+      this.#shelve(record, content, (stored) =>
+        stored.ok ? agreement.proposeSite(kept, done) : done(stored),
+      )
+    return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
+  }
+
+  /**
+   * A forced failover may continue from a copy of the log that is older than a volume. The disks that this host has kept still have its
+   * data, so it is added as a free volume. The point is then marked, so that a volume which an operator deletes later is not added again.
+   */
+  #forKept(kept: Holding): Chore[] {
+    const { agreement, caughtUp, holdings } = this.#ports
+    const { point } = kept
+    const [vm, generation] = [agreement.site.state.vms[point.vm], point.epoch[2]]
+    if (kept.isSalvaged === true || vm === undefined) return []
+    if (compareHomes(vm.epoch, point.epoch) !== 0 || vm.epoch[2] === generation) return []
+    const salvage = (held: HeldVolume, next: Done<unknown>): void => {
+      const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
+      if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) return next(ok(undefined))
+      this.#shelve(recordFrom(point, held), content, next, generation)
+    }
+    const run = (done: Done<unknown>): void =>
+      caughtUp((read) => {
+        if (!read.ok) return done(read)
+        inOrder(volumesOf(point), salvage, (all) =>
+          all.ok && holdings.of(point.vm).includes(kept)
+            ? holdings.add({ ...kept, isSalvaged: true }, done)
+            : done(all),
+        )
+      })
+    const [first] = volumesOf(point)
+    return first === undefined ? [] : [[first.volume, run]]
+  }
+
+  /**
+   * Finds the recovery point of the VM's last disks on this host. A restore raises the epoch in the log first. If the host went down
+   * before it replaced the disks, their point has the previous epoch.
+   */
+  #keptPoint({ epoch, vm }: Holder): Point | undefined {
+    const {
+      drivers: { disks },
+      holdings,
+      vms,
+    } = this.#ports
+    const kept = holdings.of(vm).filter(({ role }) => role === 'kept')
+    const exact = kept.findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)
+    if (exact !== undefined) return exact.point
+    const isUnstored = disks
+      .keptCopies()
+      .some((each) => each.vm === vm && kept.every(({ copy }) => copy !== each.name))
+    if (isUnstored || vms.grantOf(vm) !== undefined || disks.has(vm)) return undefined
+    return kept.findLast(({ point }) => compareEpochs(nextPlacement(point.epoch, epoch[2]), epoch) === 0)
+      ?.point
+  }
+
+  /** A log that is being replayed names images that are long gone. */
+  #ifCurrent(record: VolumeRecord, done: Done<unknown>, run: () => void): void {
+    const { agreement, caughtUp } = this.#ports
+    caughtUp((read) =>
+      read.ok && recordNamed(agreement.site.state, record.name) === record ? run() : done(read),
+    )
+  }
+
+  /** The host with the largest disk. Two that disagree both fetch it, and the log takes one. */
+  #isNextHost({ host }: VolumeRecord): boolean {
+    const { agreement, reaches, self } = this.#ports
+    const [mesh, site] = [agreement.mesh.state, agreement.site.state]
+    const stays = (id: PeerId): boolean => refusesVms(mesh, id) === '' && !isResting(site, id)
+    if (host !== undefined && (stays(host) || isRemoved(mesh, host) || !reaches(host))) return false
+    const [first] = Object.values(site.hosts)
+      .filter((each) => !isWitness(each) && stays(each.id) && (each.id === self || reaches(each.id)))
+      .sort((a, b) => b.diskBytes - a.diskBytes || (a.id < b.id ? -1 : 1))
+    return first?.id === self
+  }
+
+  #store(vm: SiteVm, { slot, source }: SlottedDisk, record: VolumeRecord, done: Done<unknown>): void {
+    const { agreement, discard, drivers, vms } = this.#ports
+    const holder = { vm: vm.id, epoch: vm.epoch }
+    const release = (disks: DiskState, then: Done<unknown>): void => {
+      const unmade = recordNamed(agreement.site.state, record.name) ? undefined : source
+      this.#release(holder, record, (isGap(disks[slot]) ? unmade : disks[slot]) ?? GAP, then)
+    }
+    // A VM that was never started can be deleted without the images of its other disks.
+    if (
+      !drivers.disks.has(vm.id) &&
+      !vms.lacksDisks(vm.id) &&
+      vm.origin === undefined &&
+      !this.#ports.hasTakenCopy(vm.id)
+    )
+      return release(
+        recordNamed(agreement.site.state, record.name) && vm.disks[slot]?.image === source?.image
+          ? []
+          : vm.disks,
+        done,
+      )
+    vms.capture(vm.id, (captured) => {
+      if (!captured.ok) return done(captured)
+      release(captured.value.disks, (outcome) => {
+        discard(imagesOf(captured.value.disks))
+        done(outcome)
+      })
+    })
+  }
+
+  #release(holder: Holder, record: VolumeRecord, { bytes, image }: DiskImage, done: Done<unknown>): void {
+    const { agreement, self } = this.#ports
+    const command = { kind: 'volume-release', name: record.name, ...holder, host: self } as const
+    if (isGap({ image, bytes })) return agreement.proposeSite(command, done)
+    this.#shelve(record, { image, bytes }, (stored) =>
+      stored.ok ? agreement.proposeSite({ ...command, stored: stored.value }, done) : done(stored),
+    )
+  }
+
+  /** The download completes an image that was captured too: a capture stores only what the guest has changed. */
+  #shelve(
+    { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
+    content: DiskImage,
+    done: Done<VolumeRecord>,
+    generation?: number,
+  ): void {
+    const { agreement, manifests, pull } = this.#ports
+    const { image } = content
+    const use = this.#ports.use(image)
+    const end: Done<VolumeRecord> = (outcome) => {
+      use.release()
+      done(outcome)
+    }
+    const pulled: Done<unknown> = (outcome) => {
+      if (!outcome.ok) return end(outcome)
+      manifests.get(image, (found) => {
+        if (!found.ok) return end(found)
+        const volume = { ...record, content, dataBytes: dataBytesOf(found.value) }
+        const item = { volume, image, generation: generation ?? agreement.site.generation }
+        this.#shelf.put(item, (written) => end(written.ok ? ok(volume) : written))
+      })
+    }
+    pull({ images: [content], holders: record.host ? [record.host] : [] }, () => {}, pulled)
+  }
+
+  /** Also while a command that names this host may still be committed. */
+  #isNeeded({ image, volume: { name } }: Shelved): boolean {
+    const { agreement, self } = this.#ports
+    const record = recordNamed(agreement.site.state, name)
+    if (record?.content?.image === image && (record.host === self || this.#isNextHost(record))) return true
+    const holder = holderOf(agreement.site.state, name)
+    return holder
+      ? holder.host === self && isLeaving(holder, name)
+      : !!record?.lostWith && [record.host, record.standby].includes(self)
+  }
+
+  #clear(item: Shelved, done: Done<unknown>): void {
+    const { agreement, caughtUp, discard, self } = this.#ports
+    const { image, volume } = item
+    caughtUp((read) => {
+      if (!read.ok || this.#isNeeded(item)) return done(read)
+      const { generation, state } = agreement.site
+      const isKnown =
+        volumeIn(holderOf(state, volume.name), volume.name)?.source?.image === image ||
+        state.volumes?.some(
+          ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
+        )
+      if (item.generation !== generation && !isKnown)
+        return agreement.proposeSite({ kind: 'volume-present', volume, host: self }, done)
+      this.#shelf.remove(item, (removed) => {
+        discard([image])
+        done(removed)
+      })
+    })
+  }
+}

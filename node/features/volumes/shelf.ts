@@ -1,0 +1,51 @@
+/** The free volumes whose images this host keeps, on disk. */
+import { codec } from '../../../protocols/codec.ts'
+import { type ImageId, imageId } from '../../../protocols/ids.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { integer, type Of, record } from '../../../protocols/shape.ts'
+import { key } from '../../../storage/keyspace.ts'
+import type { Store } from '../../../storage/store.ts'
+import { volumeRecord } from '../../state/volume-record.ts'
+
+/** `generation`: of the site's log when it last had the volume. */
+const shape = record({
+  volume: volumeRecord,
+  image: imageId,
+  generation: integer(0, Number.MAX_SAFE_INTEGER),
+})
+const shelved = codec('volume', shape, 4_096)
+export type Shelved = Of<typeof shape>
+
+export class Shelf {
+  readonly #store: Store
+  readonly #items: Map<string, Shelved>
+
+  constructor(store: Store) {
+    this.#store = store
+    this.#items = new Map(store.recovered(key('volume')).map(([at, value]) => [at, shelved.decode(value)]))
+  }
+
+  all(): Shelved[] {
+    return [...this.#items.values()]
+  }
+
+  find(name: string, image: ImageId): Shelved | undefined {
+    return this.#items.get(key('volume', name, image))
+  }
+
+  put(item: Shelved, done: Done<void>): void {
+    const at = key('volume', item.volume.name, item.image)
+    this.#store.write([{ kind: 'put', key: at, value: shelved.encode(item) }], true, (outcome) => {
+      if (outcome.ok) this.#items.set(at, item)
+      done(outcome)
+    })
+  }
+
+  remove(item: Shelved, done: Done<void>): void {
+    const at = key('volume', item.volume.name, item.image)
+    this.#store.write([{ kind: 'del', key: at }], true, (outcome) => {
+      if (outcome.ok) this.#items.delete(at)
+      done(outcome)
+    })
+  }
+}

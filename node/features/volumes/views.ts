@@ -1,0 +1,153 @@
+/** The volumes of this site as operators see them: what its log has, and what the hosts of their holders tell. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { all } from '../../base/tasks.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { VolumeView } from '../../rpc/operations/volumes.ts'
+import { isRemoved } from '../../state/mesh.ts'
+import type { SiteState } from '../../state/site.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
+import { holderOf, isLeaving, recordFrom, recordNamed, volumeIn, volumesOf } from '../../state/volumes.ts'
+import { diskIn, MIB } from '../../vm/disk-slots.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { volumeDisk } from '../../vm/volume-disks.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/forwarding.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { isHostLost } from '../vms/list.ts'
+import type { Lost } from '../monitoring/problems/row.ts'
+import { failed, type Outcome } from '../../../protocols/outcome.ts'
+
+/** An operator waits. Without the answer the bytes in use are unknown. */
+const USE_MS = 3_000
+
+export const namesIn = ({ vms, volumes = [] }: SiteState): string[] =>
+  [
+    ...new Set([
+      ...volumes.map(({ name }) => name),
+      ...Object.values(vms)
+        .flatMap(volumesOf)
+        .map(({ volume }) => volume),
+    ]),
+  ].sort()
+
+export function showRecord(context: Context, record: VolumeRecord): VolumeView {
+  const { dataBytes, host, isMountable, lostWith, name, project, sizeMiB } = record
+  const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
+  const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
+  const isHolderGone = lostWith !== undefined && context.agreement.site.state.vms[lostWith.vm] === undefined
+  const inPoints = isHolderGone ? `; a standby or replica may have it: godwit vm points ${lostWith.vm}` : ''
+  const standby = storingStandby(context, record)
+  const wayBack = standby ? `; it is free once ${standby} has stored it from its copy` : inPoints
+  return {
+    name,
+    site: context.config.identity.siteName,
+    project,
+    state: lostWith || isGone ? 'lost' : 'free',
+    sizeBytes: sizeMiB * MIB,
+    usedBytes: lostWith ? null : dataBytes,
+    holder: null,
+    mount: null,
+    readOnly: false,
+    slot: null,
+    host: host === undefined ? null : nameOfPeer(context, host),
+    mountable: isMountable,
+    why: isGone
+      ? `its host was removed${wayBack}`
+      : lostWith
+        ? `its holder was taken from its host by force${wayBack}`
+        : silence,
+  }
+}
+
+function storingStandby(context: Context, record: VolumeRecord | undefined): string | undefined {
+  const standby = record?.standby
+  return standby === undefined || isHostLost(context, standby) ? undefined : nameOfPeer(context, standby)
+}
+
+/** Adds what the hint of a volume's refusal needs, and a state machine does not know. The first peer to see it is of the volume's site. */
+export function withVolumeHint<T>(context: Context, outcome: Outcome<T>, hops: number): Outcome<T> {
+  if (outcome.ok || outcome.failure.code !== 'VOLUME_REFUSED' || outcome.failure.site) return outcome
+  const { failure } = outcome
+  const standby = storingStandby(context, recordNamed(context.agreement.site.state, failure.volume))
+  return failed({
+    ...failure,
+    ...(hops > 0 && { site: context.config.identity.siteName }),
+    ...(standby && { standby }),
+  })
+}
+
+export function findLostVolumes(context: Context): Lost[] {
+  const { state } = context.agreement.site
+  return (state.volumes ?? []).flatMap((record) => {
+    const view = showRecord(context, record)
+    if (view.state !== 'lost') return []
+    const holder = holderOf(state, record.name)
+    const holderId = holder && !isLeaving(holder, record.name) ? holder.id : undefined
+    return { ...view, holderId, isFinal: record.lostWith === undefined }
+  })
+}
+
+/** @throws GodwitError NOT_FOUND */
+export function showVolume(context: Context, name: string): VolumeView {
+  const { state } = context.agreement.site
+  const [vm, record] = [holderOf(state, name), recordNamed(state, name)]
+  const held = volumeIn(vm, name)
+  if (!vm || !held) return showRecord(context, record ?? refuse({ code: 'NOT_FOUND', what: 'volume', name }))
+  const { mount = null, readOnly = false, slot = null } = volumeDisk(specOf(vm), name) ?? {}
+  const view = showRecord(context, { ...recordFrom(vm, held), host: record?.host ?? vm.host })
+  const stateOf = (): VolumeView['state'] => {
+    if (isLeaving(vm, name)) return 'detaching'
+    if (record === undefined) return 'attached'
+    return record.host !== undefined && view.state === 'lost' ? 'lost' : 'attaching'
+  }
+  return {
+    ...view,
+    state: stateOf(),
+    usedBytes: record?.dataBytes ?? null,
+    holder: vm.name,
+    mount,
+    readOnly,
+    slot,
+  }
+}
+
+export function withUse(context: Context, views: VolumeView[], done: (views: VolumeView[]) => void): void {
+  const byHost = Map.groupBy(views, ({ name }) => holderOf(context.agreement.site.state, name)?.host)
+  const ask = ([host, own]: [PeerId | undefined, VolumeView[]], asked: () => void): void => {
+    if (host === undefined || isHostLost(context, host)) return asked()
+    context.rpc.call(
+      host,
+      'volume.use',
+      { names: own.map(({ name }) => name) },
+      (told) => {
+        for (const [at, view] of own.entries()) {
+          const use = told.ok ? told.value[at] : undefined
+          view.usedBytes ??= use?.usedBytes ?? null
+          view.why ||= use?.why ?? ''
+          if (view.state === 'detaching' && use?.isInUse === false) view.state = 'storing'
+        }
+        asked()
+      },
+      { timeoutMs: USE_MS },
+    )
+  }
+  all([...byHost], ask, () => done(views))
+}
+
+/** At the host of its holder. */
+export function useOf(
+  { agreement, ports, volumes }: Context,
+  name: string,
+  done: (use: Answer<'volume.use'>[number]) => void,
+): void {
+  const vm = holderOf(agreement.site.state, name)
+  const slot = vm && volumeDisk(specOf(vm), name)?.slot
+  const why = (volumes.whyStuck(name) ?? '').slice(0, 300)
+  if (vm === undefined || slot === undefined) return done({ usedBytes: null, why, isInUse: false })
+  const isInUse = !vm.deleting && volumes.isInUse(vm.id, slot)
+  const waits = isInUse && !diskIn(specOf(vm), slot) ? `${vm.name} has it until it stops or restarts` : ''
+  const answer = (usedBytes: number | null): void => done({ usedBytes, why: why || waits, isInUse })
+  const { disks } = ports.drivers.of(vm.id)
+  if (disks.usedBytes === undefined) answer(null)
+  else disks.usedBytes(vm.id, slot, (read) => answer(read.ok ? read.value : null))
+}

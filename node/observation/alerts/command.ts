@@ -1,0 +1,23 @@
+/**
+ * Runs a program for each message: the text is in GODWIT_ALERT_TEXT, and the whole message comes as JSON on standard input. Names of VMs never
+ * pass through a shell.
+ */
+import { webSettings } from '../../../protocols/web/host-settings.ts'
+import { jsonText } from '../../base/text.ts'
+import { targetOf } from './sender.ts'
+import { linesOf } from './services.ts'
+import type { AlertTarget } from './target.ts'
+import { runProgram } from '../../base/program.ts'
+
+/** A program may have up to 128 KiB in one variable. */
+const TEXT_LENGTH_MAX = 8_192
+
+export const command = (argv: readonly string[]): AlertTarget =>
+  targetOf('alerts.command', async (message) => {
+    const env = {
+      // For a program that posts the alert itself.
+      ...webSettings(),
+      GODWIT_ALERT_TEXT: linesOf(message).join('\n').slice(0, TEXT_LENGTH_MAX),
+    }
+    await runProgram(argv, { input: `${jsonText(message)}\n`, env })
+  })

@@ -1,0 +1,166 @@
+/** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
+import { budgetSentence, minuteOf } from '../../rpc/budget-text.ts'
+import type { PeerView, SiteView, VmView } from '../../rpc/views.ts'
+import { describeClock } from '../../base/clock-difference.ts'
+import { copyFaultOf } from '../../vm/copy-advice.ts'
+import { cannotUpdate, hasStopped } from '../../state/fleet-troubles.ts'
+import type { FleetStatus } from '../../rpc/operations/rollouts.ts'
+import type { CopyMark } from '../../vm/vm-marks.ts'
+import type { AlertLimits } from '../../base/config/node-config.ts'
+import { isIll } from '../../../protocols/health.ts'
+
+export type Condition = {
+  readonly rule: Rule
+  /** What it is about, as `site/name`. */
+  readonly subject: string
+  readonly text: string
+  /** How long it has to last before an alert is sent. */
+  readonly holdMs: number
+}
+
+type Peer = Pick<PeerView, 'diskFullAt' | 'draining' | 'name' | 'site' | 'state'> & {
+  /** Compared with most other peers. */
+  readonly clockAheadMs?: number | undefined
+}
+
+export type Facts = {
+  readonly nowMs: number
+  readonly site: string
+  readonly peers: readonly Peer[]
+  /** VMs of this site, and how often each was started in the last hour. */
+  readonly starts: readonly { readonly name: string; readonly count: number }[]
+  /** VMs of this site whose host answers. */
+  readonly vms: readonly Pick<
+    VmView,
+    'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'takeover' | 'unprotected' | 'wanted'
+  >[]
+  /** This site, and those that send no alerts if it watches them. */
+  readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
+  /** This site reports when another one is unreachable. */
+  readonly watchesSites: boolean
+  /** If it watches the sites. */
+  readonly fleets?: readonly FleetStatus[]
+}
+
+const MINUTE = 60_000
+/** One slow transfer, or one attempt that fails, is not worth a message. */
+const UNPROTECTED_MS = 30_000
+const DAY = 24 * 60 * MINUTE
+
+type Rule = keyof typeof rules
+type Found = readonly [subject: string, text: string]
+
+const placeOf = ({ name, site }: Peer): string => `${site}/${name}`
+const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
+const ownOf = ({ peers, site }: Facts): Peer[] => peers.filter((peer) => peer.site === site)
+
+const unprotected =
+  (kind: 'late' | 'paused', say: (vm: string) => string) =>
+  ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ name, unprotected: how }) =>
+      how?.kind === kind ? [[`${site}/${name}`, `${say(`${site}/${name}`)}: ${how.why}`]] : [],
+    )
+
+const copyFault =
+  (state: CopyMark['state'], say: (vm: string) => string) =>
+  ({ site, vms }: Facts): Found[] =>
+    vms.flatMap((vm) =>
+      copyFaultOf(vm) === state
+        ? [[`${site}/${vm.name}`, `${say(`${site}/${vm.name}`)}: ${vm.copy?.why}`]]
+        : [],
+    )
+
+/** A warning is not resolved when it gets worse, so `states` has the worse ones too. */
+/** `spentAs`: how the rule words a budget that is used up, so that two alerts do not say the same. */
+const budgetIn =
+  (states: readonly string[], spentAs: 'low' | 'spent') =>
+  ({ sites = [] }: Facts): Found[] =>
+    sites.flatMap(({ budget, name }) => {
+      if (budget === undefined || !states.includes(budget.state)) return []
+      const then = `beyond it bulk data waits until ${minuteOf(budget.renewsAt)}, or for godwit site overdraw ${name}`
+      return [
+        [
+          name,
+          `site ${budgetSentence(name, budget.state === 'spent' ? { ...budget, state: spentAs } : budget)}; ${then}`,
+        ],
+      ]
+    })
+
+const rules = {
+  'disk-full': (facts: Facts, { diskFullDays }: AlertLimits): Found[] =>
+    ownOf(facts).flatMap((peer) => {
+      const { diskFullAt } = peer
+      if (diskFullAt === null || Date.parse(diskFullAt) - facts.nowMs > diskFullDays * DAY) return []
+      return [[placeOf(peer), `the disk of ${placeOf(peer)} will be full on ${diskFullAt.slice(0, 16)} UTC`]]
+    }),
+  'vm-restarts': ({ site, starts }: Facts, { vmStarts }: AlertLimits): Found[] =>
+    starts.flatMap(({ count, name }) =>
+      vmStarts > 0 && count >= vmStarts
+        ? [[`${site}/${name}`, `VM ${site}/${name} was started ${count} times within an hour`]]
+        : [],
+    ),
+  'peer-lost': (facts: Facts): Found[] =>
+    ownOf(facts).flatMap((peer) =>
+      // One that was drained is off for maintenance.
+      isLost(peer) && !peer.draining ? [[placeOf(peer), `peer ${placeOf(peer)} does not answer`]] : [],
+    ),
+  'site-lost': ({ peers, site, watchesSites }: Facts): Found[] =>
+    [...Map.groupBy(peers, (peer) => peer.site)].flatMap(([name, all]) =>
+      watchesSites && name !== site && all.every(isLost)
+        ? [[name, `no peer of site ${name} answers, as seen from ${site}`]]
+        : [],
+    ),
+  'clock-off': (facts: Facts, { clockMinutes }: AlertLimits): Found[] =>
+    ownOf(facts).flatMap((peer) => {
+      const { clockAheadMs = 0 } = peer
+      const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
+      return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
+    }),
+  'budget-low': budgetIn(['short', 'low', 'spent'], 'low'),
+  'budget-spent': budgetIn(['spent'], 'spent'),
+  'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
+  'backup-failed': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ backupFault: fault, name }) =>
+      fault ? [[`${site}/${name}`, `a ${fault.kind} of VM ${site}/${name} has failed: ${fault.why}`]] : [],
+    ),
+  'vm-unhealthy': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ health, name }) =>
+      isIll(health) ? [[`${site}/${name}`, `VM ${site}/${name} is unhealthy: ${health?.why}`]] : [],
+    ),
+  'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
+  'copy-out-of-sync': copyFault('out-of-sync', (vm) => `the copy of VM ${vm} is out of sync`),
+  'vm-not-armed': copyFault('in-sync', (vm) => `VM ${vm} is not armed`),
+  'vm-waits': copyFault('disarming', (vm) => `VM ${vm} does not run`),
+  'rollout-stopped': ({ fleets = [], nowMs }: Facts): Found[] =>
+    fleets
+      .filter((fleet) => hasStopped(fleet, nowMs))
+      .map(({ name, why }) => [name, `the rollout of fleet ${name} has stopped: ${why}`]),
+  'fleet-site-behind': ({ fleets = [] }: Facts): Found[] =>
+    fleets
+      .flatMap(({ sites }) => sites)
+      .filter((site) => cannotUpdate(site) || site.contact === 'outdated')
+      .map(({ fleet, id, site, why }) => [id, `site ${site} cannot update fleet ${fleet}: ${why}`]),
+  'vm-taken-over': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ host, name, takeover }) =>
+      takeover
+        ? [[`${site}/${name}`, `${host} has taken over VM ${site}/${name} from ${takeover.from}`]]
+        : [],
+    ),
+} as const
+
+/** The limit that turns a rule off, and the one that says how long it has to last. The others have their limit in the rule of a VM. */
+const LIMIT_OF: Readonly<Partial<Record<Rule, keyof AlertLimits>>> = {
+  'disk-full': 'diskFullDays',
+  'vm-restarts': 'vmStarts',
+  'peer-lost': 'lostMinutes',
+  'site-lost': 'lostMinutes',
+  'clock-off': 'clockMinutes',
+}
+
+export const conditionsOf = (facts: Facts, limits: AlertLimits): Condition[] =>
+  (Object.keys(rules) as Rule[]).flatMap((rule) => {
+    const key = LIMIT_OF[rule]
+    if (key !== undefined && limits[key] === 0) return []
+    const holdMs = key === undefined ? UNPROTECTED_MS : key === 'lostMinutes' ? limits[key] * MINUTE : 0
+    return rules[rule](facts, limits).map(([subject, text]) => ({ rule, subject, text, holdMs }))
+  })

@@ -1,0 +1,77 @@
+/** Hands alerts to a mail server by SMTP. Each recipient is a target of its own, so that one that is refused causes no repeats for the others. */
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { hostname } from 'node:os'
+import { trustHostCertificates } from '../../../protocols/web/certificates.ts'
+import { webSettings } from '../../../protocols/web/host-settings.ts'
+import { bareHost, unescaped } from '../../../protocols/web/proxies.ts'
+import { describeError } from '../../../protocols/web/request.ts'
+import { isLoopback } from '../../base/config/loopback.ts'
+import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
+import { linesOf, shortened, titleOf } from './services.ts'
+import type { AlertMessage, AlertTarget } from './target.ts'
+
+/** `server`: a URL, smtp:// or smtps://. `from`: empty for the default. */
+export type MailTerms = { readonly server: string; readonly from: string; readonly to: string }
+
+export const mail = (terms: MailTerms): AlertTarget =>
+  targetOf(`alerts.mailTo ${terms.to}`, (message) =>
+    send(terms, message).catch((error: NodeJS.ErrnoException) => {
+      throw new Error(
+        error.code === 'ETIMEDOUT' || error.name === 'AbortError' ? NO_ANSWER : describeError(error),
+      )
+    }),
+  )
+
+async function send({ from, server, to }: MailTerms, message: AlertMessage): Promise<void> {
+  // Most peers send no mail, and need not load it.
+  const { createTransport } = await import('nodemailer')
+  const url = new URL(server)
+  const secure = url.protocol === 'smtps:'
+  const [user, pass] = [unescaped(url.username), unescaped(url.password)]
+  // The mail server of a host mostly has a certificate that it signed itself.
+  const isPlain =
+    !secure && (url.searchParams.get('starttls') ?? (isLoopback(url.hostname) ? 'off' : '')) === 'off'
+  if (!isPlain) trustHostCertificates(webSettings())
+  const host = bareHost(url)
+  // The library would ask name servers before /etc/hosts, and skip a family that only loopback has.
+  const connection = connect({ host, port: Number(url.port || (secure ? 465 : user === '' ? 25 : 587)) }).on(
+    'error',
+    () => {},
+  )
+  const transport = createTransport({
+    host,
+    connection,
+    secure,
+    ignoreTLS: isPlain,
+    // A password crosses the network unencrypted only if the operator says so.
+    requireTLS: !isPlain && (user !== '' || url.searchParams.get('starttls') === 'on'),
+    ...(user !== '' && { auth: { user, pass } }),
+    connectionTimeout: ANSWER_MS,
+    greetingTimeout: ANSWER_MS,
+    socketTimeout: ANSWER_MS,
+  })
+  const sender = from || (user.includes('@') ? user : `godwit@${hostname()}`)
+  try {
+    await once(connection, 'connect', { signal: AbortSignal.timeout(ANSWER_MS) })
+    await transport.sendMail({
+      from: { name: 'Godwit', address: sender },
+      to: { name: '', address: to },
+      ...contentOf(message),
+    })
+  } finally {
+    connection.destroy()
+  }
+}
+
+function contentOf(message: AlertMessage): object {
+  const lines = linesOf(message)
+  const [first = '', ...others] = lines
+  return {
+    subject: `${titleOf(message)}: ${shortened(first)}${others.length > 0 ? `, and ${others.length} more` : ''}`,
+    text: `${lines.join('\n')}\n`,
+    date: new Date(message.at),
+    // Keeps notices of absence away (RFC 3834).
+    headers: { 'Auto-Submitted': 'auto-generated' },
+  }
+}

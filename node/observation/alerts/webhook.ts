@@ -1,0 +1,68 @@
+/** Posts alerts to a web service (services.ts). The URL is a secret as a whole: no failure has a part of it, or of an answer. */
+import type { IncomingMessage } from 'node:http'
+import { webSettings } from '../../../protocols/web/host-settings.ts'
+import { bareHost, describeProxy, proxyFor, unescaped } from '../../../protocols/web/proxies.ts'
+import { describeError, request } from '../../../protocols/web/request.ts'
+import type { Service } from '../../base/config/node-config.ts'
+import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
+import { type Post, serviceAt, SERVICES } from './services.ts'
+import type { AlertTarget } from './target.ts'
+
+/** What these services mean by a status. */
+const STATUSES: Readonly<Record<number, string>> = {
+  401: 'it refuses the token or the login',
+  403: 'it refuses the token or the login',
+  404: 'it does not know this URL',
+  429: 'it takes no more messages for now',
+}
+
+export const webhook = (text: string, key: Service = 'webhook'): AlertTarget =>
+  targetOf(`alerts.${key}`, async (message) => {
+    const url = new URL(text)
+    const service = key === 'webhook' ? serviceAt(url) : key
+    const signal = AbortSignal.timeout(ANSWER_MS)
+    const why = await post(SERVICES[service](url, message), signal)
+      .then((answer) => refusalIn(answer, service, url))
+      .catch((error: unknown) => (signal.aborted ? NO_ANSWER : withoutHost(describeError(error), url)))
+    if (why !== undefined) throw new Error(why)
+  })
+
+/** A redirect is not followed: its address was not configured. */
+function post({ body, headers, url }: Post, signal: AbortSignal): Promise<IncomingMessage> {
+  const login = `${unescaped(url.username)}:${unescaped(url.password)}`
+  const authorization =
+    login === ':' ? {} : { authorization: `Basic ${Buffer.from(login).toString('base64')}` }
+  const target = Object.assign(new URL(url), { username: '', password: '' })
+  const all = { 'user-agent': 'godwit', ...headers, ...authorization }
+  return request(target, { settings: webSettings(), headers: all, body, signal })
+}
+
+async function refusalIn(answer: IncomingMessage, service: Service, url: URL): Promise<string | undefined> {
+  const { statusCode: status = 0 } = answer
+  try {
+    if (status < 200 || status > 299) return describeStatus(status, url)
+    if (service === 'webhook') return undefined
+    // A login page or a wrong path answers 200, too.
+    for await (const part of answer)
+      return String(part).trimStart().startsWith('<')
+        ? `it answered with a web page, not as ${service} does`
+        : undefined
+    return undefined
+  } finally {
+    answer.destroy()
+  }
+}
+
+function describeStatus(status: number, url: URL): string {
+  // Without TLS the answer of a proxy looks like that of the server.
+  const proxy = url.protocol === 'http:' ? proxyFor(url, webSettings()) : undefined
+  if (proxy !== undefined) return `it, or ${describeProxy(proxy)}, answered with status ${status}`
+  return [`it answered with status ${status}`, STATUSES[status] ?? []].flat().join(': ')
+}
+
+/** Keeps the name of a proxy, which may be on the same host. */
+const withoutHost = (text: string, url: URL): string =>
+  text
+    .split(/(the proxy \S+)/)
+    .map((part, at) => (at % 2 === 0 ? part.replaceAll(bareHost(url), '[its host]') : part))
+    .join('')

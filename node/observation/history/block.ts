@@ -1,0 +1,91 @@
+/**
+ * One record of the history: the values of all subjects in a stretch of time, as 32-bit floats. A version with more measures reads the
+ * blocks of one with fewer, and the other way round.
+ */
+import { codec } from '../../../protocols/codec.ts'
+import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { bytes, integer, list, record, text } from '../../../protocols/shape.ts'
+import { MEASURES, type Subject, type Tier, type Values } from '../../rpc/history-tiers.ts'
+
+/** `series`: one value for each measure and step, in this order. */
+export type Block = { readonly startMs: number; readonly series: Map<Subject, Float32Array> }
+
+/** A day in hours of all VMs that a site may have is 3 MiB. */
+const BLOCK_BYTES_MAX = 8 * 1024 ** 2
+/** In the record: those of the version that wrote it. */
+const MEASURES_MAX = 64
+const FLOAT_BYTES = 4
+
+const stored = codec(
+  'history',
+  record({
+    startMs: integer(0, 2 ** 53 - 1),
+    measures: integer(1, MEASURES_MAX),
+    subjects: list(text(64), SITE_VMS_MAX + 1),
+    values: bytes(BLOCK_BYTES_MAX),
+  }),
+  BLOCK_BYTES_MAX,
+)
+
+export const newBlock = (startMs: number): Block => ({ startMs, series: new Map() })
+
+const stepsOf = ({ blockMs, stepMs }: Tier): number => blockMs / stepMs
+
+export function setValues(
+  { series, startMs }: Block,
+  tier: Tier,
+  atMs: number,
+  values: ReadonlyMap<Subject, Values>,
+): void {
+  const steps = stepsOf(tier)
+  const step = (atMs - startMs) / tier.stepMs
+  for (const [subject, given] of values) {
+    const line = series.get(subject) ?? new Float32Array(MEASURES.length * steps).fill(Number.NaN)
+    for (let at = 0; at < MEASURES.length; at++) line[at * steps + step] = given[at] ?? Number.NaN
+    series.set(subject, line)
+  }
+}
+
+/** Of the subjects that have any at that time. */
+export function valuesAt(block: Block, tier: Tier, atMs: number): Map<Subject, Values> {
+  const steps = stepsOf(tier)
+  const step = (atMs - block.startMs) / tier.stepMs
+  const values = new Map<Subject, Values>()
+  for (const [subject, line] of block.series) {
+    const at = MEASURES.map((_, measure) => line[measure * steps + step] ?? Number.NaN)
+    if (at.some((value) => !Number.isNaN(value))) values.set(subject, at)
+  }
+  return values
+}
+
+export function encodeBlock({ series, startMs }: Block): Uint8Array {
+  const lines = [...series.values()]
+  const values = new Uint8Array(lines.reduce((sum, line) => sum + line.byteLength, 0))
+  let at = 0
+  for (const line of lines) {
+    values.set(new Uint8Array(line.buffer, line.byteOffset, line.byteLength), at)
+    at += line.byteLength
+  }
+  return stored.encode({ startMs, measures: MEASURES.length, subjects: [...series.keys()], values })
+}
+
+/** Undefined for a damaged block: the rest of the history is of use without it. */
+export function decodeBlock(tier: Tier, value: Uint8Array): Block | undefined {
+  const steps = stepsOf(tier)
+  try {
+    const { measures, startMs, subjects, values } = stored.decode(value)
+    const length = measures * steps
+    if (values.length !== subjects.length * length * FLOAT_BYTES) return undefined
+    // Floats need an aligned buffer.
+    const floats = new Float32Array(values.slice().buffer)
+    const series = subjects.map((subject, at) => {
+      const line = new Float32Array(MEASURES.length * steps).fill(Number.NaN)
+      const known = floats.subarray(at * length, (at + 1) * length)
+      line.set(known.subarray(0, line.length))
+      return [subject, line] as const
+    })
+    return { startMs, series: new Map(series) }
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,253 @@
+/**
+ * Keeps the history of this host and its VMs: reads the counters every 10 s, and performs the effects of rings.ts on the store. A disk that
+ * cannot be written costs history, and nothing else.
+ */
+import type { Clock } from '../../../protocols/clock.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import { TREND_DAYS } from '../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { HistoryStore } from '../../../storage/history-store.ts'
+import type { Events } from '../../base/events/event-log.ts'
+import type { HostFacts } from './host-facts.ts'
+import { Tasks } from '../../base/tasks.ts'
+import type { Guests } from '../../drivers/guests.ts'
+import { type Block, decodeBlock, encodeBlock } from './block.ts'
+import { fullInMs, growthOf } from './disk-trend.ts'
+import { partsOf, type Points, PointsReader, type Query } from './points.ts'
+import { type Counted, valuesBetween, type VmCounters } from './rates.ts'
+import {
+  blocksToResume,
+  type Effect,
+  flush,
+  isElsewhere,
+  newRings,
+  openBlock,
+  record,
+  resume,
+  type Rings,
+} from './rings.ts'
+import { floorTo, HOST, type Subject, type Tier, TIERS, type Values } from '../../rpc/history-tiers.ts'
+import { type HostedVm, UsageLedger, usedIn } from './usage.ts'
+
+type Ports = {
+  readonly clock: Clock
+  readonly events: Events
+  readonly host: Pick<HostFacts, 'counters'>
+  readonly drivers: { readonly guests: Pick<Guests, 'usage'> }
+  /** Without it nothing is kept: only the newest values are known. */
+  readonly loadHistory?: HistoryStore
+}
+type Dependencies = {
+  readonly peerName: string
+  /** Of the VMs of this host; undefined for others. */
+  size(vm: string): { readonly cpus: number; readonly memoryMiB: number } | undefined
+  /** The VMs that the site's log has on this host. */
+  hosted?(): readonly HostedVm[]
+}
+
+export type DiskHistory = {
+  /** Share in use on each of the last days before today, the newest last. */
+  readonly daily: readonly number[]
+  /** Bytes a day; undefined while too little is known. */
+  readonly growthBytes: number | undefined
+  /** By the wall clock. */
+  readonly fullAtMs: number | undefined
+}
+
+const [{ stepMs: READ_MS }, { stepMs: TREND_MS }, { stepMs: HOUR_MS, blockMs: DAY_MS }] = TIERS
+/** Between readings whose difference is a rate. */
+const PAUSE_MS = 60_000
+/** Blocks that are read at once, between which others run: up to 40 KB for 50 VMs. */
+const BLOCKS_AT_ONCE = 32
+
+export class LoadHistory {
+  readonly usage: UsageLedger | undefined
+  readonly #ports: Ports
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
+  readonly #rings: Rings
+  #counted: Counted | undefined
+  #latest: { readonly atMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined
+  #disk: DiskHistory | undefined
+  #trendMs = Number.NEGATIVE_INFINITY
+  #isWritable = true
+
+  constructor(ports: Ports, deps: Dependencies) {
+    this.#ports = ports
+    this.#deps = deps
+    this.#tasks = new Tasks(ports.clock)
+    this.usage = ports.loadHistory && new UsageLedger(ports.loadHistory)
+    const keys = ports.loadHistory?.keys ?? []
+    this.#rings = newRings(({ name }) =>
+      keys.filter((key) => key.startsWith(`${name}/`)).map((key) => Number(key.slice(name.length + 1))),
+    )
+  }
+
+  start(): void {
+    if (this.#tasks.isStopped || this.#ports.loadHistory === undefined) return
+    this.#read()
+    this.#next()
+  }
+
+  /** Writes what the disk lacks; the store is closed after all writes. */
+  stop(): void {
+    if (this.#tasks.isStopped) return
+    this.#tasks.stop()
+    this.#perform(flush(this.#rings))
+    this.usage?.flush()
+  }
+
+  /** Of the last 10 s. */
+  latest(): { readonly ageMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined {
+    const { clock } = this.#ports
+    return this.#latest && { values: this.#latest.values, ageMs: clock.nowMs() - this.#latest.atMs }
+  }
+
+  /** Counters of the VMs that run here, as last read. */
+  counters(): ReadonlyMap<Subject, VmCounters> {
+    return this.#counted?.vms ?? new Map()
+  }
+
+  disk(): DiskHistory | undefined {
+    return this.#disk
+  }
+
+  points(query: Query, done: Done<Points>): void {
+    const reader = new PointsReader(query)
+    const parts = partsOf(this.#rings, query)
+    const next = (): void => {
+      const some = parts.splice(0, BLOCKS_AT_ONCE)
+      if (some.length === 0) return done(ok(reader.result()))
+      this.#blocks(some, (outcome) => {
+        if (!outcome.ok) return done(outcome)
+        for (const { block, tier } of outcome.value) reader.take(tier, block)
+        next()
+      })
+    }
+    // Never answers before it returns.
+    this.#ports.clock.after(0, next)
+  }
+
+  /** At each full step of the wall clock, so that each step has one reading. A timer that was a little early is not followed at once. */
+  #next(): void {
+    const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
+    this.#tasks.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
+      this.#read()
+      this.#next()
+    })
+  }
+
+  #read(): void {
+    const { clock, drivers, host } = this.#ports
+    drivers.guests.usage((usage) => {
+      if (this.#tasks.isStopped) return
+      const vms = (usage.ok ? usage.value : []).flatMap((each) => {
+        const size = this.#deps.size(each.vm)
+        return size === undefined ? [] : [[each.vm, { ...each, ...size }] as const]
+      })
+      const isRecent = clock.nowMs() - (this.#counted?.atMs ?? 0) < PAUSE_MS
+      const before = isRecent ? this.#counted : undefined
+      const now = { atMs: clock.nowMs(), host: host.counters(), vms: new Map(vms) }
+      this.#counted = now
+      const values = valuesBetween(before, now)
+      // The first reading has no rates, nor has one after a suspend of the machine.
+      if (before === undefined) return
+      this.#latest = { atMs: now.atMs, values }
+      const atMs = clock.wallMs() - READ_MS / 2
+      const hosted = this.#deps.hosted?.() ?? []
+      this.usage?.add(
+        atMs,
+        hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
+      )
+      this.#whenThere(atMs, () => {
+        this.#perform(record(this.#rings, atMs, values))
+        this.#updateTrend(now)
+      })
+    })
+  }
+
+  /** The blocks of this time may be on disk. */
+  #whenThere(atMs: number, run: () => void): void {
+    if (!isElsewhere(this.#rings, atMs)) return run()
+    this.#blocks(blocksToResume(this.#rings, atMs), (outcome) => {
+      if (this.#tasks.isStopped) return
+      this.#perform(resume(this.#rings, atMs, outcome.ok ? outcome.value : []))
+      run()
+    })
+  }
+
+  #blocks(
+    parts: readonly { readonly tier: Tier; readonly startMs: number }[],
+    done: Done<{ tier: Tier; block: Block }[]>,
+  ): void {
+    const { loadHistory: history } = this.#ports
+    if (history === undefined || parts.length === 0) return done(ok([]))
+    history.read(
+      parts.map(({ startMs, tier }) => keyOf(tier, startMs)),
+      (outcome) => {
+        if (!outcome.ok) return done(failed(outcome.failure))
+        const blocks = parts.flatMap(({ startMs, tier }, at) => {
+          const open = openBlock(this.#rings, tier)
+          const value = outcome.value[at]
+          const block =
+            open?.startMs === startMs ? open : value === undefined ? undefined : decodeBlock(tier, value)
+          return block === undefined ? [] : [{ tier, block }]
+        })
+        done(ok(blocks))
+      },
+    )
+  }
+
+  #perform(effects: readonly Effect[]): void {
+    if (effects.length === 0) return
+    this.#ports.loadHistory?.write(changesOf(effects), (outcome) => {
+      const { events } = this.#ports
+      const { peerName: peer } = this.#deps
+      if (!outcome.ok && this.#isWritable)
+        events.record('history-unwritable', { peer, why: describeFailure(outcome.failure) })
+      if (outcome.ok && !this.#isWritable) events.record('history-writable', { peer })
+      this.#isWritable = outcome.ok
+    })
+  }
+
+  #updateTrend({ atMs, host: { diskFreeBytes, diskTotalBytes } }: Counted): void {
+    if (atMs - this.#trendMs < TREND_MS || diskTotalBytes === 0) return
+    this.#trendMs = atMs
+    const wallMs = this.#ports.clock.wallMs()
+    const endMs = floorTo(wallMs, READ_MS)
+    const used = (stepMs: number, points: number, done: (used: Float64Array) => void): void =>
+      this.points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }, (outcome) => {
+        const series = outcome.ok ? outcome.value.get(HOST)?.diskUsed : undefined
+        if (!this.#tasks.isStopped) done(series ?? new Float64Array())
+      })
+    used(DAY_MS, TREND_DAYS, (days) =>
+      used(HOUR_MS, 7 * 24, (week) =>
+        used(TREND_MS, 72, (hours) => {
+          const trends = [
+            { used: week, stepMs: HOUR_MS },
+            { used: hours, stepMs: TREND_MS },
+          ]
+          const growth = trends.map(growthOf).find((each) => each !== undefined)
+          const inMs = fullInMs(diskFreeBytes, trends)
+          this.#disk = {
+            daily: Array.from(days.subarray(0, -1)).flatMap((each) =>
+              Number.isNaN(each) ? [] : [each / diskTotalBytes],
+            ),
+            growthBytes: growth && growth.perMs * DAY_MS,
+            fullAtMs: inMs && wallMs + inMs,
+          }
+        }),
+      ),
+    )
+  }
+}
+
+export const changesOf = (effects: readonly Effect[]): Parameters<HistoryStore['write']>[0] =>
+  effects.map((effect) =>
+    effect.kind === 'put'
+      ? { key: keyOf(effect.tier, effect.block.startMs), value: encodeBlock(effect.block) }
+      : { key: keyOf(effect.tier, effect.startMs), value: undefined },
+  )
+
+/** Numbers are padded, so that keys sort by time. */
+const keyOf = ({ name }: Tier, startMs: number): string => `${name}/${String(startMs).padStart(16, '0')}`

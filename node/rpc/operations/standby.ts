@@ -1,0 +1,55 @@
+/** What the host of a VM asks the standby that has its synchronous copy (peer-questions.ts). */
+import { z } from 'zod'
+import { epoch } from '../../../protocols/epoch.ts'
+import { SITE_VMS_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
+import { point } from '../../../protocols/points.ts'
+import { shaped } from './points.ts'
+import { VM_ID } from './row.ts'
+
+const vm = z.string().regex(VM_ID)
+const session = z.string().max(64)
+const why = z.string().max(UNPROTECTED_WHY_MAX)
+/** The terms of a pair, by their number (protocols/pairs.ts). */
+const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
+
+export const PAIR_QUESTIONS = {
+  /** The standby takes none of the confirmed VMs within TAKE_MS. `isStopping`: its peer waits for them to be disarmed. */
+  'pair.renew': {
+    params: z.strictObject({ leases: z.array(terms).max(SITE_VMS_MAX) }),
+    answer: z.object({ confirmed: z.array(vm).max(SITE_VMS_MAX), isStopping: z.boolean() }),
+    askers: 'site',
+  },
+  /** After a recovery: whether the standby promises never to take the VM under these terms. `holds`: the epoch of the asker's grant. */
+  'pair.waive': {
+    params: terms.extend({ holds: shaped(epoch) }),
+    answer: z.object({ isWaived: z.boolean() }),
+    askers: 'site',
+  },
+  /** Repeated until the answer has an address. `isMissing`: the standby needs a point to make the copy from. */
+  'pair.open': {
+    params: terms.extend({ copy: z.ulid(), point: shaped(point).optional() }),
+    answer: z.object({
+      isMissing: z.boolean(),
+      address: z
+        .object({
+          host: z.string().regex(/^[\w.:%-]{1,64}$/),
+          port: z.int().min(1).max(65_535),
+          session,
+          key: z.hex().max(128),
+        })
+        .optional(),
+    }),
+    askers: 'site',
+  },
+  /**
+   * The standby fetches what a start of the VM needs. `userData` and `network` are digests (node/features/failover/pairing/readiness.ts). `lacks`: what
+   * its machine does not have. `fault`: why it cannot get an image, the user data or a secret.
+   */
+  'pair.prepare': {
+    params: z.strictObject({ vm, network: z.hex().max(64), userData: z.hex().max(64).optional() }),
+    answer: z.object({ lacks: why.optional(), fault: why.optional(), isFetching: z.boolean().optional() }),
+    askers: 'site',
+  },
+  /** The copy has caught up in this session. */
+  'pair.settle': { params: z.strictObject({ vm, session }), answer: z.unknown(), askers: 'site' },
+} as const

@@ -1,0 +1,95 @@
+/** Which peers may hold the replicas that a rule names. Pure. */
+import { createHash } from 'node:crypto'
+import type { Failure } from '../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { compare } from '../base/collections.ts'
+import { type MeshState, peersOfSite, siteNamed } from './mesh.ts'
+import { DEFAULT_RPO, isSynchronous } from '../vm/protection.ts'
+import { isWitness, type SiteState } from './site.ts'
+import type { Protection } from '../vm/spec-protection.ts'
+
+/** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. `hosts`: of its site, for its witnesses. */
+type Place = { readonly site: string; readonly host?: PeerId; readonly hosts?: SiteState['hosts'] }
+
+/** @param target A site, `site/peer`, or a peer; one of the VM's site goes first. Never the VM's host. */
+export function holdersFor(mesh: MeshState, target: string, { host, hosts, site }: Place): Outcome<PeerId[]> {
+  const fullName = (peer: PeerId): string =>
+    `${mesh.sites[mesh.peers[peer]?.site ?? '']?.name}/${mesh.peers[peer]?.name}`
+  const named = (): PeerId[] => {
+    const all = Object.keys(mesh.peers).filter((id) => [mesh.peers[id]?.name, fullName(id)].includes(target))
+    const near = all.filter((id) => mesh.peers[id]?.site === site)
+    return near.length > 0 ? near : all
+  }
+  const whole = siteNamed(mesh, target)
+  const peers = whole === undefined ? named() : peersOfSite(mesh, whole.id)
+  if (peers.length === 0) return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target })
+  if (whole === undefined && peers.length > 1)
+    return failed({ code: 'AMBIGUOUS', what: 'peer', name: target, choices: peers.slice(0, 8).map(fullName) })
+  const others = peers.filter((peer) => peer !== host && !isWitness(hosts?.[peer]))
+  if (others.length > 0) return ok(others)
+  const where = peers.every((peer) => peer === host) ? "the VM's own host" : 'a witness, which holds none'
+  const why = `the replica at ${target} would be on ${where}`
+  return failed({
+    code: 'USAGE',
+    why,
+    next: 'godwit vm protect VM --replica PEER, with another peer or site',
+  })
+}
+
+/**
+ * What a rule asks of points and their replicas. With `rpo: 0` a replica in the VM's own site names its standby, which needs no points:
+ * it gets those that `every` asks for, and causes no others.
+ */
+export function pointRuleOf(
+  mesh: MeshState,
+  {
+    host,
+    site,
+    standby,
+  }: { readonly host: PeerId; readonly site: string; readonly standby: PeerId | undefined },
+  rule: Protection,
+): Protection {
+  if (!isSynchronous(rule)) return rule
+  const { remoteRpo = DEFAULT_RPO, replicas = [], rpo: _, ...rest } = rule
+  const isNear = (target: string): boolean => {
+    const holders = holdersFor(mesh, target, { site })
+    return holders.ok && holders.value.every((peer) => mesh.peers[peer]?.site === site)
+  }
+  const remote = replicas.filter((target) => !isNear(target))
+  if (rest.every === undefined) return { ...rest, replicas: remote, rpo: remoteRpo }
+  // After a failover the rule names the VM's own host.
+  const instead = standby === undefined ? [] : [`${mesh.sites[site]?.name}/${mesh.peers[standby]?.name}`]
+  const near = replicas
+    .filter(isNear)
+    .flatMap((target) => (holdersFor(mesh, target, { site, host }).ok ? [target] : instead))
+  // Three times `every` is the shortest rpo that asks for no point in between.
+  const rpo = remote.length > 0 ? remoteRpo : rest.every.replace(/\d+/, (count) => String(3 * Number(count)))
+  return { ...rest, replicas: [...near, ...remote], rpo }
+}
+
+/** The same order on every peer, and another one for each VM, so that the replicas of many VMs spread over a site. */
+export function inOrderFor(vm: VmId, peers: readonly PeerId[]): PeerId[] {
+  const rank = (peer: PeerId): string => createHash('sha256').update(`${vm} ${peer}`).digest('hex')
+  return peers.toSorted((a, b) => compare(rank(a), rank(b)))
+}
+
+/** Why a new rule is refused. A name that the rule had before may be of a peer that has left since. */
+export function whyNoReplicas(
+  mesh: MeshState,
+  place: Place,
+  after: Protection | undefined,
+  before?: Protection,
+): Failure | undefined {
+  const { remoteRpo, replicas = [], rpo } = after ?? {}
+  if (remoteRpo !== undefined && rpo !== '0')
+    return { code: 'USAGE', why: 'a remote rpo is for a rule with rpo 0', next: `--rpo ${remoteRpo}` }
+  if (remoteRpo !== undefined && replicas.length === 0)
+    return { code: 'USAGE', why: 'a remote rpo needs a replica in another site', next: '--replica SITE' }
+  if (rpo !== undefined && rpo !== '0' && replicas.length === 0)
+    return { code: 'USAGE', why: 'an rpo needs a replica', next: '--replica PEER, or --replica SITE' }
+  return replicas
+    .filter((target) => before?.replicas?.includes(target) !== true)
+    .map((target) => holdersFor(mesh, target, place))
+    .find((each) => !each.ok)?.failure
+}

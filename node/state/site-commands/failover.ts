@@ -1,0 +1,78 @@
+/**
+ * Commands about synchronous copies (protocols/pairs.ts). The host's terms that disarm a VM compete with the standby's take, and the first
+ * one in the log wins.
+ */
+import { nextPlacement } from '../../../protocols/epoch.ts'
+import { PAIRS } from '../../../protocols/features.ts'
+import { peerId, vmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { ARMING, PAIR_TERMS, siteGeneration } from '../../../protocols/pairs.ts'
+import { origin } from '../../../protocols/points.ts'
+import { boolean, optional } from '../../../protocols/shape.ts'
+import { noRoom } from '../capacity.ts'
+import { siteRow } from '../commands.ts'
+import { isArmed, pairOf } from '../pair-status.ts'
+import { HOST, itself } from '../proposers.ts'
+import { generationOf } from '../recovery.ts'
+import type { SiteVm } from '../site.ts'
+import { disks } from '../vm-spec.ts'
+import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+import { brokenAtHost } from '../ties.ts'
+import { deviceTaken } from '../devices.ts'
+
+export const PAIR_COMMANDS = {
+  /** Only terms that arm can be refused for their content: a guest may be waiting for the others. */
+  'pair-set': siteRow({ vm: vmId, ...PAIR_TERMS, generation: siteGeneration })({
+    level: PAIRS,
+    by: HOST,
+    // The VM's host proposes its newest terms again.
+    uncommitted: 'dropped',
+    apply(state, { vm: id, ...terms }) {
+      const vm = state.vms[id]
+      if (vm === undefined) return noVm(id)
+      if (!hasEpoch(vm, terms.epoch)) return staleEpoch(vm, terms.epoch)
+      if (terms.n <= (pairOf(vm)?.n ?? -1)) return ok(vm.epoch)
+      if (terms.generation !== generationOf(state)) return staleTerms(vm, terms.n)
+      const refused = terms.state === 'armed' ? noRoom(state, terms.standby ?? '', vm) : undefined
+      if (refused !== undefined) return failed(refused)
+      vm.pair = terms
+      return ok(vm.epoch)
+    },
+  }),
+
+  /**
+   * The standby takes the VM, which goes on from its copy; the earlier host becomes the standby. `n`: the terms whose lease has ended.
+   * `disks` and `origin` are those of the point from which the copy was made. `force`: an operator has decided, which is unsafe.
+   */
+  'pair-take': siteRow({ vm: vmId, ...ARMING, host: peerId, disks, origin, force: optional(boolean) })({
+    level: PAIRS,
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, { force = false, host, ...command }, { level }) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
+      if (vm.deleting) return beingDeleted(vm, 'taken over')
+      if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      const isDue = isArmed(state, vm) && vm.pair?.n === command.n && vm.pair.standby === host
+      if (!isDue && !force) return staleTerms(vm, command.n)
+      if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
+      const { [vm.id]: _, ...vms } = state.vms
+      const refused =
+        (isDue ? deviceTaken(state, host, vm) : noRoom({ ...state, vms }, host, vm)) ??
+        brokenAtHost(state, host, vm, 'failover', level)
+      if (refused !== undefined) return failed(refused)
+      if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
+      delete vm.move
+      delete vm.releasing
+      const epoch = nextPlacement(vm.epoch, generationOf(state))
+      const reserves = vm.pair?.reserves ?? false
+      vm.pair = { epoch, n: 0, state: 'behind', standby: vm.host, reserves, generation: generationOf(state) }
+      Object.assign(vm, { host, epoch, origin: command.origin, disks: command.disks })
+      return ok(epoch)
+    },
+  }),
+}
+
+const staleTerms = (vm: SiteVm, n: number): Outcome<never> =>
+  failed({ code: 'STALE', what: `the pair of ${vm.name}`, expected: `${n}`, found: `${pairOf(vm)?.n ?? 0}` })

@@ -1,0 +1,59 @@
+/**
+ * VMs that have moved to another site, until that site reports them. After the take, the old site's log forgets a VM at once, while the new
+ * site's log and digest have it seconds later; the mesh's log has it all the time.
+ */
+import { isOfHome } from '../../protocols/epoch.ts'
+import type { MeshMove, MeshState } from '../state/mesh.ts'
+import { homeOf, takenEpoch } from '../state/mesh.ts'
+import { deletedUnder } from '../state/site.ts'
+import type { Context } from './context.ts'
+
+/** `site`: where to show it. */
+export type ArrivingVm = { readonly move: MeshMove; readonly site: string; readonly isHere: boolean }
+
+/** The moves that have brought their VM to the site that is its home now. */
+export const movesHome = (state: MeshState): MeshMove[] =>
+  Object.values(state.moves).filter(
+    (move) => move.state === 'taken' && homeOf(state, move.vm).site === move.to,
+  )
+
+/** @param isListed Whether a site has reported the VM, old or new. */
+export function arrivingVms(context: Context, isListed: (vm: string) => boolean): ArrivingVm[] {
+  return movesHome(context.agreement.mesh.state).flatMap((move) => {
+    if (isListed(move.vm)) return []
+    const seen = reportOf(context, move)
+    if (seen === 'deleted') return []
+    const isHere = seen === 'incomplete'
+    return [{ move, isHere, site: isHere ? move.to : move.from }]
+  })
+}
+
+/** VMs of other sites: the old site's digest may name a VM for some seconds after the new one does. */
+export function onceEach<T extends { readonly id: string; readonly site: string }>(
+  { agreement }: Context,
+  vms: readonly T[],
+): T[] {
+  const { state } = agreement.mesh
+  const found = new Map<string, T>()
+  for (const vm of vms)
+    if (!found.has(vm.id) || vm.site === state.sites[homeOf(state, vm.id).site]?.name) found.set(vm.id, vm)
+  return [...found.values()]
+}
+
+/** What the new site reports, where it does not name the VM. */
+function reportOf(
+  { agreement, config, observation }: Context,
+  move: MeshMove,
+): 'deleted' | 'incomplete' | 'earlier' {
+  const { to, vm } = move
+  if (to === config.identity.site) {
+    if (agreement.site.appliedIndex === 0) return 'incomplete'
+    return deletedUnder(agreement.site.state, vm) === undefined ? 'earlier' : 'deleted'
+  }
+  const digest = observation.digest(to)?.digest
+  if (digest === undefined || digest.vmsTotal > digest.vms.length) return 'incomplete'
+  // The mesh's log forgets the move of a deleted VM a moment after the site does. So a VM that has vanished from the digest was
+  // deleted, unless the digest named it under an older home: then it had moved away, and is now coming back.
+  const dropped = observation.earlierEpoch(to, vm)
+  return dropped !== undefined && isOfHome(dropped, takenEpoch(move)) ? 'deleted' : 'earlier'
+}

@@ -1,0 +1,224 @@
+/**
+ * Finds what an operator named: by a name, `site/name`, an id, or the first characters of an id (4 or more). A name without a site
+ * is searched in this site first, then in the mesh. All of it reads this peer's copies: only vms/resolver.ts can tell that a VM is gone.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { FoundVm, Named } from '../rpc/call.ts'
+import { uniqueName } from '../state/peer-names.ts'
+import { deletedUnder } from '../state/site.ts'
+import { movesHome, onceEach } from './arriving-vms.ts'
+import type { Context } from './context.ts'
+import { homeOf, peersOfSite, siteNamed } from '../state/mesh.ts'
+import type { Failure } from '../../protocols/errors.ts'
+
+export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
+
+/** Fewer characters of an id are not looked up. */
+export const PREFIX_MIN = 4
+/** Choices that one message lists. */
+export const CHOICES_MAX = 8
+
+export function splitName(typed: string): { site: string | undefined; name: string } {
+  const slash = typed.indexOf('/')
+  return { site: slash < 0 ? undefined : typed.slice(0, slash), name: typed.slice(slash + 1) }
+}
+
+export const fullNameOf = ({ name, site }: Omit<Named, 'id'>): string => `${site}/${name}`
+
+/** The site that has a VM, or had it last. Undefined if that is no site of this mesh. */
+export const homeNameOf = ({ agreement: { mesh } }: Context, vm: VmId): string | undefined =>
+  mesh.state.sites[homeOf(mesh.state, vm).site]?.name
+
+export function find<T extends Named>(
+  what: string,
+  typed: string,
+  all: readonly T[],
+  ownSite: string,
+): Outcome<T> {
+  const { name, site } = splitName(typed)
+  const near = all.filter((each) => site === undefined || each.site === site)
+  const tries = [
+    near.filter((each) => each.name === name && each.site === (site ?? ownSite)),
+    near.filter((each) => each.name === name),
+    near.filter((each) => each.id === name),
+    name.length >= PREFIX_MIN ? near.filter(({ id }) => id.startsWith(name) || id.endsWith(name)) : [],
+  ]
+  // The replicas of a deleted VM have the same name as those of its successor.
+  const isRepeated = (one: T): boolean =>
+    near.some((each) => each.id !== one.id && each.name === one.name && each.site === one.site)
+  return theOne(what, typed, tries, (each) => (isRepeated(each) ? each.id : fullNameOf(each)))
+}
+
+/** `find` for what belongs to no site. An item without a name is shown by its id. */
+export function findInMesh<T extends Omit<Named, 'site'>>(
+  what: string,
+  typed: string,
+  all: readonly T[],
+): Outcome<T> {
+  const rows = all.map((item) => ({ id: item.id, name: item.name || item.id, site: '', item }))
+  const found = find(what, typed, rows, '')
+  return found.ok ? ok(found.value.item) : found
+}
+
+/** The item of the first try that has any; AMBIGUOUS if that has several. Items with the same `keyOf` count as one. */
+export function theOne<T>(
+  what: string,
+  typed: string,
+  tries: readonly (readonly T[])[],
+  nameOf: (each: T) => string,
+  keyOf: (each: T) => unknown = (each) => each,
+): Outcome<T> {
+  const found = tries.find((each) => each.length > 0) ?? []
+  const [first] = found
+  if (first === undefined) return failed({ code: 'NOT_FOUND', what, name: typed })
+  if (found.every((each) => keyOf(each) === keyOf(first))) return ok(first)
+  return failed({ code: 'AMBIGUOUS', what, name: typed, choices: found.slice(0, CHOICES_MAX).map(nameOf) })
+}
+
+/** VMs of this site, and those of other sites that this peer has heard of. */
+export function reportedVms(context: Context): FoundVm[] {
+  const { agreement, config, observation } = context
+  const own = Object.values(agreement.site.state.vms).map(({ id, name, host }) => ({
+    id,
+    name,
+    host,
+    site: config.identity.siteName,
+    siteId: config.identity.site,
+  }))
+  // The site that a VM came from may still report it after it was deleted here.
+  const known = new Set([
+    ...own.map(({ id }) => id),
+    ...(agreement.site.state.tombstones ?? []).map(({ vm }) => vm),
+  ])
+  const others = Object.values(agreement.mesh.state.sites).flatMap((site) => {
+    if (site.id === config.identity.site) return []
+    const digested = observation.digest(site.id)?.digest.vms ?? []
+    const asked = [...(observation.moreVms(site.id)?.vms.values() ?? [])]
+    const vms = new Map(
+      [...asked.map((vm) => ({ ...vm, host: vm.hostId })), ...digested].map((vm) => [vm.id, vm]),
+    )
+    return [...vms.values()].flatMap(({ id, name, host }) =>
+      known.has(id) ? [] : [{ id, name, host, site: site.name, siteId: site.id }],
+    )
+  })
+  return [...own, ...onceEach(context, others)]
+}
+
+function allPeers({ agreement }: Context): FoundPeer[] {
+  const { peers, sites } = agreement.mesh.state
+  return Object.values(peers).map(({ id, name, site }) => ({
+    id,
+    name,
+    site: sites[site]?.name ?? site,
+    siteId: site,
+  }))
+}
+
+/** VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
+export function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
+  return movesHome(mesh.state)
+    .filter(({ to }) => to !== config.identity.site)
+    .map(({ host, name, to, vm }) => ({
+      id: vm,
+      name,
+      host,
+      site: mesh.state.sites[to]?.name ?? to,
+      siteId: to,
+    }))
+}
+
+/** A VM that the mesh's log has given to this site, whose own log does not have it yet. */
+export function findArrivingVm({ agreement, config }: Context, typed: string): VmId | undefined {
+  const { site, siteName } = config.identity
+  const { state } = agreement.site
+  const arriving = movesHome(agreement.mesh.state)
+    .filter(
+      ({ to, vm }) => to === site && state.vms[vm] === undefined && deletedUnder(state, vm) === undefined,
+    )
+    .map(({ name, vm }) => ({ id: vm, name, site: siteName }))
+  const found = find('vm', typed, arriving, siteName)
+  return found.ok ? found.value.id : undefined
+}
+
+export function findVm(context: Context, typed: string): Outcome<FoundVm> {
+  const { siteName } = context.config.identity
+  const known = reportedVms(context)
+  const found = find('vm', typed, known, siteName)
+  if (found.ok || found.failure.code !== 'NOT_FOUND') return found
+  // A VM that its new site reports may have been renamed there, so the name in its move no longer counts.
+  const unreported = takenVms(context).filter(
+    (vm) => !known.some(({ id, siteId }) => id === vm.id && siteId === vm.siteId),
+  )
+  return find('vm', typed, unreported, siteName)
+}
+
+export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
+  find('peer', typed, allPeers(context), context.config.identity.siteName)
+
+/** `findPeer` for a peer that has to answer. `what` needs it. */
+export function findAwakePeer(context: Context, typed: string, what: string): Outcome<FoundPeer> {
+  const found = findPeer(context, typed)
+  return found.ok && context.observation.liveness.isAsleep(found.value.id)
+    ? failed(hostAsleep(context, found.value.id, what))
+    : found
+}
+
+export const hostAsleep = (context: Context, host: PeerId, vm: string): Failure => ({
+  code: 'HOST_ASLEEP',
+  peer: uniqueNameOf(context, host),
+  vm,
+})
+
+/** What `--to` names: a site, a peer, or with auto this site. */
+export function findTarget(
+  context: Context,
+  to: string,
+): Outcome<{ site: string; host: PeerId | undefined }> {
+  const site = to === 'auto' ? context.config.identity.site : siteNamed(context.agreement.mesh.state, to)?.id
+  if (site !== undefined) return ok({ site, host: undefined })
+  const peer = findPeer(context, to)
+  if (peer.ok) return ok({ site: peer.value.siteId, host: peer.value.id })
+  return peer.failure.code === 'NOT_FOUND' ? failed({ ...peer.failure, what: 'peer or site' }) : peer
+}
+
+/** The peers of a site that this peer is connected to, or would be on demand, by id. */
+export function connectedOf({ agreement, observation }: Context, site: string): PeerId[] {
+  return peersOfSite(agreement.mesh.state, site).filter((peer) => observation.liveness.reaches(peer))
+}
+
+/**
+ * After `peer replace` the mesh's log is empty here, but this peer knows itself and the hosts of its site. A removed peer may still have VMs.
+ */
+export function nameOfPeer({ agreement, config }: Context, peer: PeerId): string {
+  const { peer: self, peerName } = config.identity
+  const { peers, removed } = agreement.mesh.state
+  const known = peers[peer] ?? agreement.site.state.hosts[peer] ?? removed?.[peer]
+  return known?.name ?? (peer === self ? peerName : peer.slice(-8))
+}
+
+/** For messages, and for commands that they suggest. */
+export const uniqueNameOf = (context: Context, peer: PeerId): string =>
+  uniqueName(context.agreement.mesh.state, peer) ?? nameOfPeer(context, peer)
+
+type Peers = Readonly<Record<string, PeerId | readonly PeerId[]>>
+type Names<P extends Peers> = { [K in keyof P]: P[K] extends string ? string : string[] }
+
+/** Fields of a view that name peers, and its `withSite` (views.ts) if a name repeats in the mesh. An empty id stays empty. */
+export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P> & { withSite?: Names<P> } {
+  const namesBy = (name: typeof nameOfPeer): Names<P> => {
+    const one = (id: PeerId): string => (id === '' ? '' : name(context, id))
+    const fields = Object.entries(ids).map(([key, each]) => [
+      key,
+      typeof each === 'string' ? one(each) : each.map(one),
+    ])
+    return Object.fromEntries(fields) as Names<P>
+  }
+  const [names, withSite] = [namesBy(nameOfPeer), namesBy(uniqueNameOf)]
+  return isDeepStrictEqual(names, withSite) ? names : { ...names, withSite }
+}
+
+/** Whether a request can be sent to the peer, which may be this one. */
+export const canAsk = ({ config, observation }: Context, peer: PeerId): boolean =>
+  peer === config.identity.peer || observation.liveness.reaches(peer)

@@ -1,0 +1,261 @@
+/** The parts of a container's spec, each from the keys of a Compose service (compose.ts). */
+import { FORWARDS_MAX } from '../../../protocols/limits.ts'
+import { variablesIn } from '../env-file.ts'
+import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
+import { readEnvFile, secondsIn, shellLine, type Variables, wordsIn } from './compose-text.ts'
+import type { Value } from './compose-value.ts'
+import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
+
+export type Project = {
+  readonly name: string
+  /** Absent with a single service. */
+  readonly network: string | undefined
+  readonly root: Value
+  readonly variables: Variables
+  /** Paths are relative to the Compose file. */
+  readonly files: { isFile(path: string): boolean; read(path: string): string }
+  readonly volumeSize: string
+  readonly after: string[]
+  readonly leave: (value: { key: string }, why: string) => undefined
+}
+
+export function programOf(service: Value): Keys {
+  const words = (value: Value): string[] | undefined =>
+    value.kind === 'list' ? value.texts() : value.as(wordsIn)
+  return {
+    entrypoint: words(service.at('entrypoint')),
+    command: words(service.at('command')),
+    user: service.at('user').text() || undefined,
+    workdir: service.at('working_dir').text() || undefined,
+  }
+}
+
+export function limitsOf({ leave }: Project, service: Value): Keys {
+  const limit = (key: string, older: string, read: typeof numberIn): number | undefined =>
+    [`deploy.resources.limits.${key}`, older]
+      .map((path) => service.at(path).as((text) => (text === '-1' ? 0 : read('it', text))))
+      .find(Boolean)
+  const [cpus, bytes] = [limit('cpus', 'cpus', numberIn), limit('memory', 'mem_limit', bytesIn)]
+  const given = [...(cpus ? [] : ['1 CPU']), ...(bytes ? [] : ['512 MiB'])]
+  if (given.length > 0) leave(service, `it had no limit, and gets ${given.join(' and ')}`)
+  if (cpus && !Number.isInteger(cpus)) leave(service, `its ${cpus} CPUs are rounded up`)
+  return { cpus: Math.ceil(cpus ?? 1), memoryMiB: Math.max(16, mibOf(bytes) ?? 512) }
+}
+
+export const NO_FILES = 'no file is passed in: use a variable, or put it into the image'
+const SECRET_NAME = /pass|pwd|secret|token|key|credential/i
+const URL_WITH_LOGIN = /:\/\/[^/@:]*:[^/@]*@/
+
+/** Every peer may read `env`. So what looks secret, and what is in an env file, goes into the user data. */
+export function environmentOf(
+  project: Project,
+  service: Value,
+): Record<'cloudInit' | 'env' | 'secrets', Keys | undefined> {
+  const { files, leave, variables } = project
+  const all = new Map<string, string | undefined>()
+  for (const item of service.at('env_file').items()) {
+    const option = (key: string): string | undefined =>
+      item.kind === 'map' ? item.at(key).text() : undefined
+    const [path = '', isOptional, isRaw] = [
+      option('path') ?? item.text(),
+      option('required') === 'false',
+      option('format') === 'raw',
+    ]
+    if (!files.isFile(path) && !isOptional) item.fail(`there is no file ${path}`)
+    const text = files.isFile(path) ? files.read(path) : ''
+    const known = { ...variables, get: (name: string) => variables.get(name) ?? all.get(name) }
+    for (const [name, value] of isRaw ? variablesIn(text) : item.within(() => readEnvFile(text, path, known)))
+      all.set(name, value)
+  }
+  const ofFiles = new Set(all.keys())
+  const written = service.at('environment')
+  const pairs =
+    written.kind === 'map'
+      ? written.entries().map(([name, value]) => [name, value.text()])
+      : written.texts().map((text) => text.split(/=(.*)/s))
+  for (const [name = '', value = variables.get(name)] of pairs)
+    all.set(name, value ?? leave(written, `${name} has no value here`))
+  const env: [string, string][] = []
+  const secrets = secretsOf(project, service, all)
+  let userData = ''
+  for (const [name, value] of all) {
+    if (value === undefined || secrets.some(({ variable }) => name === `${variable}_FILE`)) continue
+    const isSecret = ofFiles.has(name) || SECRET_NAME.test(name) || URL_WITH_LOGIN.test(value)
+    const isLine = /^[\w.-]+$/.test(name) && !/[\r\n\0]|\$\{secret\./.test(value)
+    if (isSecret && isLine) userData += `${name}=${value}\n`
+    else env.push([name, value])
+    if (isSecret && !isLine) leave(written, `${name} fits no line of user data, so every peer may read it`)
+  }
+  for (const { name, variable } of secrets) {
+    userData += `${variable}=\${secret.${name}}\n`
+    leave(written, `${variable}_FILE: the secret is in ${variable}`)
+  }
+  return {
+    env: env.length > 0 ? Object.fromEntries(env) : undefined,
+    cloudInit: userData === '' ? undefined : { userData },
+    secrets:
+      secrets.length > 0 ? Object.fromEntries(secrets.map(({ name, source }) => [name, source])) : undefined,
+  }
+}
+
+/** By a convention of images, a program that takes NAME_FILE also takes NAME. */
+function secretsOf(
+  { leave, root }: Project,
+  service: Value,
+  env: ReadonlyMap<string, string | undefined>,
+): { name: string; variable: string; source: Keys }[] {
+  return service
+    .at('secrets')
+    .items()
+    .flatMap((item) => {
+      const [name = '', target = name] =
+        item.kind === 'map' ? [item.at('source').text(), item.at('target').text()] : item.texts()
+      const [file, variable] = ['file', 'environment'].map((key) =>
+        root.at('secrets').member(name).at(key).text(),
+      )
+      // `file` would keep the end of the line, which a variable cannot hold.
+      const source = file ? { exec: ['cat', '--', file] } : { env: variable }
+      const users = [...env].filter(
+        ([key, value]) =>
+          /^\w*[^\W_]_FILE$/.test(key) && [target, `/run/secrets/${target}`].includes(value ?? ''),
+      )
+      if (users.length === 0 || !(file ?? variable)) return leave(item, NO_FILES) ?? []
+      return users.map(([key]) => ({ name: nameFor(name), variable: key.replace(/_FILE$/, ''), source }))
+    })
+}
+
+/** A network publishes a port at every address. So one that is bound to an address is forwarded to a second card. */
+export function cardsOf({ after, leave, network }: Project, vm: string, service: Value): Keys[] {
+  // All ports are open on the network.
+  service.at('expose')
+  const mode = service.at('network_mode')
+  if (mode.text() === 'none') return []
+  if (mode.kind !== 'absent') leave(mode, 'it has a card of its own, and only its `ports` are opened')
+  const forwards = new Set<string>()
+  for (const item of service.at('ports').items())
+    for (const { address, port, target } of portsIn(item, leave)) {
+      if (network && address === '')
+        after.push(`godwit network publish ${network} ${vm}:${target} --port ${port}`)
+      else forwards.add(`${address && `${address}:`}${port}:${target}`)
+    }
+  const user =
+    forwards.size > 0 ? [{ kind: 'user', forwards: [...forwards] }] : network ? [] : [{ kind: 'user' }]
+  return [...(network ? [{ kind: 'network', network }] : []), ...user]
+}
+
+function portsIn(item: Value, leave: Project['leave']): { address: string; port: number; target: string }[] {
+  const part = (key: string): string => item.at(key).text() ?? ''
+  const text =
+    item.kind === 'map'
+      ? `${part('host_ip')}:${part('published')}:${part('target')}/${part('protocol') || 'tcp'}`
+      : item.text()
+  const [, address = '', from, , first, last = first, protocol = 'tcp'] =
+    /^(?:(?:([\da-f.:[\]]{0,48}):)?(?:(\d+)(-\d+)?)?:)?(\d+)(?:-(\d+))?(?:\/(tcp|udp|sctp))?$/.exec(
+      text?.toLowerCase() ?? '',
+    ) ?? item.fail('write [ADDRESS:]PORT:PORT')
+  const [port, count] = [Number(from ?? 0), Number(last) - Number(first) + 1]
+  if (count < 1 || Number(first) < 1 || Math.max(port + count - 1, Number(last)) > 65_535)
+    item.fail('a port is a number from 1 to 65535')
+  if (port === 0) return leave(item, 'it names no port of the host, and none is chosen') ?? []
+  if (address.includes(':') || protocol === 'sctp' || count > FORWARDS_MAX)
+    return leave(item, `only TCP and UDP over IPv4 are opened, in ranges of up to ${FORWARDS_MAX}`) ?? []
+  return Array.from({ length: count }, (_, at) => ({
+    address: address === '0.0.0.0' ? '' : address,
+    port: port + at,
+    target: `${Number(first) + at}${protocol === 'udp' ? '/udp' : ''}`,
+  }))
+}
+
+/** Files, sockets and folders of the host's own system. */
+const NO_DATA =
+  /^\/(dev|proc|sys|run|var\/run|lib)(\/|$)|^\/(etc\/(localtime|timezone))?$|[^/]\.[a-z]{2,10}$/i
+
+/** The disks of each service. A volume has one holder: the first service that writes to it. */
+export function volumesOf(
+  { files, leave, name, root, volumeSize }: Project,
+  services: readonly [string, Value][],
+): Map<string, Keys[]> {
+  const disks = new Map(services.map(([key]) => [key, [] as Keys[]]))
+  const holders = new Map<string, string>()
+  const mounts = services.flatMap(([key, service]) =>
+    service
+      .at('volumes')
+      .items()
+      .map((item) => ({ key, item, ...mountIn(item) })),
+  )
+  for (const { isReadOnly, item, key, source, target, type } of mounts.toSorted(
+    (a, b) => Number(a.isReadOnly) - Number(b.isReadOnly),
+  )) {
+    const isFolder = type === 'bind' && !isReadOnly && !NO_DATA.test(source) && !files.isFile(source)
+    if ((type !== 'volume' && !isFolder) || /^\/(dev|proc|sys)(\/|$)/.test(target)) {
+      leave(
+        item,
+        type === 'bind'
+          ? `${source} of the host is not mounted: put it into the image`
+          : `nothing is mounted at ${target}`,
+      )
+      continue
+    }
+    const declared = type === 'volume' && source !== '' ? root.at('volumes').member(source) : undefined
+    const own =
+      declared?.at('name').text() ??
+      (declared?.at('external').kind === 'text' && declared.at('external').isOn() ? source : undefined)
+    const volume = nameFor(own ?? `${name}-${declared ? source : `${key}-${target}`}`)
+    const holder = holders.get(volume)
+    if (holder !== undefined) {
+      leave(item, `${target} is not mounted: a volume has one holder, and ${holder} has ${volume}`)
+      continue
+    }
+    holders.set(volume, key)
+    if (source !== '')
+      leave(item, `the files that ${source} has now: they are not copied to the volume ${volume}`)
+    disks.get(key)?.push({ volume, mount: target, size: volumeSize, readOnly: isReadOnly || undefined })
+  }
+  return disks
+}
+
+function mountIn(item: Value): { type: string; source: string; target: string; isReadOnly: boolean } {
+  if (item.kind === 'map') {
+    const [type = 'volume', source = '', target = ''] = ['type', 'source', 'target'].map((key) =>
+      item.at(key).text(),
+    )
+    return { type, source, target, isReadOnly: item.at('read_only').isOn() }
+  }
+  const [, source = '', target = '', options = ''] =
+    /^(?:((?:[a-z]:[/\\])?[^:]*):)?(\/[^:]*)(?::([\w,]+))?$/i.exec(item.text() ?? '') ??
+    item.fail('write NAME:/PATH')
+  return {
+    type: /^[.~]|[/\\]/.test(source) ? 'bind' : 'volume',
+    source,
+    target,
+    isReadOnly: options.split(',').includes('ro'),
+  }
+}
+
+/** With the defaults of Docker, which also restarts no container for its health. */
+export function healthOf({ leave }: Project, key: string, check: Value): Keys | undefined {
+  const test = check.at('test')
+  const [form = 'NONE', ...words] = test.kind === 'text' ? ['CMD-SHELL', ...test.texts()] : test.texts()
+  if (check.at('disable').isOn() || form === 'NONE') return undefined
+  if (form !== 'CMD' && form !== 'CMD-SHELL') test.fail('must begin with CMD, CMD-SHELL or NONE')
+  const span = (setting: 'interval' | 'startPeriod' | 'timeout', value: Value, otherwise: number): string => {
+    const [text, { longest }] = [`${value.as(secondsIn) || otherwise}s`, HEALTH_SETTINGS[setting]]
+    return isAllowed(setting, text) ? text : (leave(value, `it is cut to ${longest}`) ?? longest)
+  }
+  // The name of a service answers only once its check has passed.
+  const line = (form === 'CMD' ? shellLine(...words) : words.join(' ')).replaceAll(
+    /(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g,
+    (host) => (host === key ? 'localhost' : host),
+  )
+  return {
+    checks: [line],
+    interval: span('interval', check.at('interval'), 30),
+    timeout: span('timeout', check.at('timeout'), 30),
+    startPeriod: span('startPeriod', check.at('start_period'), 1),
+    failures: Math.min(
+      HEALTH_SETTINGS.failures.max,
+      check.at('retries').as((text) => numberIn('it', text)) || 3,
+    ),
+    restarts: 0,
+  }
+}

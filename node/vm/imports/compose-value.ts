@@ -1,0 +1,121 @@
+/** A value of a Compose file, with merge keys and variables resolved. It remembers which of its keys were read. */
+import { z } from 'zod'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { Path, YamlDocument } from '../../base/config/yaml.ts'
+import { isMap } from '../changed-spec.ts'
+import { interpolate, type Variables } from './compose-text.ts'
+
+type Scene = { readonly document: YamlDocument; readonly variables: Variables }
+
+export class Value {
+  readonly #scene: Scene
+  readonly #path: Path
+  readonly #raw: unknown
+  readonly #read = new Map<string, Value>()
+
+  constructor(scene: Scene, path: Path = [], raw = path.length === 0 ? scene.document.value : undefined) {
+    this.#scene = scene
+    this.#path = path
+    this.#raw = merged(raw) ?? undefined
+    if (path.length === 0) scene.document.check(numbersAsTyped)
+  }
+
+  get key(): string {
+    return this.#path.join('.')
+  }
+
+  get kind(): 'absent' | 'list' | 'map' | 'text' {
+    if (this.#raw === undefined) return 'absent'
+    return Array.isArray(this.#raw) ? 'list' : isMap(this.#raw) ? 'map' : 'text'
+  }
+
+  /** `deploy.resources` */
+  at(path: string): Value {
+    return path.split('.').reduce((value: Value, key) => value.member(key), this)
+  }
+
+  member(key: string): Value {
+    if (this.kind === 'text' || this.kind === 'list') this.fail('must be a map')
+    return this.#child(key)
+  }
+
+  /** Of a map. */
+  entries(): [string, Value][] {
+    return Object.keys(this.#raw ?? {}).map((key) => [key, this.member(key)])
+  }
+
+  /** A single value is a list of one. */
+  items(): Value[] {
+    if (Array.isArray(this.#raw)) return this.#raw.map((_, at) => this.#child(at))
+    return this.kind === 'absent' ? [] : [this]
+  }
+
+  texts(): string[] {
+    return this.items().map((item) => item.text() ?? '')
+  }
+
+  text(): string | undefined {
+    return this.as((text) => text)
+  }
+
+  isOn(): boolean {
+    return /^(true|yes|on|y)$/i.test(this.text() ?? '')
+  }
+
+  /** A refusal of `read` gets the line of this value. */
+  as<T>(read: (text: string) => T): T | undefined {
+    if (this.kind === 'absent') return undefined
+    if (this.kind !== 'text') this.fail(`must be text, not a ${this.kind}`)
+    return this.within(() => read(interpolate(String(this.#raw), this.#scene.variables)))
+  }
+
+  within<T>(run: () => T): T {
+    try {
+      return run()
+    } catch (error) {
+      const failure = failureOf(error)
+      if (failure.code === 'IMAGE_INVALID') this.fail(failure.why)
+      throw error
+    }
+  }
+
+  fail(why: string): never {
+    throw new GodwitError(this.#scene.document.failure({ path: this.#path, why }))
+  }
+
+  /** Keys beside those that were read. One that begins with x- only holds anchors. */
+  unread(): string[] {
+    if (this.#read.size === 0) return []
+    return Object.keys(this.#raw ?? {}).flatMap(
+      (key) => this.#read.get(key)?.unread() ?? (key.startsWith('x-') ? [] : [...this.#path, key].join('.')),
+    )
+  }
+
+  #child(key: string | number): Value {
+    const all = (this.#raw ?? {}) as Record<string, unknown>
+    const child =
+      this.#read.get(String(key)) ??
+      new Value(this.#scene, [...this.#path, key], Object.hasOwn(all, key) ? all[key] : undefined)
+    this.#read.set(String(key), child)
+    return child
+  }
+}
+
+/** `<<`: own keys win, then those of the earlier map. */
+function merged(raw: unknown): unknown {
+  if (!isMap(raw) || !('<<' in raw)) return raw
+  const { '<<': others, ...own } = raw
+  return Object.fromEntries(
+    [...[others].flat().toReversed().map(merged).filter(isMap), own].flatMap((map) => Object.entries(map)),
+  )
+}
+
+/** The document answers by putting in their text, so that the version 1.10 does not become 1.1. */
+const numbersAsTyped = z.unknown().superRefine((whole, context) => {
+  const visit = (input: unknown, path: PropertyKey[]): void => {
+    if (typeof input === 'number') context.addIssue({ code: 'invalid_type', expected: 'string', input, path })
+    else if (typeof input === 'object')
+      for (const [key, each] of Object.entries(input ?? {})) visit(each, [...path, key])
+  }
+  visit(whole, [])
+})

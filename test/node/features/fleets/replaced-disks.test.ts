@@ -1,0 +1,183 @@
+/** A rollout whose pilot, site bb, is restored, fails over or loses its leader. Site cc is in the second wave. */
+import test from 'ava'
+import { afterReplacement } from '../../../../node/features/fleets/rules/replaced-disks.ts'
+import { fleetAt } from '../../../../node/state/site-fleets.ts'
+import type { SiteVm } from '../../../../node/state/site.ts'
+import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { long } from '../../../tier.ts'
+import { PairMesh } from '../failover/support.ts'
+import { publish } from './publish.ts'
+
+const REPLICATED = { protect: { replicas: ['bb'], rpo: '15m' } }
+
+class Shops extends PairMesh {
+  readonly #vm: object
+
+  constructor(vm: object = {}) {
+    super([
+      { name: 'aa', peers: 1 },
+      { name: 'bb', peers: 3 },
+      { name: 'cc', peers: 1 },
+    ])
+    this.#vm = vm
+    for (const host of this.cluster.hosts)
+      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+    for (const name of ['next', 'broken'])
+      this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
+    this.run(2_000)
+    this.offer('next')
+    this.reach(() => this.end === 'stable')
+    // Only its host has the system disk from here on.
+    this.home.disks.shelf.vms.get(this.till.id)?.[1]?.written.set(9, Buffer.alloc(4_096, 'syslog'))
+  }
+
+  offer(image: string, more: object = {}): void {
+    const vm = {
+      memory: '256MiB',
+      disks: [{ image: 'base' }, { image, replace: true }],
+      ...this.#vm,
+      ...more,
+    }
+    const sites = { bb: { values: { name: 'bb' }, wave: 1 }, cc: { values: { name: 'cc' }, wave: 2 } }
+    const update = { checks: ['selftest'], deadline: '60s', bake: '10s' }
+    publish(this, { template: { fleet: 'till', vm, update }, sites })
+  }
+
+  breakPilot(): void {
+    this.offer('broken', { memory: '300MiB' })
+    this.reach(() => this.runs('bb') === 'broken')
+  }
+
+  restoreNewest(): void {
+    const point = this.points(this.at, 'bb/till', true).at(-1)?.id
+    this.done(this.at, 'vm.restore', { name: 'bb/till', point })
+  }
+
+  failOver(): void {
+    this.home.cutPower()
+    this.run(40_000)
+    this.done(this.at, 'vm.failover', { name: 'bb/till', force: true })
+  }
+
+  reach(holds: () => boolean, seconds = 300): void {
+    for (let ms = 0; ms < 1_000 * seconds && !holds(); ms += 100) this.run(100)
+    if (!holds()) throw new Error(`not ${String(holds)}: ${JSON.stringify(this.fleet.head.report)}`)
+  }
+
+  /** Once the rollout has ended, and the pilot is at rest. */
+  result(): object {
+    this.reach(() => this.end !== undefined && this.fleet.head.report?.state === 'current')
+    const { changes = 0, revision } = this.fleet.head.report ?? {}
+    return {
+      bb: this.runs('bb'),
+      cc: this.runs('cc'),
+      revision,
+      changes,
+      memoryMiB: specOf(this.till).memoryMiB,
+    }
+  }
+
+  get at() {
+    return this.cluster.hostsOf('bb').find(({ running }) => running)?.terms.name ?? ''
+  }
+  get state() {
+    return this.context(this.at).agreement.site.state
+  }
+  get fleet() {
+    return fleetAt(this.state, 'till')
+  }
+  get till() {
+    return Object.values(this.state.vms)[0] as SiteVm
+  }
+  get home() {
+    return this.host(this.state.hosts[this.till.host]?.name ?? '')
+  }
+  get end() {
+    return this.context('aa-1').agreement.mesh.state.fleets?.['till']?.revisions.at(-1)?.end
+  }
+
+  runs(site: string): 'broken' | 'good' | 'nothing' {
+    const guest = this.guests().find(({ host }) => host.startsWith(site))
+    if (guest === undefined) return 'nothing'
+    return this.host(guest.host).disks.isBroken(guest.vm) ? 'broken' : 'good'
+  }
+}
+
+const WITHDRAWN = { bb: 'good', cc: 'good', revision: 1, changes: 0, memoryMiB: 256 }
+
+test('a restore during the checks fails the revision', (t) => {
+  const shops = new Shops()
+  shops.breakPilot()
+  shops.restoreNewest()
+  t.deepEqual(shops.result(), WITHDRAWN)
+})
+
+long('a restore fails a revision that has changed only the user data', (t) => {
+  const shops = new Shops({ cloudInit: { userData: '#cloud-config\nhostname: one\n' } })
+  shops.offer('next', { cloudInit: { userData: '#cloud-config\nhostname: two\n' } })
+  shops.reach(() => shops.fleet.members[0]?.phase === 'baking')
+  shops.restoreNewest()
+  t.deepEqual(shops.result(), WITHDRAWN)
+})
+
+long('a pilot that fails over to a replica from before its update is tried again', (t) => {
+  const shops = new Shops(REPLICATED)
+  shops.breakPilot()
+  shops.failOver()
+  t.deepEqual(shops.result(), WITHDRAWN)
+})
+
+long('disks of an unknown revision do not become the way back from a candidate', (t) => {
+  const shops = new Shops()
+  const [member] = structuredClone(shops.fleet.members)
+  const replaced = { isRestore: false, was: shops.till.spec }
+  shops.breakPilot()
+  const { systems } = shops.fleet.members[0]!
+  const placed = { member: { ...member!, systems, replaced }, vm: shops.till }
+  t.like(afterReplacement(shops.state, shops.fleet.head, placed, 'id'), {
+    member: { phase: 'returning', has: { revision: 1 } },
+  })
+})
+
+long('a VM that fails over to a replica of an earlier revision gets the stable one again', (t) => {
+  const shops = new Shops(REPLICATED)
+  shops.offer('base', { memory: '300MiB' })
+  shops.reach(() => shops.end === 'stable')
+  shops.failOver()
+  t.is(specOf(shops.till).memoryMiB, 256)
+  shops.run(2_000)
+  t.deepEqual(shops.result(), { ...WITHDRAWN, revision: 2, memoryMiB: 300 })
+})
+
+long('an armed VM that fails over during its checks goes back without the snapshot of its lost host', (t) => {
+  const shops = new Shops({ protect: { rpo: '0' }, failover: 'automatic' })
+  shops.breakPilot()
+  shops.untilCopy(shops.home.terms.name, shops.till.id, 'armed')
+  shops.home.cutPower()
+  t.deepEqual(shops.result(), WITHDRAWN)
+})
+
+long('a new leader counts on towards the deadline', (t) => {
+  const shops = new Shops()
+  shops.breakPilot()
+  shops.run(50_000)
+  const leader = shops.cluster
+    .hostsOf('bb')
+    .find(({ node }) => node?.context.agreement.site.role === 'leader')
+  shops.reboot(leader?.terms.name ?? '')
+  t.notThrows(() => shops.reach(() => shops.fleet.head.failed !== undefined, 35))
+})
+
+test('an update waits for another recovery point of its VM', (t) => {
+  const shops = new Shops()
+  const { vms } = shops.context(shops.home.terms.name)
+  const capture = vms.capture.bind(vms)
+  vms.capture = (...terms) => {
+    vms.capture = capture
+    shops.world.after(15_000, () => capture(...terms))
+  }
+  shops.typed(shops.at, 'vm.snapshot', { name: 'bb/till' })
+  shops.offer('base')
+  shops.reach(() => ['baking', 'blocked'].includes(shops.fleet.head.report?.state ?? ''))
+  t.like(shops.fleet.head.report, { state: 'baking', revision: 2 })
+})

@@ -1,0 +1,242 @@
+import test from 'ava'
+import { must } from '../../../../protocols/outcome.ts'
+import { readYaml, type YamlDocument } from '../../../../node/base/config/yaml.ts'
+import { type Composed, translateCompose } from '../../../../node/vm/imports/compose.ts'
+import {
+  interpolate,
+  readEnvFile,
+  type Variables,
+  wordsIn,
+} from '../../../../node/vm/imports/compose-text.ts'
+import {
+  type ForeignVm,
+  type Keys,
+  specFor,
+  type Translated,
+} from '../../../../node/vm/imports/foreign-vm.ts'
+import { libvirtVm } from '../../../../node/vm/imports/libvirt.ts'
+import { readOvf } from '../../../../node/vm/imports/ovf.ts'
+import { proxmoxContainer } from '../../../../node/vm/imports/proxmox-container.ts'
+import { proxmoxVm } from '../../../../node/vm/imports/proxmox-vm.ts'
+import { Vma } from '../../../../node/vm/imports/vma.ts'
+import { parseXml } from '../../../../node/vm/imports/xml.ts'
+import {
+  COMPOSE,
+  DOMAIN,
+  MAC,
+  OVF,
+  PROXMOX_CONTAINER,
+  PROXMOX_VM,
+  summed,
+  UUID,
+  vmaParts,
+} from './samples.ts'
+
+const translated = (vm: ForeignVm, links: Record<string, Keys> = {}): Translated =>
+  specFor(vm, { keys: {}, links: new Map(Object.entries(links)), takenImages: new Set(['wiki-disk0']) })
+const keysOf = (left: Translated['left']): string => left.map(({ key }) => key).join(' ')
+const till = (): ForeignVm =>
+  proxmoxVm(
+    PROXMOX_VM,
+    new Map(['scsi0', 'virtio1', 'efidisk0', 'tpmstate0-backup'].map((name) => [`drive-${name}`, 512])),
+  )
+
+test('a Proxmox VM keeps its hardware, and the rest is named without its values', (t) => {
+  const { left, spec, written } = translated(till())
+  t.like(spec, {
+    name: 'till-shop',
+    cpus: 4,
+    memoryMiB: 256,
+    cpuModel: 'x86-64-v2-aes',
+    os: 'windows',
+    secureBoot: true,
+    tpm: true,
+    uuid: UUID,
+  })
+  t.deepEqual(written['disks'], [
+    { image: 'till-shop-disk1', bus: 'virtio', slot: 1 },
+    { image: 'till-shop-disk0', bus: 'scsi', slot: 0 },
+  ])
+  t.like(spec.nics, [{ bridge: 'vmbr0', vlan: 20, mac: MAC, model: 'virtio' }, { model: 'e1000e' }])
+  t.is(keysOf(left), '[before] scsi1 net1 cipassword hostpci0 net0.firewall')
+  t.notRegex(JSON.stringify(left), /hunter2/)
+  t.throws(() => proxmoxVm('bios: uefi'), { message: /neither seabios nor ovmf/ })
+})
+
+test('a bridge is mapped with its VLANs, or one VLAN of it', (t) => {
+  const bridge = { kind: 'bridge', bridge: 'br0' }
+  const cards = (links: Record<string, Keys>): string[] =>
+    translated(till(), links).spec.nics.map((nic) => `${nic.bridge ?? nic.kind}.${nic.vlan ?? ''}`)
+  t.deepEqual(cards({ vmbr0: bridge, vmbr1: { kind: 'none' } }), ['br0.20'])
+  t.deepEqual(cards({ 'vmbr0.20': bridge, vmbr1: { kind: 'user' } }), ['br0.', 'user.'])
+  t.throws(() => cards({ vmbr9: bridge }), { message: /no card is on it/ })
+})
+
+test('a Proxmox container has room for its saved mounts, and replaces no image', (t) => {
+  const { left, spec } = translated(proxmoxContainer(PROXMOX_CONTAINER))
+  t.like(spec, {
+    runtime: 'container',
+    disks: [{ image: 'wiki-disk0-2' }, { sizeMiB: 192 }],
+    nics: [{ bridge: 'vmbr0', mac: MAC }],
+  })
+  t.is(keysOf(left), 'mp0 mp1 net0.ip features')
+})
+
+test('a libvirt domain', (t) => {
+  const { left, spec } = translated(libvirtVm(parseXml(DOMAIN)))
+  t.like(spec, {
+    name: 'mail-1',
+    cpus: 2,
+    memoryMiB: 128,
+    uuid: UUID,
+    disks: [{ bus: 'sata', slot: 1 }, { slot: 0 }],
+    nics: [{ kind: 'user', mac: MAC }],
+  })
+  t.is(keysOf(left), 'disk[hda] devices/sound interface[1]')
+})
+
+test('an OVF in its default size', (t) => {
+  const { spec } = translated(readOvf(parseXml(OVF)).vm)
+  t.like(spec, {
+    name: 'router-more',
+    cpus: 2,
+    memoryMiB: 96,
+    disks: [{ bus: 'sata' }, { bus: 'sata' }, { sizeMiB: 2 }],
+    nics: [{ model: 'e1000e', mac: MAC }],
+  })
+})
+
+test('an OVF that is damaged, or reaches outside, is refused', (t) => {
+  const rows: [string, string, RegExp][] = [
+    ['a.vmdk', '../a.vmdk', /outside/],
+    ['a.vmdk', '/a.vmdk', /outside/],
+    ['a.vmdk', 'https://example.org/a.vmdk', /outside/],
+    ['<Envelope', '<!DOCTYPE e [<!ENTITY x SYSTEM "a">]><Envelope', /DOCTYPE/],
+    ['&amp;', '&x;', /entity/],
+    ['</Envelope>', '', /incomplete/],
+    ['<References>', '<a>'.repeat(99), /levels/],
+    ['MegaBytes', 'pages', /unknown unit/],
+  ]
+  for (const [from, to, message] of rows)
+    t.throws(() => readOvf(parseXml(OVF.replace(from, to))), { message })
+})
+
+const DISK = Buffer.alloc(200_192, 'seventeen letters').fill(0, 5_000, 140_000)
+const backup = (): [Buffer, Buffer, Buffer] => vmaParts('', { a: DISK }) as [Buffer, Buffer, Buffer]
+
+test('a VMA gives its disk, also one that ends within a block', (t) => {
+  const [header, head, blocks] = backup()
+  const [vma, disk] = [new Vma(header), Buffer.alloc(DISK.length)]
+  for (const { from, length, to } of vma.extent(head).runs) disk.set(blocks.subarray(from, from + length), to)
+  t.true(disk.equals(DISK))
+  t.is(vma.doneBytes, vma.totalBytes)
+})
+
+test('a VMA is refused for a wrong byte, also under a right sum', (t) => {
+  const rows: [part: 0 | 1, at: number, value: number, RegExp][] = [
+    [0, 4_137, 1, /at most 16 TiB/],
+    [0, 2_044, 1, /outside its header/],
+    [1, 8, 0, /another backup/],
+    [1, 7, 1, /another size/],
+    [1, 43, 9, /no device 9/],
+    [1, 44, 255, /past the end/],
+    [1, 47, 1, /twice/],
+  ]
+  for (const [part, at, value, message] of rows) {
+    const parts = backup()
+    const read = (): unknown => new Vma(parts[0]).extent(parts[1])
+    parts[part][at] = value
+    t.throws(read, { message: /checksum/ })
+    summed(parts[part], part === 0 ? 32 : 24)
+    t.throws(read, { message })
+  }
+})
+
+const variables = (): Variables => ({ get: (name) => ({ A: 'a', EMPTY: '' })[name], unset: new Set() })
+
+test('variables, env files and command lines of Compose', (t) => {
+  t.is(
+    interpolate('$A ${A}b $$A ${EMPTY:-${B-{c}}} [${EMPTY-d}$B${B:+e}] ${A+f} 5$', variables()),
+    'a ab $A {c} [] f 5$',
+  )
+  for (const text of ['${B:?why}', '${A', '${A:-', '${1}']) t.throws(() => interpolate(text, variables()))
+  const file = `# note\r\nexport B = b#1 # note\nC='$A'\nD="$B\\n\\$\n\\"" # note\nA\nNONE\nE=\nF= # note`
+  t.deepEqual(Object.fromEntries(readEnvFile(file, '.env', variables())), {
+    A: 'a',
+    B: 'b#1',
+    C: '$A',
+    D: 'b#1\n$\n"',
+    E: '',
+    F: '',
+  })
+  t.throws(() => readEnvFile('B=1\nC="open', '.env', variables()), { message: /line 2/ })
+  t.deepEqual(wordsIn(`a  "b \\"c"'d' '' e\\ f`), ['a', 'b "cd', '', 'e f'])
+})
+
+function composed(text: string): Composed {
+  const [document] = must(readYaml({ code: 'SPEC_INVALID', file: 'c', text, bytesMax: 9_999 }, 1))
+  const files = { isFile: (path: string) => path === 'a.env', read: () => 'B=1\nC=2' }
+  return translateCompose(document as YamlDocument, {
+    files,
+    folder: 'f',
+    variables: variables(),
+    volumeSize: '1GiB',
+  })
+}
+
+test('the services of a Compose file share a network and an image', (t) => {
+  const { after, before, documents, leftBehind } = composed(COMPOSE)
+  t.deepEqual(
+    [...before, ...after],
+    [
+      'godwit image import shop-web docker://registry.example/app:1.4',
+      'godwit network publish shop shop-web:80 --port 8080',
+    ],
+  )
+  t.like(documents, [
+    { network: 'shop' },
+    {
+      memoryMiB: 64,
+      container: { env: { GREETING: 'a=b' } },
+      dependsOn: ['shop-db'],
+      nics: [{ network: 'shop' }, { forwards: ['127.0.0.1:8081:80'] }],
+    },
+    {
+      memoryMiB: 96,
+      container: { env: { VERSION: '1.10' } },
+      cloudInit: { userData: "DB_PASSWORD=it's\nROOT_PASSWORD=${secret.root}\n" },
+      secrets: { root: { exec: ['cat', '--', 'root.txt'] } },
+      disks: [{ image: 'shop-web' }, { volume: 'shop-data', mount: '/var/lib/app' }],
+      health: { checks: ['wget -qO- http://localhost/seed'], interval: '2s' },
+      services: ['db'],
+    },
+  ])
+  t.is(
+    keysOf(leftBehind).replaceAll('services.', ''),
+    'web.volumes.0 db.volumes.0 web.volumes.1 db.environment db.cap_add',
+  )
+})
+
+test('a single service forwards its ports, and a mistake has its line', (t) => {
+  const service = (keys: string): Composed => composed(`services:\n  constructor: {image: a, ${keys}}`)
+  t.like(
+    service('ports: [53-54:63-64/udp, 22:22, 80], env_file: a.env, environment: {C: 3, A: }').documents,
+    [
+      {
+        nics: [{ forwards: ['53:63/udp', '54:64/udp', '22:22'] }],
+        container: { env: { A: 'a' } },
+        cloudInit: { userData: 'B=1\nC=3\n' },
+      },
+    ],
+  )
+  for (const keys of [
+    'ports: [http]',
+    'depends_on: [b]',
+    'env_file: b.env',
+    'extends: b',
+    'mem_limit: much',
+    'user: [a]',
+    'working_dir: a',
+  ])
+    t.throws(() => service(keys), { message: /^c:2:/ }, keys)
+})
