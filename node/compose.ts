@@ -16,7 +16,7 @@ import { QueueRunner } from './features/queue/runner.ts'
 import { Jobs } from './toolkit/jobs/jobs.ts'
 import { SharedAnswers } from './toolkit/shared-answers.ts'
 import { loadMetrics } from './features/monitoring/load-metrics.ts'
-import { type Loads, loadOfMesh, ownLoad } from './features/monitoring/load.ts'
+import { type Loads, loadOfMeshCb, ownLoad } from './features/monitoring/load.ts'
 import { metricValues } from './features/monitoring/metric-values.ts'
 import { fleetsOf } from './state/mesh-fleets.ts'
 import { Alerts } from './observation/alerts/alerts.ts'
@@ -45,7 +45,7 @@ import { Routing } from './features/networks/routing/routing.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { farKeepersOf } from './features/monitoring/events/sources.ts'
-import { withFreshReplicas } from './toolkit/fresh-load.ts'
+import { withFreshReplicas } from './toolkit/old/fresh-load.ts'
 import { SleepWatch } from './features/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
 import { PoolKeeper } from './features/networks/address-pool.ts'
@@ -54,6 +54,8 @@ import { SiteFleets } from './features/fleets/site-fleets.ts'
 import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { scopedContext } from './toolkit/scoped-context.ts'
+import { Loops } from './toolkit/loops.ts'
+import { FEATURES } from './features/features.ts'
 
 export class Node {
   readonly context: Context
@@ -69,6 +71,7 @@ export class Node {
   readonly #guests: Guests
   /** Keeps the other parts in step with agreed state, and with the time. */
   readonly #upkeep: Upkeep
+  readonly #loops: Loops<Context>
   readonly #counts = new Counters()
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
@@ -117,6 +120,7 @@ export class Node {
       this.#queue.update()
       this.#sleep.update()
       this.#pool.update()
+      this.#loops.update()
     }
     const later = {
       context: () => this.context,
@@ -194,6 +198,7 @@ export class Node {
     this.#images = images
     this.#guests = guests
     this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation, routing })
+    this.#loops = new Loops(later.context, ports.clock)
     this.context = {
       config,
       ports: { ...ports, userData: guests.secrets.files, ...(images.blocks && { blocks: images.blocks }) },
@@ -216,6 +221,8 @@ export class Node {
       health: guests.health,
       routing,
       jobs,
+      loops: this.#loops,
+      memories: new Map(),
       bugs,
       history,
       observation,
@@ -237,6 +244,8 @@ export class Node {
       startedMs: ports.clock.nowMs(),
       isReady: this.ready,
     }
+    for (const { loops = [] } of FEATURES) this.#loops.add(loops)
+    for (const feature of FEATURES) feature.setUp?.(this.context)
     this.#scoped = scopedContext(this.context)
     this.#copying = copyingOf(this.context)
     this.#queue = new QueueRunner(this.context)
@@ -309,7 +318,7 @@ export class Node {
         { ...metricValues(context, this.#counts, context.ports.vitals()), ...loadMetrics(context, loads) },
         done,
       )
-    if (ofMesh) withFreshReplicas(context, () => loadOfMesh(context, answer))
+    if (ofMesh) withFreshReplicas(context, () => loadOfMeshCb(context, answer))
     else answer(ownLoad(context))
   }
 
@@ -331,6 +340,7 @@ export class Node {
   #becomeReady(): void {
     this.#traceFleets()
     this.#state = 'ready'
+    this.#loops.update()
     this.#alerts.start()
     this.#siteFleets.update()
     this.#queue.update()
@@ -344,6 +354,7 @@ export class Node {
   #end(done: () => void): void {
     const { binding, jobs, loadHistory, observation, ports } = this.context
     this.#state = 'stopped'
+    this.#loops.stop()
     this.#copying?.stop()
     this.#rollouts.stop()
     this.context.revisions.stop()

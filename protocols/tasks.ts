@@ -24,6 +24,10 @@ export class Tasks {
     return this.#isStopped
   }
 
+  nowMs(): number {
+    return this.#clock.nowMs()
+  }
+
   after(delayMs: number, run: () => void): Timer {
     if (this.#isStopped) return NEVER
     const cancel = (): void => {
@@ -67,8 +71,7 @@ export class Tasks {
 
   /** The function `until` for a wait of the owner itself: after `stop` it never ends. */
   until<T>(limitMs: number, look: () => T, done: (seen: T) => void, lookMs?: number): void {
-    const clock = { nowMs: () => this.#clock.nowMs(), after: this.after.bind(this) }
-    if (!this.#isStopped) until(clock, limitMs, look, done, lookMs)
+    if (!this.#isStopped) until(this, limitMs, look, done, lookMs)
   }
 
   /** The same callback, which does nothing after `stop`. */

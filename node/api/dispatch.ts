@@ -1,20 +1,20 @@
-/** Answers requests on this peer with the functions of handlers.ts. */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
-import { failed } from '../../protocols/outcome.ts'
-import { answering, type Call } from '../rpc/call.ts'
-import type { Context } from '../toolkit/context.ts'
-import { withEffect } from '../toolkit/lost-answers.ts'
+/** Answers requests on this peer with the handlers of its features. A bug fails only its request. */
+import type { Failure } from '../../protocols/errors.ts'
+import { must, refuseIf } from '../../protocols/outcome.ts'
+import { attempt, type Routine, routineOf, spawn } from '../base/routine.ts'
+import { HANDLERS } from '../features/features.ts'
+import { withVolumeHint } from '../features/volumes/views.ts'
+import type { Call } from '../rpc/call.ts'
 import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
-import { HANDLERS } from './handlers.ts'
+import type { Context } from '../toolkit/context.ts'
+import { answerOf } from '../toolkit/forwarding.ts'
 import { withHintSites } from '../toolkit/hints.ts'
-import { withCurrent } from '../features/mesh/raft-handlers.ts'
+import { tryToCatchUp } from '../toolkit/logs.ts'
 import { followVm } from './follow-vm.ts'
+import { withEffect } from './lost-answers.ts'
 import { refusedForRuntime } from './program-refusals.ts'
-import { withVolumeHint } from '../features/volumes/views.ts'
-
-type Run = (context: Context, call: Call<never>) => void
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:
@@ -24,41 +24,42 @@ export function handlers(
   context: () => Context,
   refusal: () => Failure | undefined,
 ): Record<string, Handler> {
-  const handlerFor = (method: string, run: Run): Handler => {
-    const row = isMethod(method) ? OPERATIONS[method] : undefined
-    const handle: Handler = (params, done, hops) => {
-      const failure =
-        (row?.changes === false ? undefined : refusal()) ?? refusedForRuntime(context(), method, params)
-      if (failure !== undefined) return done(failed(failure))
-      const call = { method, params, done, hops }
-      if (row === undefined) run(context(), call)
-      else perform(context(), row, run, call)
-    }
-    return (params, done, hops) => {
-      const hinted: typeof done = (outcome) => {
-        const whole = withVolumeHint(context(), outcome, hops)
-        done(row === undefined || hops > 0 ? whole : withHintSites(context(), whole))
-      }
-      context().bugs.contain(method, hinted, (own) => handle(params, own, hops))
-    }
-  }
-  return Object.fromEntries(
-    Object.entries<Run>(HANDLERS).map(([method, run]) => [method, handlerFor(method, run)]),
-  )
+  const handlerFor =
+    (method: string): Handler =>
+    (params, done, hops) =>
+      context()
+        .bugs.runner(method)
+        .run(answer(context(), { method, params, hops }, refusal()), done)
+  return Object.fromEntries(Object.keys(HANDLERS).map((method) => [method, handlerFor(method)]))
 }
 
-function perform(context: Context, row: Operation, answer: Run, asked: Call<never>): void {
-  const run = (call: Call<never>): void => withEffect(context, row, call, (own) => answer(context, own))
-  const inCurrent = (call: Call<never>): void => {
-    try {
-      run(call)
-    } catch (error) {
-      const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
-      if (!isMissing || row.foundIn === undefined) throw error
-      // It may have been created a moment ago, on any peer: this peer's copy of the log follows the leader's.
-      withCurrent(context, row.foundIn, () => answering(call.done, () => run(call)))
-    }
-  }
-  if (row.passed === vmById) followVm(context, asked, inCurrent)
-  else inCurrent(asked)
+function* answer(context: Context, call: Call<never>, refusal: Failure | undefined): Routine<unknown> {
+  const outcome = withVolumeHint(context, yield* attempt(perform(context, call, refusal)), call.hops)
+  return must(isMethod(call.method) && call.hops === 0 ? withHintSites(context, outcome) : outcome)
+}
+
+function* perform(context: Context, call: Call<never>, refusal: Failure | undefined): Routine<unknown> {
+  const { method, params } = call
+  const row = isMethod(method) ? OPERATIONS[method] : undefined
+  if (row?.changes !== false) refuseIf(refusal)
+  refuseIf(refusedForRuntime(context, method, params))
+  if (row === undefined) return yield* handle(context, call)
+  if (row.passed !== vmById) return yield* inCurrentLogs(context, row, call)
+  return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed))
+}
+
+/** What a handler misses before its first wait may have been created a moment ago, on any peer. So it runs again with current logs. */
+function* inCurrentLogs(context: Context, row: Operation, call: Call<never>): Routine<unknown> {
+  const run = (): Routine<unknown> => withEffect(context, row, call, () => handle(context, call))
+  const first = yield* spawn(run())
+  const isMissing = first.outcome?.ok === false && first.outcome.failure.code === 'NOT_FOUND'
+  if (!isMissing || row.foundIn === undefined) return yield* first.join()
+  yield* tryToCatchUp(context, ...row.foundIn)
+  return yield* run()
+}
+
+function handle(context: Context, call: Call<never>): Routine<unknown> {
+  const handler: (context: Context, call: Call<never>) => unknown =
+    HANDLERS[call.method as keyof typeof HANDLERS]
+  return answerOf(routineOf(handler, context, call))
 }

@@ -8,36 +8,33 @@
  * Invariant: a peer repeats a command once at most, and only where the first try has not reached the VM.
  */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
-import { type Done, failed } from '../../protocols/outcome.ts'
-import { until } from '../base/tasks.ts'
-import { answering, type Call, type FoundVm } from '../rpc/call.ts'
+import { must, refuse } from '../../protocols/outcome.ts'
+import { attempt, poll, type Routine, spawn } from '../base/routine.ts'
+import type { Call, FoundVm } from '../rpc/call.ts'
 import type { Context } from '../toolkit/context.ts'
 import { withHintSites } from '../toolkit/hints.ts'
+import { catchUp } from '../toolkit/logs.ts'
 import { findVm, takenVms } from '../toolkit/lookup.ts'
-import { withCurrent } from '../features/mesh/raft-handlers.ts'
-import { resolveVm, SEARCH_MS, searchVm } from '../toolkit/resolver.ts'
+import { requireVm, SEARCH_MS, searchVm } from '../toolkit/resolver.ts'
 
 type Named = Call<{ readonly name: string }>
+type Run<C> = (call: C) => Routine<unknown>
 
 /** Runs an operation on the VM that `call` names. */
-export function followVm<C extends Named>(context: Context, call: C, run: (call: C) => void): void {
+export function* followVm<C extends Named>(context: Context, call: C, run: Run<C>): Routine<unknown> {
   // A VM that is arriving, or has only its points left, is known to the operation alone.
-  if (!findVm(context, call.params.name).ok) return attempt(context, call, undefined, run)
-  resolveVm(context, call.params.name, (resolution) => {
-    if (resolution.kind !== 'found') return call.done(failed(resolution.failure))
-    const { vm } = resolution
-    const done: Done<unknown> = (outcome) =>
-      call.done(call.hops > 0 ? outcome : withHintSites(context, outcome, vm))
-    attempt(context, { ...call, done }, vm, run)
-  })
+  if (!findVm(context, call.params.name).ok) return yield* runOrRepeat(context, call, undefined, run)
+  const vm = yield* requireVm(context, call.params.name)
+  const outcome = yield* attempt(runOrRepeat(context, call, vm, run))
+  return must(call.hops > 0 ? outcome : withHintSites(context, outcome, vm))
 }
 
-function attempt<C extends Named>(
+function* runOrRepeat<C extends Named>(
   context: Context,
   call: C,
   before: FoundVm | undefined,
-  run: (call: C) => void,
-): void {
+  run: Run<C>,
+): Routine<unknown> {
   const { peer, site } = context.config.identity
   const isHere = before?.siteId === site
   const { host, move } = (isHere && context.agreement.site.state.vms[before.id]) || {}
@@ -47,32 +44,26 @@ function attempt<C extends Named>(
     (isMissing(failure) ||
       (failure.code === 'BUSY' && describeFailure(failure).includes(move.m)) ||
       (failure.code === 'ILLEGAL_STATE' && host === peer))
-  const answered: Done<unknown> = (outcome) => {
-    const again = (found: FoundVm | undefined): void => {
-      const isNew = found !== undefined && (found.id !== before?.id || found.siteId !== before.siteId)
-      if (isNew) answering(call.done, () => run({ ...call, found }))
-      else call.done(outcome)
-    }
-    if (outcome.ok) return call.done(outcome)
-    const { failure } = outcome
-    if (isHere && hasMissed(failure)) return findTaken(context, before, again)
-    if (!isMissing(failure) || isHere || call.hops > 0) return call.done(outcome)
-    searchVm(context, call.params.name, (resolution) => {
-      if (resolution.kind === 'found') again(resolution.vm)
-      // What is missing may be another VM, such as a dependency of one that has just been created here.
-      else if (before === undefined && findVm(context, call.params.name).ok) call.done(outcome)
-      else call.done(failed(resolution.failure))
-    })
+  const outcome = yield* attempt(run(call))
+  if (outcome.ok) return outcome.value
+  const { failure } = outcome
+  let found: FoundVm | undefined
+  if (isHere && hasMissed(failure)) found = yield* findTaken(context, before)
+  else if (isMissing(failure) && !isHere && call.hops === 0) {
+    const resolution = yield* searchVm(context, call.params.name)
+    if (resolution.kind === 'found') found = resolution.vm
+    // Otherwise another VM is missing, such as a dependency of one that has just been created here.
+    else if (before !== undefined || !findVm(context, call.params.name).ok) refuse(resolution.failure)
   }
-  answering(answered, () => run({ ...call, done: answered }))
+  if (found === undefined || (found.id === before?.id && found.siteId === before.siteId)) refuse(failure)
+  return yield* run({ ...call, found })
 }
 
 const isMissing = (failure: Failure): boolean => failure.code === 'NOT_FOUND' && failure.what === 'vm'
 
-function findTaken(context: Context, { id }: FoundVm, done: (vm: FoundVm | undefined) => void): void {
+function* findTaken(context: Context, { id }: FoundVm): Routine<FoundVm | undefined> {
   const taken = (): FoundVm | undefined => takenVms(context).find((vm) => vm.id === id)
-  let isCurrent = false
-  withCurrent(context, ['mesh'], () => (isCurrent = true))
-  const answer = (): void => done(taken())
-  until(context.ports.clock, SEARCH_MS, () => taken() ?? isCurrent, answer)
+  const reading = yield* spawn(catchUp(context, 'mesh'))
+  yield* poll(SEARCH_MS, () => taken() ?? reading.outcome)
+  return taken()
 }

@@ -12,7 +12,7 @@ import type { Identity } from '../../storage/records.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import { caughtUp } from '../features/mesh/raft-handlers.ts'
+import { caughtUp } from '../toolkit/old/logs.ts'
 import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../cluster/data-folder/grant-proof.ts'
 import {
   type Evidence,

@@ -8,16 +8,16 @@ export type Named = { readonly id: string; readonly name: string; readonly site:
 export type FoundVm = Named & { readonly id: VmId; readonly siteId: string; readonly host: PeerId }
 
 /** A request that this peer received, from an operator or from another peer. */
-export type Call<P = object, A = unknown> = {
+export type Call<P = object> = {
   readonly method: string
   readonly params: P
-  /** A method, so that a call of any answer can be passed on. */
-  done(this: void, outcome: Outcome<A>): void
   /** How often it was passed on already. */
   readonly hops: number
   /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/follow-vm.ts). */
   readonly found?: FoundVm
 }
+
+export type CallCb<P = object, A = unknown> = Call<P> & { done(this: void, outcome: Outcome<A>): void }
 
 /** A GodwitError that `run` throws becomes the answer. Code that runs later than its handler needs this again. */
 export function answering(done: Done<never>, run: () => void): void {

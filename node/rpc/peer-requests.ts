@@ -11,7 +11,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
-import { answering, type Call } from './call.ts'
+import { answering, type CallCb } from './call.ts'
 import { firstReleaseTakes } from './first-release.ts'
 import { fromOlder, refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
@@ -97,7 +97,7 @@ export class PeerRequests implements Rpc {
     this.forward(peer, { method, params, done: answered, hops }, timeoutMs)
   }
 
-  forward(peer: PeerId, { method, params, done, hops }: Call, timeoutMs = REQUEST_MS): void {
+  forward(peer: PeerId, { method, params, done, hops }: CallCb, timeoutMs = REQUEST_MS): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     const send: Send = (...request) => this.#send(timeoutMs, ...request)
     toAnyVersion(send)(peer, method, params, done, hops)

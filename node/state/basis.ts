@@ -7,7 +7,7 @@ import { digestOf } from '../vm/spec-digest.ts'
 
 const DIGITS = 16
 /** Of changes that meet, one succeeds in each round. */
-const ATTEMPTS = 8
+export const ATTEMPTS = 8
 
 /** The field of such a command: a digest of the value that was read. */
 export const basis = since(CHECKED_CHANGES, optional(text(DIGITS)))

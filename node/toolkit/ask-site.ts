@@ -1,15 +1,17 @@
 /** Asks a site, this one or another, through one of its peers, or passes a request on to it. */
+import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import { refuse } from '../../protocols/outcome.ts'
 import { compare } from '../base/collections.ts'
-import { all } from '../base/tasks.ts'
-import { answering, type Call } from '../rpc/call.ts'
+import { attempt, parallel, type Routine } from '../base/routine.ts'
+import type { Call } from '../rpc/call.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
 import { peersOfSite, siteNamed } from '../state/mesh.ts'
+import { ask, askHere } from './ask.ts'
 import type { Context } from './context.ts'
-import { refuse } from './forwarding.ts'
+import { answerWith } from './forwarding.ts'
+import { tryToCatchUp } from './logs.ts'
 import { connectedOf, nameOfPeer } from './lookup.ts'
-import { withCurrent } from '../features/mesh/raft-handlers.ts'
 
 export type Site = { readonly id: string; readonly name: string }
 
@@ -37,92 +39,93 @@ export const findSite = ({ agreement, config: { identity } }: Context, name = id
       Object.values(agreement.mesh.state.sites).find(({ id }) => id === name) ??
       refuse({ code: 'NOT_FOUND', what: 'site', name }))
 
-export function askSite<M extends RequestName>(
+export function* askSite<M extends RequestName>(
   context: Context,
   site: Site,
-  [method, params]: readonly [M, Asked<M>],
-  done: Done<Answer<M>>,
+  method: M,
+  params: Asked<M>,
   terms: Terms = {},
-): void {
-  if (site.id === context.config.identity.site) return context.rpc.callLocal(method, params, done)
-  passToSite(context, site, { method, params, done, hops: 0 }, terms)
+): Routine<Answer<M>> {
+  if (site.id === context.config.identity.site) return yield* askHere(context, method, params)
+  return (yield* askPeersOf(context, site, { method, params, hops: 0 }, terms)) as Answer<M>
 }
 
 export const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
   Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
 
 /** Sites are named, and in the order of their names. */
-export function askEachSite<M extends RequestName>(
+export function* askEachSite<M extends RequestName>(
   context: Context,
-  question: readonly [M, Asked<M>],
-  terms: Terms,
-  done: (answers: { site: string; answer: Answer<M> }[], silent: string[]) => void,
-): void {
-  type Told = { site: string; outcome: Outcome<Answer<M>> }
-  all(
-    sitesWithPeers(context).sort((a, b) => compare(a.name, b.name)),
-    (site, asked: (told: Told) => void) =>
-      askSite(context, site, question, (outcome) => asked({ site: site.name, outcome }), terms),
-    (told) =>
-      done(
-        told.flatMap(({ outcome, site }) => (outcome.ok ? { site, answer: outcome.value } : [])),
-        told.flatMap(({ outcome, site }) => (outcome.ok ? [] : site)),
-      ),
-    SITES_AT_ONCE,
-  )
+  method: M,
+  params: Asked<M>,
+  terms: Terms = {},
+): Routine<{ answers: { site: string; answer: Answer<M> }[]; silent: string[] }> {
+  function* askOne(site: Site) {
+    return { site: site.name, outcome: yield* attempt(askSite(context, site, method, params, terms)) }
+  }
+  const sites = sitesWithPeers(context).sort((a, b) => compare(a.name, b.name))
+  const replies = yield* parallel(sites, askOne, SITES_AT_ONCE)
+  return {
+    answers: replies.flatMap(({ outcome, site }) => (outcome.ok ? { site, answer: outcome.value } : [])),
+    silent: replies.flatMap(({ outcome, site }) => (outcome.ok ? [] : site)),
+  }
 }
 
-/** Answers at the site that the request names, with that site's current log. @throws GodwitError NOT_FOUND */
-export function atNamedSite(context: Context, call: SiteCall, terms: Terms, here: () => void): void {
+/** The handler continues only at the site that the request names, with that site's current log (forwarding.ts). */
+export function* atNamedSite(context: Context, call: SiteCall, terms: Terms = {}): Routine {
   const site = findSite(context, call.params.site)
-  if (site.id !== context.config.identity.site) return passToSite(context, site, call, terms)
-  withCurrent(context, ['site'], () => answering(call.done, here))
+  if (site.id !== context.config.identity.site) return yield* passToSite(context, site, call, terms)
+  yield* tryToCatchUp(context, 'site')
 }
 
-/** The same at that site's leader. */
-export function atNamedLeader(context: Context, call: SiteCall, terms: Terms, here: () => void): void {
+/** The handler continues only at the leader of the site that the request names. */
+export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = {}): Routine {
   const { agreement } = context
-  atNamedSite(context, call, terms, () => {
-    const { leader, role } = agreement.site
-    if (role === 'leader') return here()
-    if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
-    askInTurn(context, [leader], `leader ${nameOfPeer(context, leader)}`, call, terms)
-  })
+  yield* atNamedSite(context, call, terms)
+  const { leader, role } = agreement.site
+  if (role === 'leader') return
+  if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
+  answerWith(yield* askInTurn(context, [leader], `leader ${nameOfPeer(context, leader)}`, call, terms))
 }
 
-export function passToSite(context: Context, site: Site, call: Call, terms: Terms): void {
+/** Ends the handler with the answer of another site. */
+export function* passToSite(context: Context, site: Site, call: Call, terms: Terms): Routine<never> {
+  return answerWith(yield* askPeersOf(context, site, call, terms))
+}
+
+function askPeersOf(context: Context, site: Site, call: Call, terms: Terms): Routine<unknown> {
   const leader = context.observation.digest(site.id)?.digest.author
   const rank = (peer: PeerId): number => (peer === terms.about ? -1 : Number(peer === leader))
   const peers = connectedOf(context, site.id).toSorted((a, b) => rank(b) - rank(a))
   const asked = terms.about === undefined ? peers.slice(0, PEERS_ASKED) : peers
-  askInTurn(context, asked, `site ${site.name}`, call, terms)
+  return askInTurn(context, asked, `site ${site.name}`, call, terms)
 }
 
-/** `who`: what a failure calls the peers. */
-function askInTurn(
+/** @param label What a failure calls the peers. */
+function* askInTurn(
   context: Context,
-  [peer, ...others]: readonly PeerId[],
-  who: string,
-  call: Call,
-  terms: Terms,
-): void {
-  const [{ done, hops, method, params }, { check, timeoutMs = ANSWER_MS }] = [call, terms]
-  const silent = (afterMs: number, effect: 'none' | 'unknown'): void =>
-    done(
-      failed({ code: 'PEER_UNREACHABLE', peer: who, afterMs, ...(check !== undefined && { effect, check }) }),
-    )
-  if (peer === undefined) return silent(0, 'none')
-  const answered: Done<unknown> = (outcome) => {
-    if (outcome.ok) return done(outcome)
+  peers: readonly PeerId[],
+  label: string,
+  { hops, method, params }: Call,
+  { about, check, timeoutMs = ANSWER_MS }: Terms,
+): Routine<unknown> {
+  const silent = (afterMs: number, effect: 'none' | 'unknown'): Failure => ({
+    code: 'PEER_UNREACHABLE',
+    peer: label,
+    afterMs,
+    ...(check !== undefined && { effect, check }),
+  })
+  for (const peer of peers) {
+    const outcome = yield* attempt(ask(context, peer, method as RequestName, params, { hops, timeoutMs }))
+    if (outcome.ok) return outcome.value
     const { failure } = outcome
     const isOlder = failure.code === 'UNSUPPORTED' && failure.what.startsWith(method)
     const isSilent = failure.code === 'TIMEOUT' || failure.code === 'PEER_UNREACHABLE'
-    if (others.length > 0 && (terms.about !== undefined || isOlder || (isSilent && check === undefined)))
-      askInTurn(context, others, who, call, terms)
-    else if (isOlder)
-      done(failed({ code: 'UNSUPPORTED', what: `this command at ${who}, which runs an older godwit,` }))
-    else if (isSilent) silent(failure.afterMs, 'unknown')
-    else done(outcome)
+    const mayAskNext = about !== undefined || isOlder || (isSilent && check === undefined)
+    if (mayAskNext && peer !== peers.at(-1)) continue
+    if (isOlder)
+      refuse({ code: 'UNSUPPORTED', what: `this command at ${label}, which runs an older godwit,` })
+    refuse(isSilent ? silent(failure.afterMs, 'unknown') : failure)
   }
-  context.rpc.call(peer, method as RequestName, params, answered, { hops, timeoutMs })
+  refuse(silent(0, 'none'))
 }

@@ -29,12 +29,14 @@ import type { Routing } from '../features/networks/routing/routing.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
-import type { CallOf, Params, RequestName } from '../rpc/operations.ts'
+import type { Answer, CallOf, CallOfCb, Params, RequestName } from '../rpc/operations.ts'
 import type { VolumeKeeper } from '../features/volumes/host-volumes.ts'
 import type { Points } from '../features/points/host/points.ts'
 import type { Pairs } from '../features/failover/pairing/both-roles.ts'
 import type { HealthWatcher } from '../features/vms/health/watcher.ts'
 import type { HostSecrets } from '../reconcile/host-secrets.ts'
+import type { Routine } from '../base/routine.ts'
+import type { Loops } from './loops.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
@@ -85,6 +87,9 @@ export type Context = {
   readonly health: HealthWatcher
   readonly routing: Routing
   readonly jobs: Jobs
+  readonly loops: Pick<Loops<never>, 'failures' | 'update'>
+  /** What features remember on this peer (`memory` in feature.ts). */
+  readonly memories: Map<unknown, unknown>
   readonly bugs: Bugs
   readonly history: EventHistory
   readonly observation: Observation
@@ -115,5 +120,9 @@ export type Context = {
   readonly isReady: () => boolean
 }
 
-/** What a file of this folder answers (handlers.ts). A handler calls `call.done` once; a GodwitError that it throws is the answer, too. */
-export type Handlers = { readonly [M in RequestName]?: (context: Context, call: CallOf<M>) => void }
+/** A handler returns its answer, or a routine that does. A GodwitError that either throws is the answer, too. */
+export type Handlers = {
+  readonly [M in RequestName]?: (context: Context, call: CallOf<M>) => Answer<M> | Routine<Answer<M>>
+}
+
+export type HandlersCb = { readonly [M in RequestName]?: (context: Context, call: CallOfCb<M>) => void }

@@ -1,14 +1,16 @@
 /**
  * Passes a request on to the peer that can answer it: the host of a VM, a peer of another site, the leader of this site's group.
- * Each function runs `here` where this peer is the one that answers.
+ *
+ *     const vm = yield* atHost(context, call)
+ *     // Only the VM's host gets here. On any other peer the handler has ended with the host's answer.
  */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
+import type { PeerId } from '../../protocols/ids.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
-import { type Done, failed, must } from '../../protocols/outcome.ts'
-import { until } from '../base/tasks.ts'
-import { answering, type Call, type FoundVm } from '../rpc/call.ts'
-import type { Context } from './context.ts'
+import { must, refuse } from '../../protocols/outcome.ts'
+import { attempt, poll, type Routine, waitFor } from '../base/routine.ts'
+import type { Call, FoundVm } from '../rpc/call.ts'
 import type { SiteVm } from '../state/site.ts'
+import type { Context } from './context.ts'
 import { connectedOf, findArrivingVm, findVm } from './lookup.ts'
 
 type Named = { readonly name: string }
@@ -19,69 +21,88 @@ export const SETTLE_MS = 90_000
 /** A site with a leader records a VM within this time after the take. */
 const ADOPT_MS = 2_000
 
-export const refuse = (failure: Failure): never => {
-  throw new GodwitError(failure)
-}
-
-/** Answers at the VM's site. */
-export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) => void): void {
-  if (call.found !== undefined) return askSite(context, call.found, call)
-  const { agreement, config, ports } = context
+/** The handler continues only at the VM's site. */
+export function* atSite(context: Context, call: Call<Named>): Routine<SiteVm> {
+  if (call.found !== undefined) return yield* passToSiteOf(context, call.found, call)
+  const { agreement, config } = context
   const found = findVm(context, call.params.name)
   const vm = found.ok ? agreement.site.state.vms[found.value.id] : undefined
-  if (vm !== undefined && found.ok && found.value.siteId === config.identity.site) return here(vm)
+  if (vm !== undefined && found.ok && found.value.siteId === config.identity.site) return vm
+  // The old site of a VM that is arriving would send the request back.
   const arriving = findArrivingVm(context, call.params.name)
-  if (arriving === undefined) return askSite(context, must(found), call)
-  // Its old site would send the request back.
-  until(
-    ports.clock,
-    ADOPT_MS,
-    () => agreement.site.state.vms[arriving],
-    (arrived) =>
-      answering(call.done, () =>
-        arrived === undefined ? askSite(context, must(found), call) : here(arrived),
-      ),
-  )
+  const arrived = arriving && (yield* poll(ADOPT_MS, () => agreement.site.state.vms[arriving]))
+  return arrived || (yield* passToSiteOf(context, must(found), call))
 }
 
-/** Answers at the VM's host. While the host is unreachable, this peer records what `vm start` and `vm stop` ask for. */
-export function atHost(
-  context: Context,
-  call: Call<Named>,
-  here: (vm: SiteVm) => void,
-  timeoutMs = SETTLE_MS + 5_000,
-): void {
-  const { rpc, config, ports } = context
-  const { method, params } = call
-  atSite(context, call, (vm) => {
-    if (vm.host === config.identity.peer) return here(vm)
-    if (!ports.transport.connected().includes(vm.host)) {
-      if (method === 'vm.start' || method === 'vm.stop') return here(vm)
-      refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
-    }
-    rpc.forward(vm.host, { ...call, params: { ...params, name: vm.id } }, timeoutMs)
-  })
-}
-
-function askSite(context: Context, { host, id, siteId }: FoundVm, call: Call): void {
-  const { observation, rpc } = context
-  const peer = observation.liveness.reaches(host) ? host : (connectedOf(context, siteId)[0] ?? host)
-  rpc.forward(peer, { ...call, params: { ...call.params, name: id } }, SETTLE_MS + 5_000)
-}
-
-/** Answers at the leader of this site's group. */
-export function atLeader({ agreement, rpc, ports }: Context, call: Call, here: () => void): void {
-  const { done } = call
-  const { role, leader } = agreement.site
-  if (role === 'leader') return here()
-  if (leader === '') return done(failed({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 }))
-  const startedMs = ports.clock.nowMs()
-  const answered: Done<unknown> = (outcome) => {
-    // The operator's next step is the same as without a leader.
-    const isGone = !outcome.ok && outcome.failure.code === 'PEER_UNREACHABLE'
-    if (!isGone) return done(outcome)
-    const afterMs = Math.round(ports.clock.nowMs() - startedMs)
-    done(failed({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs }))
+/** The handler continues only at the VM's host. While that is unreachable, this peer records what `vm start` and `vm stop` ask for. */
+export function* atHost(context: Context, call: Call<Named>, timeoutMs = SETTLE_MS + 5_000): Routine<SiteVm> {
+  const { config, ports } = context
+  const vm = yield* atSite(context, call)
+  if (vm.host === config.identity.peer) return vm
+  if (!ports.transport.connected().includes(vm.host)) {
+    if (call.method === 'vm.start' || call.method === 'vm.stop') return vm
+    refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
   }
-  rpc.forward(leader, { ...call, done: answered }, PROPOSE_MS)
+  return yield* passTo(context, vm.host, withParams(call, { name: vm.id }), timeoutMs)
+}
+
+function passToSiteOf(context: Context, { host, id, siteId }: FoundVm, call: Call<Named>): Routine<never> {
+  const peer = context.observation.liveness.reaches(host) ? host : (connectedOf(context, siteId)[0] ?? host)
+  return passTo(context, peer, withParams(call, { name: id }), SETTLE_MS + 5_000)
+}
+
+/** The handler continues only at the leader of this site's group. */
+export function* atLeader(context: Context, call: Call): Routine {
+  const { agreement, ports } = context
+  const { role, leader } = agreement.site
+  if (role === 'leader') return
+  if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
+  const startedMs = ports.clock.nowMs()
+  const outcome = yield* attempt(passTo(context, leader, call, PROPOSE_MS))
+  if (outcome.ok || outcome.failure.code !== 'PEER_UNREACHABLE') return must(outcome)
+  // The operator's next step is the same as without a leader.
+  const afterMs = Math.round(ports.clock.nowMs() - startedMs)
+  refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs })
+}
+
+/** `atLeader` for a command that the leader commits: a leader that falls silent may have done so. */
+export function* committedAtLeader(context: Context, call: Call): Routine {
+  const { agreement, ports } = context
+  const isSent = ports.transport.connected().includes(agreement.site.leader)
+  const outcome = yield* attempt(atLeader(context, call))
+  if (outcome.ok) return
+  const { failure } = outcome
+  const isUnanswered =
+    failure.code === 'NO_LEADER' || (failure.code === 'TIMEOUT' && failure.what === 'the request')
+  if (!isSent || !isUnanswered) refuse(failure)
+  refuse({ code: 'OUTCOME_UNKNOWN', group: agreement.siteGroup, why: 'its leader did not answer' })
+}
+
+/** Ends the handler with the answer of another peer. Its failure is thrown like any other. */
+export function* passTo({ rpc }: Context, peer: PeerId, call: Call, timeoutMs?: number): Routine<never> {
+  return answerWith(yield* waitFor((done) => rpc.forward(peer, { ...call, done }, timeoutMs)))
+}
+
+export const withParams = <P>(call: Call<P>, changed: Partial<NoInfer<P>>): Call<P> => ({
+  ...call,
+  params: { ...call.params, ...changed },
+})
+
+/** Unwinds a handler up to `answerOf`. */
+class Answered extends Error {
+  answer: unknown
+}
+
+export function answerWith(answer: unknown): never {
+  throw Object.assign(new Answered('a request was passed on outside its handler'), { answer })
+}
+
+/** The result of a routine that may pass its request on, whichever peer has answered. */
+export function* answerOf<T>(routine: Routine<T>): Routine<T> {
+  try {
+    return yield* routine
+  } catch (error) {
+    if (error instanceof Answered) return error.answer as T
+    throw error
+  }
 }

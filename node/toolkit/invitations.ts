@@ -4,15 +4,16 @@
  */
 import type { VmId } from '../../protocols/ids.ts'
 import { INVITATION_MS, PROPOSE_MS } from '../../protocols/limits.ts'
-import { type Done, ok } from '../../protocols/outcome.ts'
+import { ok } from '../../protocols/outcome.ts'
 import { digestOf } from '../../protocols/signatures.ts'
-import { answering } from '../rpc/call.ts'
+import type { Routine } from '../base/routine.ts'
 import type { CallOf, Params } from '../rpc/operations.ts'
 import { namesSigners } from '../state/signers.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Context } from './context.ts'
 import { findTarget, findVm } from './lookup.ts'
 import { askSite, findSite } from './ask-site.ts'
+import { proposeMesh, proposeSite } from './logs.ts'
 
 type Checks = readonly string[] | undefined
 type Inviter = {
@@ -21,15 +22,10 @@ type Inviter = {
 }
 
 /** `id`: of a VM, or of a peer that joins the site. */
-export function invite(
-  { agreement, ports }: Inviter,
-  id: string,
-  done: Done<unknown>,
-  checks?: Checks,
-): void {
-  const nowMs = Math.floor(ports.clock.wallMs())
+export function* invite(inviter: Inviter, id: string, checks?: Checks): Routine {
+  const nowMs = Math.floor(inviter.ports.clock.wallMs())
   const terms = { untilMs: nowMs + INVITATION_MS, ...(checks && { checks: digestOf(checks) }) }
-  agreement.proposeSite({ kind: 'invite', id, nowMs, ...terms }, done)
+  yield* proposeSite(inviter, { kind: 'invite', id, nowMs, ...terms })
 }
 
 /** Also one that is used. */
@@ -50,35 +46,35 @@ export function isHere(context: Context, typed = 'auto'): boolean {
 }
 
 /** Where `vm move` was typed: a site that fetches a VM needs no signature. */
-export function withOwnInvitation(context: Context, call: CallOf<'vm.move'>, run: () => void): void {
-  const { done, hops, params } = call
-  if (!context.border.isClosed || hops > 0 || !isHere(context, params.to)) return run()
+export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routine {
+  const { hops, params } = call
+  if (!context.border.isClosed || hops > 0 || !isHere(context, params.to)) return
   const found = call.found === undefined ? findVm(context, params.name) : ok(call.found)
-  if (!found.ok || found.value.siteId === context.config.identity.site) return run()
-  invite(context, found.value.id, (made) => (made.ok ? answering(done, run) : done(made)), params.checks)
+  if (found.ok && found.value.siteId !== context.config.identity.site)
+    yield* invite(context, found.value.id, params.checks)
 }
 
 /** At the source, while the command still waits and can sign. */
-export function permitMove(
+export function* permitMove(
   context: Context,
   { id: vm, name }: SiteVm,
   site: string,
   { checks, ifCheckFails }: Params<'vm.move'>,
-  done: Done<unknown>,
-): void {
+): Routine {
   const { agreement, border, config } = context
-  if (site === config.identity.site) return done(ok(undefined))
+  if (site === config.identity.site) return
+  if (namesSigners(agreement.mesh.state, site)) {
+    const question = { vm, name, ...(checks && { checks }) }
+    yield* askSite(context, findSite(context, site), 'move.permit', question, { timeoutMs: PROPOSE_MS })
+  }
   const mayReturn = border.isClosed && checks !== undefined && ifCheckFails !== 'stay'
-  const permitted: Done<unknown> = (outcome) =>
-    outcome.ok && mayReturn ? invite(context, vm, done) : done(outcome)
-  if (!namesSigners(agreement.mesh.state, site)) return permitted(ok(undefined))
-  const question = ['move.permit', { vm, name, ...(checks && { checks }) }] as const
-  askSite(context, findSite(context, site), question, permitted, { timeoutMs: PROPOSE_MS })
+  if (mayReturn) yield* invite(context, vm)
 }
 
 /** `site recover`: the other way round, the mesh's log records that the VMs of a lost site may leave it. */
-export function giveUpSite({ agreement, config, ports }: Context, site: string, done: Done<unknown>): void {
-  if (!namesSigners(agreement.mesh.state, site)) return done(ok(undefined))
+export function* giveUpSite(context: Context, site: string): Routine {
+  const { agreement, config, ports } = context
+  if (!namesSigners(agreement.mesh.state, site)) return
   const untilMs = Math.floor(ports.clock.wallMs()) + INVITATION_MS
-  agreement.proposeMesh({ kind: 'site-give-up', site, to: config.identity.site, untilMs }, done)
+  yield* proposeMesh(context, { kind: 'site-give-up', site, to: config.identity.site, untilMs })
 }

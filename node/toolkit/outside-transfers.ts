@@ -1,41 +1,40 @@
 /** Transfers with servers outside the mesh. At a metered site they are counted, and wait for its budget, unless the server is on its LAN. */
-import { type Done, failed } from '../../protocols/outcome.ts'
+import { type Done, refuse } from '../../protocols/outcome.ts'
 import type { Purpose } from '../../protocols/traffic.ts'
 import { contains } from '../drivers/network/bridge-subnets.ts'
 import type { Attempt, OnWait } from '../observation/budgets.ts'
 import type { Context } from './context.ts'
+import { cancellable, type Routine, suspend } from '../base/routine.ts'
 
 type Outside<T> = {
   /** Of the server. Any other text stands for the internet. */
   readonly url: string
   readonly purpose: Purpose
   readonly onWait: OnWait
+  readonly signal: AbortSignal
   /** `count` gets the bytes since its last call. */
   readonly start: (count: (bytes: number) => void, done: Done<T>) => { cancel(): void }
 }
 
-export function transferOutside<T>(
+export function* transferOutside<T>(
   { budgets, ports, traffic }: Context,
-  { onWait, purpose, start, url }: Outside<T>,
-  done: Done<T>,
-): { cancel(): void } {
-  if (!budgets.isMetered()) return start(() => {}, done)
-  let isCancelled = false
-  let running: { cancel(): void } = { cancel: () => void (isCancelled = true) }
-  const counted: Attempt<T> = (ended) => start((bytes) => traffic.addOutside(purpose, bytes), ended)
-  isOnLan(ports.host, url, (isNear) => {
-    if (isCancelled) return done(failed({ code: 'CANCELLED', what: 'the transfer' }))
-    running = isNear ? start(() => {}, done) : budgets.persist(budgets.interruptible(counted), onWait, done)
-  })
-  return { cancel: () => running.cancel() }
+  { onWait, purpose, signal, start, url }: Outside<T>,
+): Routine<T> {
+  const uncounted: Attempt<T> = (done) => start(() => {}, done)
+  const counted: Attempt<T> = (done) => start((bytes) => traffic.addOutside(purpose, bytes), done)
+  if (!budgets.isMetered()) return yield* cancellable(signal, uncounted)
+  const isNear = yield* isOnLan(ports.host, url)
+  if (signal.aborted) refuse({ code: 'CANCELLED', what: 'the transfer' })
+  if (isNear) return yield* cancellable(signal, uncounted)
+  return yield* cancellable(signal, (done) => budgets.persist(budgets.interruptible(counted), onWait, done))
 }
 
 /** Whether the server is in a subnet of this host. The clients of a torrent may be anywhere. */
-function isOnLan(host: Context['ports']['host'], url: string, done: (isNear: boolean) => void): void {
+function* isOnLan(host: Context['ports']['host'], url: string): Routine<boolean> {
   const { hostname = '', pathname = '' } = URL.parse(url) ?? {}
-  if (hostname === '' || /\.torrent$/i.test(pathname) || host.resolve === undefined) return done(false)
+  if (hostname === '' || /\.torrent$/i.test(pathname) || host.resolve === undefined) return false
   const subnets = Object.values(host.addresses() ?? {}).flat()
-  host.resolve(hostname.replaceAll(/[[\]]/g, ''), (address) =>
-    done(address !== undefined && subnets.some((subnet) => contains(subnet, address))),
-  )
+  const name = hostname.replaceAll(/[[\]]/g, '')
+  const address = yield* suspend<string | undefined>((resume) => host.resolve?.(name, resume))
+  return address !== undefined && subnets.some((subnet) => contains(subnet, address))
 }

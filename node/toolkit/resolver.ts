@@ -11,21 +11,19 @@
 import { compareHomes, type Epoch } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import { type Done, failed, must, ok, type Outcome } from '../../protocols/outcome.ts'
-import { all, orAfter } from '../base/tasks.ts'
-import { answering, type FoundVm } from '../rpc/call.ts'
+import { refuse } from '../../protocols/outcome.ts'
+import { attempt, parallel, type Routine, within } from '../base/routine.ts'
+import { isHostLost } from '../features/vms/list.ts'
+import type { FoundVm } from '../rpc/call.ts'
 import type { Answer } from '../rpc/operations.ts'
-import { VM_ID } from '../rpc/operations/row.ts'
 import { siteGroupOf } from '../state/genesis.ts'
 import { homeOf } from '../state/mesh.ts'
-import { generationOf, silentIn } from '../state/recovery.ts'
 import { isSameMachine } from '../vm/twins.ts'
-import type { Context, Handlers } from './context.ts'
-import { find, findVm, fullNameOf, nameOfPeer, reportedVms, splitName } from './lookup.ts'
-import { caughtUp } from '../features/mesh/raft-handlers.ts'
-import { askSite, type Site, sitesWithPeers } from './ask-site.ts'
 import { movesHome } from './arriving-vms.ts'
-import { isHostLost } from '../features/vms/list.ts'
+import { askSite, type Site, sitesWithPeers } from './ask-site.ts'
+import type { Context } from './context.ts'
+import { catchUp } from './logs.ts'
+import { find, findVm, fullNameOf, reportedVms, splitName } from './lookup.ts'
 
 export type Resolution =
   | { readonly kind: 'found'; readonly vm: FoundVm }
@@ -40,43 +38,32 @@ const READ_MS = 1_500
 /** Sites that one line names. */
 const SILENT_MAX = 8
 
-export const outcomeOf = (resolution: Resolution): Outcome<FoundVm> =>
-  resolution.kind === 'found' ? ok(resolution.vm) : failed(resolution.failure)
+/** Fails unless the name means one VM. */
+export function* requireVm(context: Context, typed: string): Routine<FoundVm> {
+  const resolution = yield* resolveVm(context, typed)
+  return resolution.kind === 'found' ? resolution.vm : refuse(resolution.failure)
+}
 
-export function resolveVm(context: Context, typed: string, done: (resolution: Resolution) => void): void {
+export function* resolveVm(context: Context, typed: string): Routine<Resolution> {
   const known = findVm(context, typed)
   if (!known.ok) {
-    if (known.failure.code === 'NOT_FOUND') return searchVm(context, typed, done)
-    return done({ kind: 'ambiguous', failure: known.failure })
+    if (known.failure.code === 'NOT_FOUND') return yield* searchVm(context, typed)
+    return { kind: 'ambiguous', failure: known.failure }
   }
   const vm = known.value
-  if (vm.name !== typed || vm.siteId === context.config.identity.site) return done({ kind: 'found', vm })
+  if (vm.name !== typed || vm.siteId === context.config.identity.site) return { kind: 'found', vm }
   // This peer's log may lag, for example on a full disk, and a VM of its own site comes first.
   const doubtful = sitesWithPeers(context).filter(
     (site) => isOwn(context, site) || (site.id !== vm.siteId && !isReported(context, site)),
   )
-  askSites(context, doubtful, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [vm])))
-}
-
-/** Runs with the VMs of all these names. A name that is not found, or a GodwitError of `run`, goes to `done`. */
-export function withVms(
-  context: Context,
-  names: readonly string[],
-  done: Done<never>,
-  run: (vms: FoundVm[]) => void,
-): void {
-  all<string, Resolution>(
-    names,
-    (name, resolved) => resolveVm(context, name, resolved),
-    (resolutions) => answering(done, () => run(resolutions.map((each) => must(outcomeOf(each))))),
-  )
+  return decide(context, typed, yield* askSites(context, doubtful, typed, SEARCH_MS), [vm])
 }
 
 /** For a name that this peer's copies lack: asks the sites, whatever they have reported. */
-export function searchVm(context: Context, typed: string, done: (resolution: Resolution) => void): void {
+export function* searchVm(context: Context, typed: string): Routine<Resolution> {
   const { site } = splitName(typed)
   const meant = sitesWithPeers(context).filter(({ name }) => name === (site ?? name))
-  askSites(context, meant, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [])))
+  return decide(context, typed, yield* askSites(context, meant, typed, SEARCH_MS), [])
 }
 
 function decide(
@@ -130,53 +117,42 @@ export type Machine = {
  *
  * @param others Ids that twins of it are known to have had.
  */
-export function resolveMachine(
-  context: Context,
-  vm: VmId,
-  others: readonly VmId[],
-  done: (machine: Machine) => void,
-): void {
-  askSites(context, sitesWithPeers(context), vm, MACHINE_MS, (replies) =>
-    // Read last, the mesh's log has a VM that has moved between two answers.
-    readLog(context, 'mesh', () => {
-      const { state } = context.agreement.mesh
-      const told = replies.flatMap((reply) => twinsIn(context, reply, vm))
-      const vms = new Map(told.map((each) => [each.id, each]))
-      const homes = new Set([vm, ...others].map((id) => homeOf(state, id).site))
-      const arriving = movesHome(state).filter((move) => isSameMachine(move.vm, vm) && !vms.has(move.vm))
-      const isInDoubt = (reply: Reply): boolean => {
-        const { answer, site } = reply
-        if (arriving.some((move) => move.to === site.id && !answer?.deleted?.includes(move.vm))) return true
-        if (!isInconclusive(reply)) return false
-        return homes.has(site.id) || mayHave(context, site, ({ id }) => isSameMachine(id, vm))
-      }
-      done({
-        vms: [...vms.values()],
-        silent: namesOf(replies.filter(isInDoubt).map(({ site }) => site)),
-        unheard: replies.flatMap(({ answer, site }) =>
-          answer?.unheard !== undefined && homes.has(site.id) ? `${site.name}/${answer.unheard}` : [],
-        ),
-      })
-    }),
-  )
+export function* resolveMachine(context: Context, vm: VmId, others: readonly VmId[]): Routine<Machine> {
+  const replies = yield* askSites(context, sitesWithPeers(context), vm, MACHINE_MS)
+  // Read last, the mesh's log has a VM that has moved between two answers.
+  yield* catchUpBriefly(context, 'mesh')
+  const { state } = context.agreement.mesh
+  const told = replies.flatMap((reply) => twinsIn(context, reply, vm))
+  const vms = new Map(told.map((each) => [each.id, each]))
+  const homes = new Set([vm, ...others].map((id) => homeOf(state, id).site))
+  const arriving = movesHome(state).filter((move) => isSameMachine(move.vm, vm) && !vms.has(move.vm))
+  const isInDoubt = (reply: Reply): boolean => {
+    const { answer, site } = reply
+    if (arriving.some((move) => move.to === site.id && !answer?.deleted?.includes(move.vm))) return true
+    if (!isInconclusive(reply)) return false
+    return homes.has(site.id) || mayHave(context, site, ({ id }) => isSameMachine(id, vm))
+  }
+  return {
+    vms: [...vms.values()],
+    silent: namesOf(replies.filter(isInDoubt).map(({ site }) => site)),
+    unheard: replies.flatMap(({ answer, site }) =>
+      answer?.unheard !== undefined && homes.has(site.id) ? `${site.name}/${answer.unheard}` : [],
+    ),
+  }
 }
 
 /** Fails while another VM runs as this machine. With `epoch` the VM itself counts too, if it has come to another site since then. */
-export function checkNoTwinRuns(
+export function* checkNoTwinRuns(
   context: Context,
   vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch },
-  done: Done<void>,
-): void {
-  resolveMachine(context, vm.id, [], ({ vms }) => {
-    const home = homeOf(context.agreement.mesh.state, vm.id)
-    const hasLeft = vm.epoch !== undefined && compareHomes(home.epoch, vm.epoch) > 0
-    const twin = vms.find(
-      ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
-    )
-    done(
-      twin === undefined ? ok(undefined) : failed({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) }),
-    )
-  })
+): Routine {
+  const { vms } = yield* resolveMachine(context, vm.id, [])
+  const home = homeOf(context.agreement.mesh.state, vm.id)
+  const hasLeft = vm.epoch !== undefined && compareHomes(home.epoch, vm.epoch) > 0
+  const twin = vms.find(
+    ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
+  )
+  if (twin !== undefined) refuse({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) })
 }
 
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
@@ -196,31 +172,19 @@ function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
 
 type Reply = { readonly site: Site; readonly answer: Answer<'vm.find'> | undefined }
 
-function askSites(
-  context: Context,
-  sites: readonly Site[],
-  name: string,
-  waitMs: number,
-  done: (replies: Reply[]) => void,
-): void {
-  const ask = (site: Site, replied: (reply: Reply) => void): void => {
-    const reply = (answer?: Reply['answer']): void => replied({ site, answer })
-    const tell = orAfter(context.ports.clock, waitMs, reply, reply)
-    const answered: Done<Answer<'vm.find'>> = (outcome) => {
-      if (outcome.ok) return tell(outcome.value)
-      if (outcome.failure.code !== 'UNSUPPORTED') return tell(undefined)
-      // The earliest versions lack the question. They are connected, so their reports are recent.
-      const found = find(
-        'vm',
-        name,
-        reportedVms(context).filter(({ siteId }) => siteId === site.id),
-        '',
-      )
-      tell(found.ok ? { vm: found.value } : {})
-    }
-    askSite(context, site, ['vm.find', { name }], answered, { timeoutMs: SEARCH_MS })
-  }
-  all(sites, ask, done)
+const askSites = (context: Context, sites: readonly Site[], name: string, waitMs: number): Routine<Reply[]> =>
+  parallel(sites, function* (site) {
+    return { site, answer: yield* within(waitMs, askForVm(context, site, name)) }
+  })
+
+function* askForVm(context: Context, site: Site, name: string): Routine<Reply['answer']> {
+  const outcome = yield* attempt(askSite(context, site, 'vm.find', { name }, { timeoutMs: SEARCH_MS }))
+  if (outcome.ok) return outcome.value
+  if (outcome.failure.code !== 'UNSUPPORTED') return undefined
+  // The earliest versions lack the question. They are connected, so their reports are recent.
+  const reported = reportedVms(context).filter(({ siteId }) => siteId === site.id)
+  const found = find('vm', name, reported, '')
+  return found.ok ? { vm: found.value } : {}
 }
 
 const isInconclusive = ({ answer }: Reply): boolean =>
@@ -253,43 +217,8 @@ const locatedAt = <T>(site: Site, vm: T) => ({ ...vm, site: site.name, siteId: s
 
 const namesOf = (sites: readonly Site[]): string[] => sites.slice(0, SILENT_MAX).map(({ name }) => name)
 
-function readLog(context: Context, group: 'mesh' | 'site', done: (isCurrent: boolean) => void): void {
-  const finish = orAfter(context.ports.clock, READ_MS, () => done(false), done)
-  caughtUp(context, group, (read) => finish(read.ok))
+/** @returns Whether this peer's copy of the log is current. */
+export function* catchUpBriefly(context: Context, group: 'mesh' | 'site'): Routine<boolean> {
+  const read = yield* within(READ_MS, attempt(catchUp(context, group)))
+  return read?.ok === true
 }
-
-/**
- * A recovered log may have lost the entry that restored this VM. So the VM may run on a host that has not reported its VMs since the
- * recovery. No host is named if the VM was deleted after the recovery, because the operator has then said that it is gone.
- */
-function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
-  const { mesh, site } = context.agreement
-  const host = silentIn(site.state).find((id) => mesh.state.peers[id] !== undefined)
-  const isGivenUp = site.state.tombstones?.some(
-    ({ epoch, vm: id }) => isSameMachine(id, vm) && epoch[2] === generationOf(site.state),
-  )
-  return host === undefined || isGivenUp === true ? undefined : { unheard: nameOfPeer(context, host) }
-}
-
-export const VM_SEARCH = {
-  'vm.find'(context, { params: { name: typed }, done }) {
-    const { siteName: site } = context.config.identity
-    readLog(context, 'site', (isCurrent) => {
-      const { state } = context.agreement.site
-      const vms = Object.values(state.vms).map(({ host, id, name, wanted }) => ({
-        host,
-        id,
-        name,
-        site,
-        isActive: wanted === 'running' && !isHostLost(context, host),
-      }))
-      const found = find('vm', typed, vms, site)
-      const machine = VM_ID.test(typed) && {
-        twins: vms.filter(({ id }) => isSameMachine(id, typed)),
-        deleted: (state.tombstones ?? []).map(({ vm }) => vm).filter((id) => isSameMachine(id, typed)),
-        ...unheardHost(context, typed),
-      }
-      done(ok({ ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }))
-    })
-  },
-} satisfies Handlers

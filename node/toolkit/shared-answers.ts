@@ -3,6 +3,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { setNewest } from '../base/collections.ts'
 import type { Bugs } from '../base/events/bugs.ts'
+import { type Branch, type Routine, spawn } from '../base/routine.ts'
 
 /** Different questions of operators and their programs at one peer. */
 const KEPT_MAX = 16
@@ -19,6 +20,22 @@ export class SharedAnswers {
     this.#bugs = bugs
     this.#clock = clock
   }
+
+  /** `ask` runs unless an answer is younger than `ageMsMax`, or awaited. */
+  *answer<T>(question: string, ageMsMax: number, ask: () => Routine<T>): Routine<T> {
+    const nowMs = this.#clock.nowMs()
+    let known = this.#known.get(question)
+    if (known === undefined || (known.work.outcome !== undefined && nowMs - known.atMs >= ageMsMax)) {
+      known = { atMs: nowMs, work: yield* spawn(ask()) }
+      setNewest(this.#known, question, known, KEPT_MAX)
+    }
+    return (yield* known.work.join()) as T
+  }
+
+  readonly #known = new Map<
+    string,
+    { readonly atMs: number; readonly work: Pick<Branch<unknown>, 'join' | 'outcome'> }
+  >()
 
   /** `ask` runs unless an answer is younger than `ageMsMax`, or awaited. It calls its `done` once, in any case. */
   get<T>(question: string, ageMsMax: number, ask: (done: Done<T>) => void, done: Done<T>): void {

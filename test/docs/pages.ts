@@ -20,7 +20,6 @@ import { eventsPage } from './events-page.ts'
 import { constantsOf, inline } from './source.ts'
 import { simulatorPage } from './simulator-page.ts'
 import { specPage } from './spec-page.ts'
-import { statusPage } from './status-page.ts'
 import { RULES as SCOPE_RULES } from '../../node/api/scopes/table.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -43,7 +42,6 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/STORAGE.md': storagePage,
   'docs/VM-SPEC.md': specPage,
   'docs/decisions/README.md': decisionsPage,
-  'node/endpoints/status/page.html': statusPage,
 }
 
 const printed = (source: string): string =>

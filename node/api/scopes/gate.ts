@@ -7,7 +7,7 @@
  */
 import { JOBS_KEPT } from '../../../protocols/limits.ts'
 import { type Done, must, ok } from '../../../protocols/outcome.ts'
-import { answering, type Call } from '../../rpc/call.ts'
+import { answering, type CallCb } from '../../rpc/call.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { closedToViewers } from '../../rpc/roles.ts'
 import { covers, type Rights } from '../../state/rights.ts'
@@ -15,7 +15,7 @@ import type { Context } from '../../toolkit/context.ts'
 import { deny, inTurn, type Request } from './request.ts'
 import { RULES } from './table.ts'
 
-export type Asking = Pick<Call<unknown>, 'done' | 'params'> & {
+export type Asking = Pick<CallCb<unknown>, 'done' | 'params'> & {
   readonly method: Method
   /** Has the handler answer. */
   readonly send: (params: unknown, done: Done<unknown>) => void

@@ -24,7 +24,7 @@ import {
   without,
 } from './request.ts'
 import * as vm from './vm-checks.ts'
-import { findSite } from '../../toolkit/ask-site.ts'
+import { findSite } from '../../toolkit/old/ask-site.ts'
 
 type Rule = {
   /** For the docs. */

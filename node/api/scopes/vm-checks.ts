@@ -13,9 +13,9 @@ import { changeSpec } from '../../vm/changed-spec.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { find, findTarget } from '../../toolkit/lookup.ts'
-import { choose, findPoints, readPoint } from '../../features/points/catalog.ts'
+import { choose, findPointsCb, readPointCb } from '../../features/points/catalog.ts'
 import { siteAsked } from '../../features/vms/create-away.ts'
 import { showVms } from '../../features/vms/list.ts'
 import {
@@ -135,11 +135,11 @@ function withPoint(
   choice: Choice,
   run: (point: Point) => void,
 ): void {
-  findPoints(
+  findPointsCb(
     context,
     params.name,
     false,
-    after((found) => readPoint(context, must(choose(found, choice)), after(run))),
+    after((found) => readPointCb(context, must(choose(found, choice)), after(run))),
   )
 }
 

@@ -11,7 +11,7 @@ import { homeOf } from '../../state/mesh.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { jobsNamed } from '../../features/jobs/show-and-cancel.ts'
 import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
-import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
+import { invitationOf, isHere, isInvited } from '../../toolkit/old/invitations.ts'
 
 /** What a signer has asked for. */
 export type Typed = { [M in Method]: { readonly method: M; readonly params: Params<M> } }[Method]

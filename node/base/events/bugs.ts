@@ -10,6 +10,7 @@ import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.
 import { type Done, failed } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { Events } from './event-log.ts'
+import { Runner } from '../routine.ts'
 
 /** A crash, or a bug that has happened more than once. `atMs` is by the wall clock. */
 export type BugMark = { readonly kind: 'crash' | 'repeated'; readonly why: string; readonly atMs: number }
@@ -49,6 +50,11 @@ export class Bugs {
     if (this.#isRecent(this.#lastMs.get(what))) this.#mark = { kind: 'repeated', why, atMs }
     this.#lastMs.set(what, atMs)
     this.#ports.events.record('bug', { what, why, stack })
+  }
+
+  /** A runner whose routines fail with INTERNAL when they meet a bug. `what` names them in the log. */
+  runner(what: string): Runner {
+    return new Runner(this.#ports.clock, (error) => this.report(what, error))
   }
 
   /** Runs `work` in a new scope. `done` gets its answer, or the failure of the scope if that comes first. */

@@ -3,8 +3,8 @@ import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Backups, Task } from '../../../storage/backup/backups.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { transferOutside } from '../../toolkit/outside-transfers.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { transferOutside } from '../../toolkit/old/outside-transfers.ts'
 import { type PointJob, runJob } from '../points/point-jobs.ts'
 
 /** At a metered site, the tasks on a bucket wait for the budget. */

@@ -10,10 +10,10 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { imagesIn } from '../points/host/holdings.ts'
 import type { FoundVm } from '../../rpc/call.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
-import { resolveVm } from '../../toolkit/resolver.ts'
-import { choose, findPoints } from '../points/catalog.ts'
+import { resolveVm } from '../../toolkit/old/resolver.ts'
+import { choose, findPointsCb } from '../points/catalog.ts'
 import { captureSoon, describePoint, fetchPoint, type PointJob } from '../points/point-jobs.ts'
 import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 
@@ -49,7 +49,7 @@ export const BACKUP_CREATION = {
         if (found.kind !== 'found') return done(failed(found.failure))
         begin(found.vm, (job, got) => capture(context, job, found.vm.id, got))
       })
-    findPoints(context, name, false, (found) => {
+    findPointsCb(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, params) : found
       if (!chosen.ok) return done(chosen)
       const vm = { name: chosen.value.name, site: homeNameOf(context, chosen.value.vm) ?? '' }
@@ -61,7 +61,7 @@ export const BACKUP_CREATION = {
     const uncancelled = { isCancelled: () => false, phase: () => {} }
     captureSoon(context, uncancelled, params.name, { cause: 'backup', keepMs: POINT_KEEP_MS }, done)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A new point of the VM. All of it is on this peer until the job ends. */
 export function capture(context: Context, job: PointJob, vm: VmId, done: Done<Point>): void {

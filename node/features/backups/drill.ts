@@ -10,15 +10,16 @@ import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { inOrder } from '../../base/tasks.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { createFrom } from '../points/copy.ts'
 import { cancelled, describePoint, type PointJob } from '../points/point-jobs.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { showVm } from '../vms/list.ts'
 import { backupsOf, next, runVmJob } from './backup-jobs.ts'
 import { findBackup } from './selection.ts'
 import { read, whyNotRestored } from './restore.ts'
 import { verify } from './upkeep.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 /** For a guest to boot, recover its file systems and its database, and pass its check. */
 const CHECK_MS = 10 * 60_000
@@ -42,7 +43,7 @@ export const BACKUP_DRILL = {
       ),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function drill(
   context: Context,
@@ -108,7 +109,7 @@ export function cleanUpDrill(context: Context, job: PointJob, done: Done<unknown
   const { clock } = context.ports
   const endMs = clock.nowMs() + CLEAN_UP.forMs
   const attempt = (hasEnded: boolean): void =>
-    deleteDrillVms(context, job.id, (deleted) => {
+    deleteDrillVmsCb(context, job.id, (deleted) => {
       const isLast = deleted.ok || clock.nowMs() >= endMs
       const ends = hasEnded || isLast || job.isCancelled()
       if (!isLast) clock.after(CLEAN_UP.everyMs, () => attempt(ends))
@@ -119,7 +120,7 @@ export function cleanUpDrill(context: Context, job: PointJob, done: Done<unknown
 }
 
 /** All VMs of the drill with this job id. */
-export function deleteDrillVms(context: Context, id: string, done: Done<unknown>): void {
+export function deleteDrillVmsCb(context: Context, id: string, done: Done<unknown>): void {
   caughtUp(context, 'site', (read) => {
     if (!read.ok) return done(read)
     const names = Object.values(context.agreement.site.state.vms).map(({ name }) => name)
@@ -181,3 +182,5 @@ export function watchDrillVm(
   job.phase('checking')
   look()
 }
+
+export const deleteDrillVms = waitingFor(deleteDrillVmsCb)

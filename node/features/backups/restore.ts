@@ -17,16 +17,16 @@ import { imagesIn } from '../points/host/holdings.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findPeer, fullNameOf, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
-import { askSite, type Site } from '../../toolkit/ask-site.ts'
+import { awaitJob } from '../../toolkit/old/remote-job.ts'
+import { askSite, type Site } from '../../toolkit/old/ask-site.ts'
 import type { FoundVm } from '../../rpc/call.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { describePoint, type PointJob, pullPoint, runJob, whyUnsupported } from '../points/point-jobs.ts'
 import { isHostLost } from '../vms/list.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { checkNoTwinRuns } from '../../toolkit/old/resolver.ts'
 import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 import { planRestore, type RestorePlan } from './restore-plan.ts'
 import { type Chosen, findBackup } from './selection.ts'
@@ -69,9 +69,9 @@ export const BACKUP_RESTORE = {
       ),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
-function restore(context: Context, { done, params }: CallOf<'backup.restore'>, chosen: Chosen): void {
+function restore(context: Context, { done, params }: CallOfCb<'backup.restore'>, chosen: Chosen): void {
   const { as, ifGone, path, start } = params
   const { backup, site } = chosen
   const { point } = backup
@@ -171,7 +171,7 @@ function reviveAt(
   job: PointJob,
   point: Point,
   site: Site,
-  { ifGone, start, to }: CallOf<'backup.restore'>['params'],
+  { ifGone, start, to }: CallOfCb<'backup.restore'>['params'],
 ): void {
   const { identity } = context.config
   if (site.id === identity.site) return revive(context, job, point, start)

@@ -13,9 +13,9 @@ import { lastScheduled, overdue, scheduleAfter } from './backup-expiry.ts'
 import type { Turn } from './backup-turns.ts'
 import { DEFAULT_BACKUP_KEEP, parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
-import { resolveVm } from '../../toolkit/resolver.ts'
+import { resolveVm } from '../../toolkit/old/resolver.ts'
 import type { PointJob } from '../points/point-jobs.ts'
 import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
 import { capture, describeBackup, write } from './create.ts'
@@ -79,7 +79,7 @@ export const BACKUP_SCHEDULE = {
       next(done, ({ backups, unreadable }) => done(ok({ exists: backups.length + unreadable.length > 0 }))),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 type Subject = { readonly vm: VmId; readonly rule: BackupRule; readonly turn: Turn }
 

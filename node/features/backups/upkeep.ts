@@ -3,13 +3,13 @@ import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
 import { listed } from '../../base/text.ts'
 import { unkept } from './backup-expiry.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { projectOf } from '../../state/projects.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyMisread } from '../../vm/protection.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { type PointJob, runJob } from '../points/point-jobs.ts'
 import { backupsOf, next, taskOf } from './backup-jobs.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
@@ -111,7 +111,7 @@ export const BACKUP_UPKEEP = {
       }),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** `done` with the bytes that it has read. @param unreadable Records that are damaged. */
 export function verify(
@@ -141,7 +141,7 @@ export function verify(
 function unwanted(
   context: Context,
   { backups, unreadable }: Listing,
-  { keep, name, path, point }: CallOf<'backup.prune'>['params'],
+  { keep, name, path, point }: CallOfCb<'backup.prune'>['params'],
 ): Outcome<Described[]> {
   const misread = whyMisread({ keep })
   if (misread !== undefined) return failed({ code: 'USAGE', why: misread })

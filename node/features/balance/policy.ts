@@ -2,19 +2,19 @@
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { resolved, spelledOut, writtenOf } from '../../placement/policy/site-policy.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { CallCb } from '../../rpc/call.ts'
 import type { PolicyView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { atNamedSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { atNamedSite } from '../../toolkit/old/ask-site.ts'
 import { basedOn } from '../../state/basis.ts'
 
 /** Two reads of the site's log and a proposal, over a slow link. */
 const timeoutMs = 9_000
 
 type Version = { readonly version: number; readonly text: string; readonly restores?: number }
-type Change = Call<
+type Change = CallCb<
   { readonly site?: string | undefined; readonly dryRun: boolean; readonly ifVersion?: number | undefined },
   PolicyView
 >
@@ -41,7 +41,7 @@ export const POLICY = {
         })
       return { text: versionOf(context, restores).text, restores }
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 const showCommand = (site: string | undefined): string => `godwit policy show${site ? ` --site ${site}` : ''}`
 

@@ -10,11 +10,11 @@ import { policyOf } from '../../placement/policy/site-policy.ts'
 import { NO_SIZE } from '../../placement/planner/pieces.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { AddedHost, BalanceView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
-import { atNamedLeader } from '../../toolkit/ask-site.ts'
+import { atNamedLeader } from '../../toolkit/old/ask-site.ts'
 import { hostsOfSite } from '../placement/load.ts'
 import { MOVES_MAX, planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 
@@ -71,7 +71,7 @@ export const REBALANCE = {
         )
       })
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @throws GodwitError if a host is unknown */
 function planFor(context: Context, wishes: Wishes, done: (planned: Planned) => void): void {

@@ -9,12 +9,12 @@ import { isOpen, policyOf, resolved, type SitePolicy } from '../../placement/pol
 import { inSlices } from '../../placement/slices.ts'
 import { HOUR_MS } from '../../rpc/history-params.ts'
 import type { ReplayView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
-import { atNamedLeader } from '../../toolkit/ask-site.ts'
+import { atNamedLeader } from '../../toolkit/old/ask-site.ts'
 import { type Costs, readCosts } from '../moves/costs.ts'
-import { informed, mapVms } from '../placement/informed.ts'
-import { readLoad } from '../placement/load.ts'
+import { informedCb, mapVms } from '../placement/informed.ts'
+import { readLoadCb } from '../placement/load.ts'
 import { withCosts } from './survey.ts'
 
 /** Of the leader's time for one test. */
@@ -73,7 +73,7 @@ export const POLICY_TEST = {
             )
           readCosts(context, (costs) =>
             inSlices(ports.clock, snapshotting(context), (bare) =>
-              informed(
+              informedCb(
                 context,
                 bare,
                 (snapshot) => inSlices(ports.clock, both({ costs, load, snapshot }), done),
@@ -84,7 +84,7 @@ export const POLICY_TEST = {
         },
       )
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A young site is read again, in the finer steps that its short history allows. */
 function readHistory(
@@ -99,11 +99,11 @@ function readHistory(
     const unitMs = TIERS[ms > reachMs(TIERS[0]) || stepMs > TIERS[1].stepMs ? 1 : 0].stepMs
     return Math.ceil(stepMs / unitMs) * unitMs
   }
-  readLoad(context, stepFor(spanMs, finestMs), spanMs, undefined, (load) => {
+  readLoadCb(context, stepFor(spanMs, finestMs), spanMs, undefined, (load) => {
     if (load === undefined) return done(load)
     const knownMs = Math.min(spanMs, (lengthOf(load) + 1) * load.stepMs)
     const stepMs = stepFor(knownMs, lengthOf(load) < 2 ? TIERS[0].stepMs : finestMs)
-    if (stepMs < load.stepMs) readLoad(context, stepMs, knownMs, undefined, done)
+    if (stepMs < load.stepMs) readLoadCb(context, stepMs, knownMs, undefined, done)
     else done(load)
   })
 }

@@ -18,8 +18,8 @@ import type { Context } from '../../toolkit/context.ts'
 import { store } from '../moves/plans/plans.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from '../moves/costs.ts'
-import { informed, mapVms } from '../placement/informed.ts'
-import { readLoad } from '../placement/load.ts'
+import { informedCb, mapVms } from '../placement/informed.ts'
+import { readLoadCb } from '../placement/load.ts'
 
 /** The rest is for the steps that wake hosts and put them to sleep. */
 export const MOVES_MAX = REBALANCE_STEPS_MAX - 16
@@ -35,9 +35,11 @@ export type Proposal = {
 export function survey(context: Context, added: readonly Host[], done: (snapshot: Snapshot) => void): void {
   const { agreement, balance, ports } = context
   const { planner, stepMs } = policyOf(agreement.site.state)
-  readLoad(context, stepMs, planner.windowMs, balance.load, (load) => {
+  readLoadCb(context, stepMs, planner.windowMs, balance.load, (load) => {
     balance.load = load
-    inSlices(ports.clock, snapshotting(context, added), (snapshot) => informed(context, snapshot, done, load))
+    inSlices(ports.clock, snapshotting(context, added), (snapshot) =>
+      informedCb(context, snapshot, done, load),
+    )
   })
 }
 

@@ -18,14 +18,14 @@ import type { Point } from '../../../protocols/points.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { boundTo, type Circumstances } from '../../placement/groups.ts'
 import { isBySite } from '../../state/ties.ts'
-import { choose as chooseHost } from '../placement/choice.ts'
+import { chooseCb as chooseHost } from '../placement/choice.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { homeOf, peersOfSite } from '../../state/mesh.ts'
 import { otherName } from '../../state/volumes.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import {
   connectedOf,
   findTarget,
@@ -35,11 +35,11 @@ import {
   hostAsleep,
 } from '../../toolkit/lookup.ts'
 import { showPeers } from '../mesh/show.ts'
-import { learnHosts } from '../placement/host-abilities.ts'
+import { learnHostsCb } from '../placement/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
-import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
-import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
+import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/old/resolver.ts'
+import { type Catalog, choose, findPointsCb, type Found, readPointCb, viewing } from '../points/catalog.ts'
 import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 
@@ -61,7 +61,7 @@ export const FAILOVER_PLAN = {
   ...FAILOVER_SITE,
 
   'failover.place'(context, { params: { holders, only, point }, done }) {
-    learnHosts(context, specOf(point).placement, (abilities) => {
+    learnHostsCb(context, specOf(point).placement, (abilities) => {
       const vm = context.agreement.site.state.vms[point.vm]
       if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: point.name }))
       if (specOf(vm).policy === 'pinned') {
@@ -99,13 +99,13 @@ export const FAILOVER_PLAN = {
       })
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function planFailover(context: Context, order: Order, done: Done<FailoverPlan>): void {
   const { mesh } = context.agreement
   const target = order.to === undefined ? ok(undefined) : findTarget(context, order.to)
   if (!target.ok) return done(target)
-  findPoints(context, order.name, false, (found) => {
+  findPointsCb(context, order.name, false, (found) => {
     if (!found.ok) return done(found)
     const id = found.value.vm
     const listed = findVm(context, id)
@@ -290,7 +290,7 @@ function placeTakeover(
     const next = `godwit vm failover ${name} --force, and then a move; or an older state, with --point`
     return done(failed({ code: 'USAGE', why, next }))
   }
-  const read = (next: Done<Point>): void => (copyOf ? next(ok(copyOf)) : readPoint(context, found, next))
+  const read = (next: Done<Point>): void => (copyOf ? next(ok(copyOf)) : readPointCb(context, found, next))
   read((point) => {
     if (!point.ok) return done(point)
     const params = { point: point.value, holders, ...(only && { only }) }

@@ -15,9 +15,9 @@ import { peersOfSite } from '../../state/mesh.ts'
 import { isArmed } from '../../state/pair-status.ts'
 import { isUnheard } from '../../state/recovery.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { isHostLost, isLostAtHost } from '../vms/list.ts'
 
 /** What a peer of the VM's site has answered. */
@@ -75,7 +75,7 @@ export const FAILOVER_SITE = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Asks the peers of a site, but not those that are named as `silent`. Those that can write its log come first. */
 export function askSite(

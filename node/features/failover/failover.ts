@@ -17,14 +17,14 @@ import type { JobView } from '../../rpc/views.ts'
 import { homeOf } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { SETTLE_MS } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { cancelForLostSource } from '../moves/lost-source.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { cancelForLostSourceCb } from '../moves/lost-source.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { isLostAtHost } from '../vms/list.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
-import { choose, findPoints } from '../points/catalog.ts'
+import { checkNoTwinRuns } from '../../toolkit/old/resolver.ts'
+import { choose, findPointsCb } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
 import {
@@ -63,7 +63,7 @@ export const FAILOVER = {
       return runJob(context, { kind: 'failover', subject: copy.point.name }, done, (job) =>
         withLostVm(context, job, copy.point, (vm) => takeCopy(context, job, vm, copy)),
       )
-    findPoints(context, name, false, (found) => {
+    findPointsCb(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, { point }) : found
       if (!chosen.ok) return done(chosen)
       runJob(context, { kind: 'failover', subject: chosen.value.name }, done, (job) =>
@@ -84,7 +84,7 @@ export const FAILOVER = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function takeOver(context: Context, job: PointJob, vm: SiteVm, point: Point): void {
   const { agreement, config, ports } = context
@@ -119,7 +119,7 @@ function withLostVm(context: Context, job: PointJob, point: Point, take: (vm: Si
   withCurrent(context, ['site'], () => {
     const found = lostVm(context, job, point)
     if (!found.ok) return job.end(found)
-    cancelForLostSource(context, found.value, (freed) => {
+    cancelForLostSourceCb(context, found.value, (freed) => {
       const still = freed.ok ? lostVm(context, job, point) : freed
       return still.ok ? take(still.value) : job.end(still)
     })

@@ -19,7 +19,7 @@ import type { HostPorts, StandbyPorts, Wish } from './pairing/ports.ts'
 import { Standby } from './pairing/standby.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { placeCopy, whyNoTakeover } from '../../placement/place-copy.ts'
-import { readBytes, restoreUserData } from '../points/host/attachments.ts'
+import { readBytesCb, restoreUserData } from '../points/host/attachments.ts'
 import type { Points } from '../points/host/points.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { Ports } from '../../ports.ts'
@@ -265,7 +265,7 @@ function forStandby(
     unpack: ({ userData, variables, vm }, done) =>
       ports.userData.get(vm, (own) =>
         restoreUserData(ports, vm, own.ok && own.value !== undefined ? undefined : userData, (stored) =>
-          stored.ok ? readBytes(ports, variables, done) : done(stored),
+          stored.ok ? readBytesCb(ports, variables, done) : done(stored),
         ),
       ),
     // After a restore of the data folder, its guest may be the only trace of a take.

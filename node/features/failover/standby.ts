@@ -1,6 +1,6 @@
 /** What this peer answers as the standby of other hosts' VMs. */
 import { ok } from '../../../protocols/outcome.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import { START_HERE } from '../moves/start-here.ts'
 
 export const STANDBY = {
@@ -14,4 +14,4 @@ export const STANDBY = {
   'pair.open': ({ pairs }, { params, done }) => pairs.standby.open(params, done),
 
   'pair.settle': ({ pairs }, { params, done }) => pairs.copies.settle(params.vm, params.session, done),
-} satisfies Handlers
+} satisfies HandlersCb

@@ -1,10 +1,10 @@
 /** `fleet delete`: frees the name of a fleet that has no VMs any more. Each site then drops its own record (site-fleets.ts). */
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { newestNumber } from '../../state/mesh-fleets.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
 
@@ -14,7 +14,7 @@ const FORGET_MS = 15_000
 /** @throws GodwitError NOT_FOUND */
 export function deleteFleet(
   context: Context,
-  { params: { dryRun, name }, done }: CallOf<'fleet.delete'>,
+  { params: { dryRun, name }, done }: CallOfCb<'fleet.delete'>,
 ): void {
   const { agreement, ports } = context
   const fleet = findFleet(context, name)

@@ -5,7 +5,7 @@ import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.
 import { until } from '../../base/tasks.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
@@ -98,7 +98,7 @@ export const FLEET_HOST_WORK = {
       answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Starts the work unless it is in progress or done. `done` with nothing while it goes on. */
 function follow(

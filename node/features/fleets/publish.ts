@@ -12,18 +12,18 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { all, inOrder, until } from '../../base/tasks.ts'
 import type { FleetImage, Revision } from './rules/revision.ts'
-import { storeBytes } from '../points/host/attachments.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import { storeBytesCb } from '../points/host/attachments.ts'
+import type { Answer, CallOfCb } from '../../rpc/operations.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { meteredSites } from '../../state/mesh-index.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { checkConverted } from '../images/converted.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { checkConvertedCb } from '../images/converted.ts'
 import { holdersOf } from '../images/pull.ts'
-import { searchImage } from '../images/search.ts'
+import { searchImageCb } from '../images/search.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { heardOf } from './survey.ts'
 
 type Kept = Done<Answer<'fleet.keep'>>
@@ -52,7 +52,7 @@ export const FLEET_PUBLISHING = {
       (file, next: Done<Uint8Array>) => revisions.bytes({ file, keepers: [] }, next),
       (parts) => {
         if (!parts.ok) return done(parts)
-        storeBytes(ports, Buffer.concat([...parts.value, last]), (stored) => {
+        storeBytesCb(ports, Buffer.concat([...parts.value, last]), (stored) => {
           if (!stored.ok) return done(stored)
           done(stored.value && revisions.lease(stored.value) ? ok(stored.value) : failed(BUSY))
         })
@@ -85,13 +85,13 @@ export const FLEET_PUBLISHING = {
   },
 
   'fleet.keep': (context, { params: { file, from }, done }) => keep(context, file, [from], false, done),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A fleet keeps the images of its revisions, also when no catalog has them any more. */
 function checkImages(context: Context, { fleet, images }: Revision, done: Done<unknown>): void {
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   const check = ([name, claim]: [string, FleetImage], next: Done<unknown>): void => {
-    const ask = (): void => checkConverted(context, [{ ...claim, name }], next)
+    const ask = (): void => checkConvertedCb(context, [{ ...claim, name }], next)
     const listed = claim.container && earlier.findLast((each) => each.images.includes(claim.image))
     if (listed === undefined) return ask()
     context.revisions.read(listed, (read) => {
@@ -103,7 +103,7 @@ function checkImages(context: Context, { fleet, images }: Revision, done: Done<u
   inOrder(Object.entries(images), check, done)
 }
 
-function publish(context: Context, { params, done }: CallOf<'fleet.publish'>, revision: Revision): void {
+function publish(context: Context, { params, done }: CallOfCb<'fleet.publish'>, revision: Revision): void {
   const { agreement, config, ports, rpc } = context
   const { file, name, newest, project, stable, without } = params
   const [{ number, restores, waves }, self, { state }] = [revision, config.identity.peer, agreement.mesh]
@@ -197,7 +197,7 @@ function keepHere(context: Context, file: DiskImage, { fleet, images }: Revision
   const find = ([name, { image }]: [string, DiskImage], found: (peers: PeerId[]) => void): void => {
     const keepers = earlier.findLast((each) => each.images.includes(image))?.keepers ?? []
     const site = name.slice(0, name.indexOf('/') + 1)
-    searchImage(context, `${site}${image}`, (named) =>
+    searchImageCb(context, `${site}${image}`, (named) =>
       found([...(named.ok ? holdersOf(context, named.value.site) : []), ...keepers]),
     )
   }

@@ -12,7 +12,7 @@ import { readRevision, type RevisionFile } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
 import { refusesRevision } from './rules/signed.ts'
 import type { Reference } from '../images/store/references.ts'
-import { readBytes } from '../points/host/attachments.ts'
+import { readBytesCb } from '../points/host/attachments.ts'
 import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
@@ -111,7 +111,7 @@ export class Revisions {
         if (!manifest.ok) return read(manifest)
         if (manifest.value.bytes !== file.bytes || file.bytes > REVISION_BYTES_MAX)
           return done(invalid('of the size that was named'))
-        readBytes(ports, file, (bytes) => read(bytes.ok ? ok(bytes.value ?? new Uint8Array()) : bytes))
+        readBytesCb(ports, file, (bytes) => read(bytes.ok ? ok(bytes.value ?? new Uint8Array()) : bytes))
       })
     here((read) => {
       if (read.ok) return done(read)

@@ -3,12 +3,12 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { orAfter, until } from '../../base/tasks.ts'
 import { resultOf, RESULTS } from '../../state/fleet-judge.ts'
 import { answering } from '../../rpc/call.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import type { Answer, CallOfCb } from '../../rpc/operations.ts'
 import { candidateOf, fleetNamed, fleetsOf, newestNumber, stableOf } from '../../state/mesh-fleets.ts'
 import { generationOf } from '../../state/recovery.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { caughtUp, withCurrent } from '../mesh/raft-handlers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
@@ -59,7 +59,7 @@ export const ROLLOUT_HANDLERS = {
   'fleet.steer': (context, call) => whenCurrent(context, call.done, () => steer(context, call)),
 
   'fleet.delete': (context, call) => whenCurrent(context, call.done, () => deleteFleet(context, call)),
-} satisfies Handlers
+} satisfies HandlersCb
 
 const whenCurrent = (context: Context, done: Done<never>, run: () => void): void =>
   caughtUp(context, 'mesh', (read) =>
@@ -80,7 +80,7 @@ function withTables({ agreement, ports, revisions }: Context, run: () => void): 
   until(ports.clock, LIST_MS, areHere, run)
 }
 
-function steer(context: Context, { params: { dryRun, name, step }, done }: CallOf<'fleet.steer'>): void {
+function steer(context: Context, { params: { dryRun, name, step }, done }: CallOfCb<'fleet.steer'>): void {
   const fleet = findFleet(context, name)
   const { number } = candidateOf(fleet) ?? refuse({ code: 'NO_ROLLOUT', fleet: name })
   const show = (): void =>

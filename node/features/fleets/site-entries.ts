@@ -3,7 +3,7 @@ import type { Done } from '../../../protocols/outcome.ts'
 import type { Entry } from './rules/members.ts'
 import type { SiteFleet } from '../../state/site-fleets.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { proposeSpec } from '../vms/changes.ts'
+import { proposeSpecCb } from '../vms/changes.ts'
 
 /** STALE if the fleet or the VM has changed since `fleet` was read. */
 export function commitEntry(
@@ -35,7 +35,7 @@ export function commitEntry(
   }
   const spec = entry.change?.spec
   if (vm === undefined || spec === undefined) agreement.proposeSite(command, committed)
-  else proposeSpec(context, vm, { name: vm.name, spec }, command, committed)
+  else proposeSpecCb(context, vm, { name: vm.name, spec }, command, committed)
 }
 
 /** A check may hold a password, and viewers read events. */

@@ -23,9 +23,9 @@ import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { reachedHosts } from '../placement/load.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
-import { createNew } from '../vms/creation.ts'
+import { createNewCb } from '../vms/creation.ts'
 import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import { Trials } from './site-trials.ts'
@@ -233,7 +233,7 @@ export class FleetAtSite {
       start: !isSpare,
       dryRun: false,
     }
-    createNew(
+    createNewCb(
       context,
       params,
       target.images.map((each) => ({ ...each, name: each.image })),

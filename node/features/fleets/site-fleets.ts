@@ -9,7 +9,7 @@ import { FleetAtSite } from './site-fleet.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import type { SiteFleet } from '../../state/site-fleets.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 import { Tasks } from '../../base/tasks.ts'
 

@@ -10,9 +10,9 @@ import type { Params } from '../../rpc/operations.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { atNamedLeader, atNamedSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { atNamedLeader, atNamedSite } from '../../toolkit/old/ask-site.ts'
 import { commitEntry } from './site-entries.ts'
 
 /** One for each VM, and as many that lose against the leader's own. */
@@ -49,7 +49,7 @@ export const FLEET_ORDERS = {
       },
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function carryOut(context: Context, params: Params<'fleet.order'>, left: number, done: Done<unknown>): void {
   const { agreement, config, ports } = context

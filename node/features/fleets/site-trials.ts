@@ -11,7 +11,7 @@ import { TRY_MS } from '../../drivers/guest-access/checks.ts'
 import type { Member } from '../../state/site-fleets.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** The check that the site reaches the mesh's leader. It ends with the first pass: a cut after that is no fault of the revision. */
 const MESH = 'mesh'

@@ -10,7 +10,7 @@ import {
 } from '../../state/mesh-fleets.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 
 type Heard = { readonly contact: Contact; readonly report: FleetReport | undefined }

@@ -14,8 +14,9 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { votesOf, withCurrent } from '../mesh/raft-handlers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { votesOf } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import {
   connectedOf,
   findPeer,
@@ -25,8 +26,8 @@ import {
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
 import { showPeer } from '../mesh/show.ts'
-import { askSite } from '../../toolkit/ask-site.ts'
-import { startMoves } from '../moves/plans/plans.ts'
+import { askSite } from '../../toolkit/old/ask-site.ts'
+import { startMovesCb } from '../moves/plans/plans.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 import { refusal } from '../../state/volumes.ts'
@@ -77,7 +78,7 @@ export const DRAIN_AND_REMOVE = {
 
   /** Between peers: the votes of a peer, which only its site knows. */
   'peer.votes': (context, { params, done }) => done(ok(votesOf(context, params.name))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A command asks this several times a second while VMs and volumes leave, so the stores are searched only after that. */
 function showHeld(context: Context, peer: FoundPeer, done: Done<Answer<'peer.drain'>>): void {
@@ -97,7 +98,7 @@ function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<An
     if (!listed.ok) return done(listed)
     const names = listed.value.filter(({ hostId }) => hostId === peer.id).map(({ id }) => id)
     if (names.length === 0) return done(ok(peer))
-    startMoves(context, { names, to, mode: 'auto', isEager: false, drains: peer }, (started) => {
+    startMovesCb(context, { names, to, mode: 'auto', isEager: false, drains: peer }, (started) => {
       if (started.ok) done(ok({ ...peer, ...started.value }))
       else done(started.failure.code === 'UNSUPPORTED' ? ok(peer) : started)
     })

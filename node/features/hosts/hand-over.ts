@@ -9,6 +9,7 @@ import { oneByOne, until } from '../../base/tasks.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
 const KINDS = {
@@ -25,13 +26,13 @@ export type Left = SoleCopy & { readonly why: string }
 const FOLLOW_MS = 600_000
 const OFFER_MS = 2_000
 
-export const findDue = (context: Context, occasion: Occasion, done: (copies: SoleCopy[]) => void): void =>
+export const findDueCb = (context: Context, occasion: Occasion, done: (copies: SoleCopy[]) => void): void =>
   findSoleCopies(context, (all) =>
     done(all.filter(({ kind }) => KINDS[occasion].some((each) => each === kind))),
   )
 
 /** Once `goesOn` is false, all that remains is left. */
-export function handOver(
+export function handOverCb(
   context: Context,
   occasion: Occasion,
   goesOn: () => boolean,
@@ -76,7 +77,7 @@ export function handOver(
       else next()
     })
   }
-  findDue(context, occasion, (copies) =>
+  findDueCb(context, occasion, (copies) =>
     oneByOne(
       copies,
       (copy, next) => give(copy, next),
@@ -110,3 +111,7 @@ function sendAfterVm(
   }
   offerUnlessHeld()
 }
+
+export const findDue = suspending(findDueCb)
+
+export const handOver = suspending(handOverCb)

@@ -15,7 +15,8 @@ import { derived } from '../../state/mesh-index.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 type Offer = Params<'sleep.inherit'>
 
@@ -27,7 +28,7 @@ type Arrival = { readonly id: string; outcome?: Outcome<unknown>; cancel?: () =>
 /** By the host that leaves, which offers one copy at a time. */
 const arrivalsAt = derived((_context: Context) => new Map<PeerId, Arrival>())
 
-export function inherit(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
+export function inheritCb(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
   // This peer may not have applied the drain yet.
   withCurrent(context, isLeaving(context, offer.from) ? [] : ['mesh'], () => take(context, offer, done))
 }
@@ -103,3 +104,5 @@ function download({ points: { holdings }, pull }: Context, id: string, { from, w
   arrival.cancel = () => transfer.cancel()
   return arrival
 }
+
+export const inherit = suspending(inheritCb)

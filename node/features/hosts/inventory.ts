@@ -13,13 +13,13 @@ import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { derived } from '../../state/mesh-index.ts'
 import { isWitness, type SiteVm } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from '../mesh/raft-handlers.ts'
-import { askSite } from '../../toolkit/ask-site.ts'
-import { withAllVms } from '../vms/all-vms.ts'
+import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
+import { askSite } from '../../toolkit/old/ask-site.ts'
+import { withAllVmsCb } from '../vms/all-vms.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
-import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
+import { findDueCb, handOverCb, type Left, type Occasion } from './hand-over.ts'
 import { namesOf } from './sole-copies.ts'
 
 export type Listed = {
@@ -55,9 +55,9 @@ export const INVENTORY = {
 
   'peer.stores'(context, { params, done }) {
     if (params.handOver !== undefined) return followHandOver(context, params.handOver, done)
-    findDue(context, 'removal', (copies) => done(ok({ copies: namesOf(copies).slice(0, NAMED_MAX) })))
+    findDueCb(context, 'removal', (copies) => done(ok({ copies: namesOf(copies).slice(0, NAMED_MAX) })))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function findListed(context: Context, peer: FoundPeer, done: (listed: Listed) => void): void {
   const { agreement, config } = context
@@ -135,8 +135,8 @@ function followHandOver(context: Context, occasion: Occasion, done: Done<Answer<
     state.run = run
     const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
     withCurrent(context, ['mesh'], () =>
-      handOver(context, occasion, goesOn, (left) =>
-        withAllVms(context, () => (run.end = { left, atMs: ports.clock.nowMs() })),
+      handOverCb(context, occasion, goesOn, (left) =>
+        withAllVmsCb(context, () => (run.end = { left, atMs: ports.clock.nowMs() })),
       ),
     )
   }

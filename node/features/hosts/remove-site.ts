@@ -1,8 +1,8 @@
 /** Removes a site that has no peers any more. The mesh's group decides; this peer's copy of its log answers `--dry-run`. */
 import { failed } from '../../../protocols/outcome.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
-import type { Handlers } from '../../toolkit/context.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { showSites } from '../mesh/show.ts'
 import { refusesSiteRemoval } from '../../state/site-removal.ts'
 
@@ -22,4 +22,4 @@ export const SITE_REMOVAL = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb

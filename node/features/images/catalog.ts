@@ -7,7 +7,7 @@ import { type Done, must, ok, type Outcome } from '../../../protocols/outcome.ts
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { HeldImage } from '../../../storage/records.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { agreedAge } from '../mesh/show.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
@@ -62,7 +62,7 @@ export const IMAGE_CATALOG = {
       ),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /**
  * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has

@@ -6,14 +6,15 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { inOrder } from '../../base/tasks.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { searchImage } from './search.ts'
+import { searchImageCb } from './search.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 /** `name` may begin with `SITE/`. */
 type Claim = { readonly name: string; readonly image: ImageId; readonly container?: object | undefined }
 
-export function checkConverted(context: Context, claims: readonly Claim[], done: Done<unknown>): void {
+export function checkConvertedCb(context: Context, claims: readonly Claim[], done: Done<unknown>): void {
   const check = ({ image, name }: Claim, next: Done<void>): void =>
-    searchImage(context, name.slice(0, name.indexOf('/') + 1) + image, (found) => {
+    searchImageCb(context, name.slice(0, name.indexOf('/') + 1) + image, (found) => {
       if (found.ok && found.value.image === image && found.value.container !== undefined)
         return next(ok(undefined))
       next(
@@ -30,3 +31,5 @@ export function checkConverted(context: Context, claims: readonly Claim[], done:
     done,
   )
 }
+
+export const checkConverted = waitingFor(checkConvertedCb)

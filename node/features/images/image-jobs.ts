@@ -2,7 +2,7 @@
 import { newUlid } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { findImage } from './catalog.ts'
 
@@ -37,7 +37,7 @@ export const IMAGE_JOBS = {
       ),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** What a job reports besides the image. */
 type Results = Readonly<Record<string, string>>

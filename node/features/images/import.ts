@@ -11,10 +11,10 @@ import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
 import { isRegistry } from '../../../storage/images/container-source.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { Imported } from '../../drivers/image-files.ts'
-import { transferOutside } from '../../toolkit/outside-transfers.ts'
+import { transferOutside } from '../../toolkit/old/outside-transfers.ts'
 import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
 
@@ -28,7 +28,7 @@ export const IMAGE_IMPORT = {
       context.jobs.accept(job, undefined, () => done(ok({ job })))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function containerFault(
   { agreement }: Context,

@@ -1,6 +1,6 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
 import type { KeptView } from '../../rpc/views.ts'
 
@@ -24,7 +24,7 @@ export const KEPT_COPIES = {
   },
 
   'image.kept': (context, { done }) => listKept(context, done),
-} satisfies Handlers
+} satisfies HandlersCb
 
 type Terms = { readonly dryRun: boolean; readonly force: boolean }
 

@@ -18,9 +18,9 @@ import {
 } from '../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
-import type { Context, Handlers, Holding } from '../../toolkit/context.ts'
-import { searchImage } from './search.ts'
-import { countStoredChunks, type StoredChunks } from './store/stored-chunks.ts'
+import type { Context, HandlersCb, Holding } from '../../toolkit/context.ts'
+import { searchImageCb } from './search.ts'
+import { countStoredChunksCb, type StoredChunks } from './store/stored-chunks.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import type { LocationView } from '../../rpc/views.ts'
 import { asCandidates } from './pull.ts'
@@ -29,7 +29,7 @@ type Survey = Surveyed & { readonly content: number }
 
 export const IMAGE_LOCATIONS = {
   'image.search': (context, { params: { name }, done }) =>
-    searchImage(context, name, (found) => {
+    searchImageCb(context, name, (found) => {
       if (!found.ok) return done(found)
       const { bytes, container, dataBytes, image, site } = found.value
       // An id that no catalog has comes without its size.
@@ -41,7 +41,7 @@ export const IMAGE_LOCATIONS = {
     }),
 
   'image.locations'(context, { params, done }) {
-    searchImage(context, params.name, (found) => {
+    searchImageCb(context, params.name, (found) => {
       if (!found.ok) return done(found)
       const { image } = found.value
       const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
@@ -49,7 +49,7 @@ export const IMAGE_LOCATIONS = {
       locate(context, image, known, done)
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function locate(
   context: Context,
@@ -87,7 +87,7 @@ function locate(
         )
       })
     }
-    countStoredChunks(manifest.value, ports.chunks, counted, (index) => void content.push(index))
+    countStoredChunksCb(manifest.value, ports.chunks, counted, (index) => void content.push(index))
   })
 }
 

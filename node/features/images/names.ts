@@ -2,7 +2,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import { levelOf } from '../../../protocols/features.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { siteCommand } from '../../state/site-machine.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
@@ -70,4 +70,4 @@ export const IMAGE_NAMES = {
     const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const
     agreement.proposeSite(command, (outcome) => done(outcome.ok ? ok(removed) : outcome))
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -1,8 +1,8 @@
 /** `image pin` and `image unpin`. */
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
-import { countStoredChunks } from './store/stored-chunks.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import { countStoredChunksCb } from './store/stored-chunks.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import { findAwakePeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findImage } from './catalog.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
@@ -33,7 +33,7 @@ export const IMAGE_PINS = {
         }
         if (!manifest.ok) return done(ok({ ...view, chunks: 0, missing: 0 }))
         const chunks = chunkCount(manifest.value)
-        countStoredChunks(manifest.value, ports.chunks, (stored) =>
+        countStoredChunksCb(manifest.value, ports.chunks, (stored) =>
           done(stored.ok ? ok({ ...view, chunks, missing: stored.value.missing }) : stored),
         )
       })
@@ -43,4 +43,4 @@ export const IMAGE_PINS = {
     if (undo) retention.pins.unpin(image, written)
     else retention.pins.pin({ image, name, atMs: ports.clock.wallMs() }, written)
   },
-} satisfies Handlers
+} satisfies HandlersCb

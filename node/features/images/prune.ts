@@ -1,5 +1,5 @@
 /** `image prune`, and what a peer that prunes asks others (node/features/images/store/pruning.ts). */
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 
 export const IMAGE_PRUNING = {
   'image.prune'({ retention }, { params, done }) {
@@ -11,4 +11,4 @@ export const IMAGE_PRUNING = {
   },
 
   'image.vouch': ({ retention }, { params, done }) => retention.remoteCopies.answer(params.images, done),
-} satisfies Handlers
+} satisfies HandlersCb

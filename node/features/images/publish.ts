@@ -3,10 +3,10 @@ import { TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { failed, must, ok } from '../../../protocols/outcome.ts'
 import { isTracker } from '../../../migration/torrent/metainfo.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import { findImage } from './catalog.ts'
 import { runOnImage } from './image-jobs.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 
 export const IMAGE_PUBLISHING = {
   'image.unpublish'(context, { params, done }) {
@@ -44,4 +44,4 @@ export const IMAGE_PUBLISHING = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -9,11 +9,12 @@ import { PLANNED_PEERS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { withBases } from '../../../storage/images/bases.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { type FoundImage, searchImage } from './search.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { type FoundImage, searchImageCb } from './search.ts'
 import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { namingPeers } from '../../toolkit/lookup.ts'
 import type { PlanView } from '../../rpc/views.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 /** An operator waits. The pull itself searches the directory for longer. */
 const DIRECTORY_MS = 1_500
@@ -21,7 +22,7 @@ const DIRECTORY_MS = 1_500
 export const PULL_PLAN = {
   'image.plan'(context, { params, done }) {
     const only = sourcesOf(context, params.from)
-    searchImage(context, params.name, (found) => {
+    searchImageCb(context, params.name, (found) => {
       if (!found.ok) return done(found)
       candidatesOf(context, found.value, only, (candidates) =>
         withCost(context, found.value, { candidates, only }, (plan) =>
@@ -30,13 +31,13 @@ export const PULL_PLAN = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /**
  * Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest.
  * `comparedBytes`: of the chunks of which only new blocks are sent.
  */
-export function costOfImage(
+export function costOfImageCb(
   context: Context,
   found: FoundImage,
   holder: PeerId,
@@ -123,3 +124,5 @@ const viewOf = (
   ...namingPeers(context, { silent, unable }),
   ageMs: 0,
 })
+
+export const costOfImage = waitingFor(costOfImageCb)

@@ -15,11 +15,11 @@ import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import type { Report } from '../../../migration/swarm/progress.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { Jobs } from '../../toolkit/jobs/jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
-import { type FoundImage, searchImage } from './search.ts'
+import { type FoundImage, searchImageCb } from './search.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
 import { isOlder } from './store/versions.ts'
 
@@ -27,7 +27,7 @@ export const IMAGE_PULL = {
   'image.pull'(context, { params, done }) {
     const { name, from, as, bwlimit } = params
     const sources = sourcesOf(context, from)
-    searchImage(context, name, (outcome) => {
+    searchImageCb(context, name, (outcome) => {
       if (!outcome.ok) return done(outcome)
       const found = outcome.value
       const off = found.container && context.agreement.site.lacks(RUNTIMES)
@@ -54,7 +54,7 @@ export const IMAGE_PULL = {
       checkName(context, newName, false, (checked) => (checked.ok ? start() : done(checked)))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>

@@ -13,9 +13,10 @@ import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { theOne } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export type FoundImage = {
   readonly image: ImageId
@@ -41,7 +42,7 @@ type Answered = (entries: Answer<'image.find'> | undefined) => void
  * Fails with NOT_FOUND when no site has the image, with PEER_UNREACHABLE when a site that may have it does not answer,
  * and with AMBIGUOUS when several images fit.
  */
-export function searchImage(context: Context, typed: string, done: Done<FoundImage>): void {
+export function searchImageCb(context: Context, typed: string, done: Done<FoundImage>): void {
   const { agreement, config, copies } = context
   const { identity } = config
   const slash = typed.indexOf('/')
@@ -117,3 +118,5 @@ const foundAt =
 
 const choose = (typed: string, found: readonly FoundImage[]): Outcome<FoundImage> =>
   theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf)
+
+export const searchImage = waitingFor(searchImageCb)

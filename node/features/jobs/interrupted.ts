@@ -17,10 +17,10 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { type PullOrder, runPull } from '../images/pull.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { deleteDrillVms } from '../backups/drill.ts'
+import { deleteDrillVmsCb } from '../backups/drill.ts'
 import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** For jobs that may have taken effect before the restart. */
 const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
@@ -61,7 +61,7 @@ export function resolveInterrupted(context: Context): { stop(): void } {
       else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
   }
   const endDrill = (job: Interrupted, done: () => void): void =>
-    deleteDrillVms(context, job.view.id, (deleted) => {
+    deleteDrillVmsCb(context, job.view.id, (deleted) => {
       if (deleted.ok) resolveOtherJob(context, job)
       done()
     })

@@ -5,7 +5,7 @@ import { ok } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { showJobs } from '../mesh/show.ts'
 import { showPlans } from '../moves/plans/plans.ts'
@@ -82,4 +82,4 @@ export const JOB_LIST = {
   'job.list': (context, { done }) => done(ok(jobsOfSite(context))),
 
   'job.list-all': (context, { done }) => gatherJobs(context, undefined, (answer) => done(ok(answer))),
-} satisfies Handlers
+} satisfies HandlersCb

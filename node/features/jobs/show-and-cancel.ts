@@ -5,10 +5,10 @@
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { Call } from '../../rpc/call.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { CallCb } from '../../rpc/call.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { withReason } from '../moves/planned-steps.ts'
 import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -17,7 +17,7 @@ import { cancelPlan, showPlans } from '../moves/plans/plans.ts'
 import { listed } from '../../base/text.ts'
 import { findVm, reportedVms, splitName, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
-import { dropQueued, queuedNamed } from '../queue/jobs.ts'
+import { dropQueuedCb, queuedNamed } from '../queue/jobs.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
@@ -43,7 +43,7 @@ export const ONE_JOB = {
     const { jobs, moves, ports } = context
     withJob(context, call, (job) => {
       if (job.kind === 'queued')
-        return dropQueued(context, job.id, { code: 'CANCELLED', what: 'it' }, call.done)
+        return dropQueuedCb(context, job.id, { code: 'CANCELLED', what: 'it' }, call.done)
       if (job.steps !== undefined && job.state === 'running')
         return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
       if (cancelSleepJob(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))) return
@@ -55,7 +55,7 @@ export const ONE_JOB = {
       call.done(ok(job))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** The jobs of this peer that a name means. */
 export function jobsNamed(context: Context, name: string): JobView[] {
@@ -92,7 +92,7 @@ function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): F
  */
 function withJob(
   context: Context,
-  { method, params, done, hops }: Call<{ name: string }>,
+  { method, params, done, hops }: CallCb<{ name: string }>,
   here: (job: JobView) => void,
 ): void {
   const { agreement, rpc, config } = context

@@ -6,7 +6,7 @@ import { PROPOSE_MS } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { type Cut, cutsOf } from '../../../protocols/roles/cuts.ts'
 import { listed } from '../../base/text.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { CutView } from '../../rpc/views.ts'
 
 export const CUTS = {
@@ -22,7 +22,7 @@ export const CUTS = {
     }
     done(ok(cutsOfMesh(context).map(viewOf)))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** At the leader of the mesh's group; elsewhere there are none. */
 export function cutsOfMesh({ agreement, meshVoters }: Pick<Context, 'agreement' | 'meshVoters'>): Cut[] {

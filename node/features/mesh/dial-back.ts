@@ -4,7 +4,7 @@
  */
 import { ok } from '../../../protocols/outcome.ts'
 import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import type { DialBack } from '../../rpc/views.ts'
 import { readable } from '../../../protocols/features.ts'
 import { all } from '../../base/tasks.ts'
@@ -38,4 +38,4 @@ export const DIAL_BACKS = {
       })
     all(asked, ask, (answers) => done(ok(answers)))
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -5,7 +5,7 @@
  */
 import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS, FLEETS } from '../../../protocols/features.ts'
 import { namesSigners } from '../../state/signers.ts'
-import { invite } from '../../toolkit/invitations.ts'
+import { invite } from '../../toolkit/old/invitations.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { newSiteId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
@@ -17,9 +17,9 @@ import type { NodeConfig } from '../../base/config/node-config.ts'
 import type { Ports } from '../../ports.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
 import type { Admission } from '../../state/mesh-commands/admissions.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { showTokens } from './show.ts'
-import { caughtUp } from './raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import type { TokenView } from '../../rpc/views.ts'
 import { newToken } from './viewer-tokens.ts'
@@ -76,7 +76,7 @@ export const JOIN_TOKENS = {
       })
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function revoke({ agreement }: Context, token: TokenView, done: Done<TokenView>): void {
   const kind = token.role === 'viewer' ? 'viewer-token-revoke' : 'token-revoke'

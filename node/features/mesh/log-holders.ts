@@ -5,8 +5,9 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { compare } from '../../base/collections.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import { askPeers } from '../../toolkit/old/ask-peers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { suspend } from '../../base/routine.ts'
 
 export type Keeper = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
 
@@ -20,13 +21,13 @@ export const LOG_KEEPERS = {
       return done(voters.length === 0 ? ok({}) : failed({ code: 'NO_LEADER', group, afterMs: 0 }))
     done(ok({ log: { generation: log.generation, index: log.appliedIndex, voters } }))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /**
  * The peer with the newest log comes first, and it is the same one wherever this is asked. A peer of an older version does not know the
  * question, and counts as silent.
  */
-export function findKeepers(
+export function findKeepersCb(
   context: Context,
   group: string,
   done: (keepers: Keeper[], silent: PeerId[]) => void,
@@ -39,3 +40,8 @@ export function findKeepers(
     )
   })
 }
+
+export const findKeepers = (context: Context, group: string) =>
+  suspend<{ keepers: Keeper[]; silent: PeerId[] }>((resume) =>
+    findKeepersCb(context, group, (keepers, silent) => resume({ keepers, silent })),
+  )

@@ -8,10 +8,10 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { basedOn, retryOutdated } from '../../state/basis.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { caughtUp } from './raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { agreedAge } from './show.ts'
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { OPERATOR_PORT_ABOVE } from '../../base/config/config-keys.ts'
@@ -20,7 +20,7 @@ import { type MeshState, siteNamed } from '../../state/mesh.ts'
 import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
 import { expiryText, newToken } from './viewer-tokens.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import type { Asking } from '../../api/scopes/gate.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
@@ -105,7 +105,7 @@ export const OPERATORS = {
 
   'operator.places': ({ agreement, config }, { done }) =>
     done(ok(placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @throws GodwitError NOT_FOUND */
 function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope = {}): void {

@@ -1,9 +1,9 @@
 /** `site overdraw`: lets bulk data exceed a site's budget for a while. Both ends of a transfer have to know, so the mesh's log has it. */
 import { QUIET } from '../../../protocols/features.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
-import { withCurrent } from './raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { showSites } from './show.ts'
 
 export const SITE_OVERDRAFT = {
@@ -28,4 +28,4 @@ export const SITE_OVERDRAFT = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb

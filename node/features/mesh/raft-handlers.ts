@@ -13,14 +13,14 @@ import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../../storage/snapshot-file.ts'
-import { until } from '../../base/tasks.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../../state/mesh.ts'
-import type { Call } from '../../rpc/call.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { CallCb } from '../../rpc/call.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { type GroupName, MESH_GROUP } from '../../state/genesis.ts'
 import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { findKeepers, type Keeper, LOG_KEEPERS } from './log-holders.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import { findKeepersCb, type Keeper, LOG_KEEPERS } from './log-holders.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import type { HealthView, TransferView } from '../../rpc/views.ts'
 
 /** A leadership transfer: catching up and an election. */
@@ -96,7 +96,7 @@ export const RAFT = {
 
   'raft.electable': (context, { params, done }) =>
     done(ok({ electable: isElectable(context, params.group, params.without) })),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** One of the two groups of this peer; undefined for the group of another site. @throws GodwitError NOT_FOUND */
 function ownGroup({ agreement }: Context, typed: string): GroupName | undefined {
@@ -110,7 +110,7 @@ function ownGroup({ agreement }: Context, typed: string): GroupName | undefined 
 /** Runs `here` if this peer is in the group; else forwards the request to a peer that is. */
 function atGroup(
   context: Context,
-  call: Call<{ readonly group: string }>,
+  call: CallCb<{ readonly group: string }>,
   here: (which: GroupName) => void,
 ): void {
   const { group: typed } = call.params
@@ -121,7 +121,7 @@ function atGroup(
   context.rpc.forward(peer, call, TRANSFER_MS + PROPOSE_MS)
 }
 
-function atLeaderOf({ agreement, rpc }: Context, which: GroupName, call: Call, here: () => void): void {
+function atLeaderOf({ agreement, rpc }: Context, which: GroupName, call: CallCb, here: () => void): void {
   const { leader, name, role } = agreement[which]
   if (role === 'leader') return here()
   // A follower may not have heard of a leader after the removed one.
@@ -150,12 +150,12 @@ function orFromKeepers(context: Context, group: string, done: Done<HealthView[]>
   return (told) => {
     if (told.ok) {
       if (told.value.length > 0) return done(told)
-      return findKeepers(context, group, (keepers) => done(ok(healthByKeepers(context, group, keepers))))
+      return findKeepersCb(context, group, (keepers) => done(ok(healthByKeepers(context, group, keepers))))
     }
     const { failure } = told
     if (failure.code !== 'PEER_UNREACHABLE') return done(told)
     // A site that is only cut off still has its quorum, so this stays a failure to reach it.
-    findKeepers(context, group, (keepers) =>
+    findKeepersCb(context, group, (keepers) =>
       done(failed({ ...failure, ...(keepers.length > 0 && { next: recoveryAt(context, group, keepers) }) })),
     )
   }
@@ -284,7 +284,7 @@ function kindOf(
 function transfer(
   context: Context,
   which: GroupName,
-  { params: { to, dryRun }, done }: CallOf<'raft.transfer'>,
+  { params: { to, dryRun }, done }: CallOfCb<'raft.transfer'>,
 ): void {
   const { agreement, config } = context
   const group = agreement[which]
@@ -321,27 +321,6 @@ function transfer(
 }
 
 const timeout = (what: string): Outcome<never> => failed({ code: 'TIMEOUT', what, afterMs: TRANSFER_MS })
-
-type Reader = Pick<Context, 'agreement' | 'rpc'> & { readonly ports: Pick<Context['ports'], 'clock'> }
-
-/** Calls `done` once this peer's copy has everything that was committed before the call. */
-export function caughtUp({ agreement, rpc, ports }: Reader, which: GroupName, done: Done<void>): void {
-  const group = agreement[which]
-  const untilMs = ports.clock.nowMs() + TRANSFER_MS
-  rpc.callLocal('raft.read', { group: group.name }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const late = timeout(`catching up with ${group.name}`)
-    const isCurrent = (): boolean => group.appliedIndex >= outcome.value.index
-    until(ports.clock, untilMs - ports.clock.nowMs(), isCurrent, (is) => done(is ? ok(undefined) : late))
-  })
-}
-
-/** Runs once the copies of these groups are current. Without a leader it runs with the present copy. */
-export function withCurrent(context: Reader, groups: readonly GroupName[], run: () => void): void {
-  const [first, ...others] = groups
-  if (first === undefined) run()
-  else caughtUp(context, first, () => withCurrent(context, others, run))
-}
 
 /** The groups of this peer in which `peer` votes, and as `sole` those that would lose their quorum without it. */
 export function votesOf(

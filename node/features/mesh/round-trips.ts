@@ -5,8 +5,8 @@
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import { askPeers } from '../../toolkit/old/ask-peers.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { showLinks } from './show-links.ts'
 import type { RoundTripView } from '../../rpc/views.ts'
@@ -52,6 +52,6 @@ export const ROUND_TRIPS = {
       done(ok(shown.toSorted((a, b) => compare(a.from, b.from) || compare(a.to, b.to))))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 const inOrder = (a: string, b: string): [string, string] => (a < b ? [a, b] : [b, a])

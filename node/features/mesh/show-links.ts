@@ -6,11 +6,11 @@ import { STALE_MS } from '../../../protocols/limits.ts'
 import { isActive, matches } from '../../../protocols/rate/schedule.ts'
 import { joinLinks, type SiteLink } from '../../observation/link-meter.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { showSites } from './show.ts'
 import type { LinkView, SiteView } from '../../rpc/views.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import { withFreshLoad } from '../../toolkit/fresh-load.ts'
+import { withFreshLoad } from '../../toolkit/old/fresh-load.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
 
@@ -19,7 +19,7 @@ export const LINKS = {
     withFreshLoad(context, Object.keys(context.agreement.mesh.state.sites), () =>
       done(ok(showLinks(context))),
     ),
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function showLinks(context: Context): LinkView[] {
   const sites = showSites(context).filter(({ peers }) => peers > 0)

@@ -14,7 +14,7 @@ import { peersOfSite, siteNamed, hasEnded } from '../../state/mesh.ts'
 import { reservedAt } from '../../state/pair-status.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import type { Group } from '../../cluster/raft/group.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
 import { describeHalt } from '../../cluster/raft/open-log.ts'
 import { rivalsOf } from '../../cluster/agreement/rival-generations.ts'
@@ -25,7 +25,7 @@ import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } fr
 import type { GroupName } from '../../state/genesis.ts'
 import { isWitness } from '../../state/site.ts'
 import { answerWith } from '../../observation/missed-digests.ts'
-import { withFreshLoad } from '../../toolkit/fresh-load.ts'
+import { withFreshLoad } from '../../toolkit/old/fresh-load.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
 const HEARING_MS = 30_000
@@ -47,7 +47,7 @@ export const VIEWS = {
   'digests.fresh': ({ observation }, { done }) => done(ok(answerWith(observation.freshDigest()))),
   'digests.read': ({ observation }, { params, done }) =>
     done(ok(answerWith(observation.forwardable(params.sites)))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** When a peer stopped answering, by the wall clock; undefined while it answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {

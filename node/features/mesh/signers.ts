@@ -5,9 +5,9 @@ import { fingerprintOf } from '../../../protocols/signatures.ts'
 import type { SignerView } from '../../rpc/operations/signers.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { invite, isInvited } from '../../toolkit/invitations.ts'
+import { invite, isInvited } from '../../toolkit/old/invitations.ts'
 
 /** A third site asks these for the command. */
 const OF_THIRD_SITES: ReadonlySet<string> = new Set(['move.permit', 'site-give-up'])
@@ -39,7 +39,7 @@ export const SIGNER_HANDLERS = {
   },
 
   'site.hosts': ({ agreement }, { done }) => done(ok({ hosts: Object.keys(agreement.site.state.hosts) })),
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function showSigners(context: Context): SignerView[] {
   const { state } = context.agreement.mesh

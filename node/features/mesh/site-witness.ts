@@ -7,13 +7,13 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { askKeeper } from '../../cluster/agreement/site-copy-placement.ts'
 import { until } from '../../base/tasks.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { CallCb } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { connectedOf, findAwakePeer, type FoundPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from './raft-handlers.ts'
+import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
 
 type Witnesses = Answer<'site.witnesses'>
 
@@ -39,9 +39,9 @@ export const SITE_WITNESS = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
-function atSite(context: Context, call: Call<{ readonly name: string }>, here: () => void): void {
+function atSite(context: Context, call: CallCb<{ readonly name: string }>, here: () => void): void {
   const { agreement, config, rpc } = context
   const { name } = call.params
   const { site, siteName } = config.identity

@@ -6,7 +6,7 @@ import { timingSafeEqual } from 'node:crypto'
 import { newUlid } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { type MeshState, hasEnded } from '../../state/mesh.ts'
 
 /** Names what it is to people and to programs that look for leaked secrets. */
@@ -24,7 +24,7 @@ export const VIEWER_TOKENS = {
       done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
 export function newToken({ config, ports }: Context, expiryMs: number | undefined) {

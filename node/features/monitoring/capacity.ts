@@ -17,10 +17,10 @@ import { HOUR_MS } from '../../rpc/history-params.ts'
 import type { CapacityView } from '../../rpc/operations/sites.ts'
 import type { SeriesView } from '../../rpc/views.ts'
 import { demandOf, hostLoads } from '../../state/capacity.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { joined } from './history.ts'
 import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
-import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
+import { askSite, findSite, type Site } from '../../toolkit/old/ask-site.ts'
 import { isResting } from '../../state/sleep.ts'
 
 const MIB = 1024 ** 2
@@ -83,7 +83,7 @@ export const CAPACITY = {
       ),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function readHistory(context: Context, done: (history: History) => void): void {
   const { agreement, ports, rpc } = context

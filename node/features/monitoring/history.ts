@@ -10,8 +10,8 @@ import { finestStepMs, type Points } from '../../observation/history/points.ts'
 import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../../rpc/history-tiers.ts'
 import type { historyParams, historyQuestion } from '../../rpc/history-params.ts'
 import { HOUR_MS, POINTS_MAX } from '../../rpc/history-params.ts'
-import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import { askPeers } from '../../toolkit/old/ask-peers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findPeer, findVm } from '../../toolkit/lookup.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import type { HistoryView, SeriesView } from '../../rpc/views.ts'
@@ -47,7 +47,7 @@ export const HISTORY = {
       done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 type About = { readonly subject?: string; readonly peer?: PeerId }
 

@@ -3,14 +3,15 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { HOST, MEASURES, type Measure, type Values } from '../../rpc/history-tiers.ts'
-import { askPeers } from '../../toolkit/ask-peers.ts'
+import { askPeers } from '../../toolkit/old/ask-peers.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { showPeers } from '../mesh/show.ts'
 import { PEER_QUESTIONS } from '../../rpc/peer-questions.ts'
 import type { LoadView } from '../../rpc/views.ts'
 import { showVms } from '../vms/list.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** Hosts measure every 10 s. */
 const SHARED_MS = 5_000
@@ -21,10 +22,10 @@ type Load = Answer<'load.read'>
 export type Loads = ReadonlyMap<PeerId, Load>
 
 export const LOAD = {
-  top: (context, { done }) => loadOfMesh(context, (loads) => done(ok(loadViews(context, loads)))),
+  top: (context, { done }) => loadOfMeshCb(context, (loads) => done(ok(loadViews(context, loads)))),
   /** For another peer: the load of this host and its VMs in the last 10 s. */
   'load.read': (context, { done }) => done(ok(loadHere(context))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 export const ownLoad = (context: Context): Loads =>
   new Map([[context.config.identity.peer, loadHere(context)]])
@@ -52,7 +53,7 @@ function knownOf(values: Values): Measured {
   )
 }
 
-export function loadOfMesh(context: Context, done: (loads: Loads) => void): void {
+export function loadOfMeshCb(context: Context, done: (loads: Loads) => void): void {
   context.shared.get<Loads>(
     'load',
     SHARED_MS,
@@ -115,3 +116,5 @@ const shown = (known: Measured) => ({
   receivedBytesPerSecond: known.received ?? null,
   sentBytesPerSecond: known.sent ?? null,
 })
+
+export const loadOfMesh = suspending(loadOfMeshCb)

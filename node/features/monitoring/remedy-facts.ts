@@ -20,11 +20,11 @@ import { PASSED_ON } from '../../vm/disk-state.ts'
 import { derived } from '../../state/mesh-index.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { findRemains } from '../failover/lost-site/remains.ts'
-import { askIfLost } from '../failover/lost-site/removed-hosts.ts'
-import { findPoints } from '../points/catalog.ts'
+import { findRemainsCb } from '../failover/lost-site/remains.ts'
+import { askIfLostCb } from '../failover/lost-site/removed-hosts.ts'
+import { findPointsCb } from '../points/catalog.ts'
 import { showVms } from '../vms/list.ts'
-import { findSite } from '../../toolkit/ask-site.ts'
+import { findSite } from '../../toolkit/old/ask-site.ts'
 import { mayLackData } from './problems/lost-data.ts'
 import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
 
@@ -105,7 +105,7 @@ function questionsOf(context: Context, known: Known): Question[] {
     add('site', site, (facts, done) => askAboutSite(context, site, known, facts, done))
   for (const site of unledSites)
     add('group', site, (facts, done) =>
-      askIfLost(context, site, (lost) => {
+      askIfLostCb(context, site, (lost) => {
         facts.lostGroups = lost
         done()
       }),
@@ -129,7 +129,7 @@ function tryFailover({ rpc }: Context, name: string, facts: Facts, done: () => v
 }
 
 function askAboutSite(context: Context, name: string, known: Known, facts: Facts, done: () => void): void {
-  findRemains(context, findSite(context, name).id, ({ missing, vms }) => {
+  findRemainsCb(context, findSite(context, name).id, ({ missing, vms }) => {
     const listed = showVms(context)
     const canRecover = vms.some((vm) => !vm.isGone && vm.hasReplica && !runningTwinOf(vm, listed))
     facts.isUnrecoverable = missing.length === 0 && !canRecover
@@ -195,7 +195,7 @@ function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts
         done()
       })
     if (hasCopy || !isHostGone) return askWriters()
-    findPoints(context, name, false, (found) => {
+    findPointsCb(context, name, false, (found) => {
       facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
       askWriters()
     })

@@ -4,18 +4,18 @@ import { FLEETS } from '../../../protocols/features.ts'
 import { showSigners } from '../mesh/signers.ts'
 import { survivalOf } from './problems/survival.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from '../mesh/show.ts'
 import { showFleets } from '../fleets/views.ts'
 import { showVms } from '../vms/list.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { Breach } from '../../placement/breaches.ts'
-import { findBreaches } from '../placement/rule-checks.ts'
+import { findBreachesCb } from '../placement/rule-checks.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
 import { withRemedyFacts } from './remedy-facts.ts'
-import { withAllVms } from '../vms/all-vms.ts'
+import { withAllVmsCb } from '../vms/all-vms.ts'
 
 export const STATUS = {
   status: (context, { done }) =>
@@ -26,11 +26,11 @@ export const STATUS = {
       }),
     ),
   problems: (context, { done }) => withKnown(context, (known) => done(ok(problemsOf(known)))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function withKnown(context: Context, run: (known: Known) => void): void {
-  withAllVms(context, () =>
-    findBreaches(context, (breaches) =>
+  withAllVmsCb(context, () =>
+    findBreachesCb(context, (breaches) =>
       withRemedyFacts(context, knownTo(context, showStatus(context), breaches), run),
     ),
   )

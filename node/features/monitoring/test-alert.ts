@@ -2,7 +2,7 @@
 import type { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
 import { senderOf } from '../../observation/alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../../observation/alerts/target.ts'
 import { all } from '../../base/tasks.ts'
@@ -15,7 +15,7 @@ export const ALERT_TEST = {
     const { peerName: peer, siteName: site } = config.identity
     sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @returns The results so far, for a caller that cannot wait for `done`. */
 export function sendTest(

@@ -8,7 +8,7 @@ import { whyCold } from './host/live-checks.ts'
 import type { SnapshotVm } from '../../placement/planner/snapshot.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { whyNeverLive } from './host/running-spec.ts'
 
@@ -53,7 +53,7 @@ export const MOVE_COSTS = {
       done(ok({ guests, copies, images: Object.fromEntries(here.map(({ bytes, image }) => [image, bytes])) }))
     }, used)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function readCosts(context: Context, done: (costs: Costs) => void): void {
   const guests = new Map<string, Held['guests'][number]>()

@@ -7,17 +7,17 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atLeader } from '../../toolkit/forwarding.ts'
-import { learnHosts } from '../placement/host-abilities.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atLeader } from '../../toolkit/old/forwarding.ts'
+import { learnHostsCb } from '../placement/host-abilities.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import type { HostFacts } from '../../observation/history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { Terms } from '../../placement/place.ts'
-import { termsFor } from '../placement/terms.ts'
-import { choose } from '../placement/choice.ts'
+import { termsForCb } from '../placement/terms.ts'
+import { chooseCb } from '../placement/choice.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -25,8 +25,8 @@ import { forModel } from './host/cpu-model-checks.ts'
 import { whyCold } from './host/live-checks.ts'
 import type { Addresses } from '../../drivers/network/bridge-subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from './host/remedies.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
-import { withCurrentDrain } from '../placement/drained.ts'
+import type { CallOfCb, Params } from '../../rpc/operations.ts'
+import { withCurrentDrainCb } from '../placement/drained.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
@@ -42,7 +42,7 @@ const ADDRESSES_MAX = 32
 export const DESTINATION_CHECKS = {
   'move.check'(context, call) {
     whenCurrent(context, call, () =>
-      learnHosts(context, specOf(call.params).placement, (learnt) => {
+      learnHostsCb(context, specOf(call.params).placement, (learnt) => {
         const { vm, name, spec, from, host, followers = [] } = call.params
         const { state } = context.agreement.site
         const { siteName } = context.config.identity
@@ -68,7 +68,7 @@ export const DESTINATION_CHECKS = {
               ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
             ),
           }
-          choose(context, request, hosts, given, (placed) => {
+          chooseCb(context, request, hosts, given, (placed) => {
             if (placed.ok) return call.done(ok({ host: placed.host }))
             call.done(
               failed(
@@ -78,7 +78,7 @@ export const DESTINATION_CHECKS = {
             )
           })
         }
-        if (host === null) termsFor(context, request, hosts, false, answer)
+        if (host === null) termsForCb(context, request, hosts, false, answer)
         else answer({})
       }),
     )
@@ -115,10 +115,10 @@ export const DESTINATION_CHECKS = {
 
   'move.reserve': (context, call) =>
     atLeader(context, call, () => context.moves.reservations.reserve(call.params, call.done)),
-} satisfies Handlers
+} satisfies HandlersCb
 
-const whenCurrent = (context: Context, call: CallOf<'move.check'>, here: () => void): void =>
-  atLeader(context, call, () => withCurrentDrain(context, call.params.host, call.done, here))
+const whenCurrent = (context: Context, call: CallOfCb<'move.check'>, here: () => void): void =>
+  atLeader(context, call, () => withCurrentDrainCb(context, call.params.host, call.done, here))
 
 /** Its followers count too: a `together` group that arrives in part has broken its rule. */
 function groupOverQuota(

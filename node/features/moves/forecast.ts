@@ -14,16 +14,16 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { oneByOne } from '../../base/tasks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
-import { costOfImage } from '../images/pull-plan.ts'
+import { costOfImageCb } from '../images/pull-plan.ts'
 import { isFull } from '../images/store/quota.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './host/move-times.ts'
 import { atSource } from './host/remedies.ts'
-import { storeCopy } from './host/standby-chunks.ts'
+import { storeCopyCb } from './host/standby-chunks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
@@ -165,7 +165,7 @@ export const MOVE_COST = {
       context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
     }
     const add = (each: (typeof images)[number], next: () => void): void =>
-      costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
+      costOfImageCb(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
         if (!cost.ok) return done(cost)
         // Only a manifest that was fetched for the forecast has no other use.
         if (cost.value.manifestBytes > 0) discardLater(context, [each])
@@ -174,7 +174,7 @@ export const MOVE_COST = {
         sum.comparedBytes += cost.value.comparedBytes
         next()
       })
-    storeCopy(context.ports.drivers, params.vm, (copied) => {
+    storeCopyCb(context.ports.drivers, params.vm, (copied) => {
       if (copied.length > 0) context.ports.clock.after(KEPT_MS, () => context.retention.discard(copied))
       // What crosses is the least that has to be stored.
       oneByOne(images, add, () =>
@@ -184,4 +184,4 @@ export const MOVE_COST = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -21,7 +21,7 @@ import {
 } from '../../state/ties.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { findVm } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 
 /**
  * At the VM's host. It refuses a move to another site that would leave members behind; inside the site the leader does.

@@ -1,6 +1,6 @@
 /** Runs the checks of `vm move --check` for the source, which watches the VM (node/features/moves/host/checking.ts). */
-import type { Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { guestOf } from '../vms/access.ts'
 
 export const GUEST_CHECKS = {
@@ -20,4 +20,4 @@ export const GUEST_CHECKS = {
     }
     ports.guestAccess.check(guestOf(context, vm), checks, answer)
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -10,11 +10,12 @@ import { isUnheard, onlyIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { isHostLost } from '../vms/list.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 const WHY = 'its source is lost'
 
 /** Fails with MOVE_TAKEN if the destination was first. */
-export function cancelForLostSource(context: Context, vm: SiteVm, done: Done<unknown>): void {
+export function cancelForLostSourceCb(context: Context, vm: SiteVm, done: Done<unknown>): void {
   const { agreement, config } = context
   const { mesh, site } = agreement
   const { epoch, id, move } = vm
@@ -43,3 +44,5 @@ function withdrawIntent({ agreement }: Context, { host, id }: SiteVm): void {
   const { epoch, m } = intent
   agreement.proposeMesh({ kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) }, () => {})
 }
+
+export const cancelForLostSource = waitingFor(cancelForLostSourceCb)

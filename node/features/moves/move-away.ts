@@ -12,7 +12,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
 import type { Target } from './preflight.ts'
-import type { Site } from '../../toolkit/ask-site.ts'
+import type { Site } from '../../toolkit/old/ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor, type Offered, type Refusal } from '../placement/offers.ts'
 import { boundTo } from '../../placement/groups.ts'
 

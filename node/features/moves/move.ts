@@ -1,7 +1,7 @@
 /** Starts a move, or predicts it, once both ends have checked that it can end well. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { namesSigners } from '../../state/signers.ts'
-import { permitMove, withOwnInvitation } from '../../toolkit/invitations.ts'
+import { permitMove, withOwnInvitation } from '../../toolkit/old/invitations.ts'
 import { CHANGED_SPECS } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
@@ -20,19 +20,19 @@ import type { Order } from './host/outbound.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
 import { connectedOf, findTarget, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { CallCb } from '../../rpc/call.ts'
 import { PAIRS } from '../../../protocols/features.ts'
-import { withCurrentDrain } from '../placement/drained.ts'
+import { withCurrentDrainCb } from '../placement/drained.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { whyBound } from '../fleets/rules/orders.ts'
-import { checkSecretsAt } from '../vms/secrets.ts'
+import { checkSecretsAtCb } from '../vms/secrets.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -92,7 +92,7 @@ export const MOVES = {
 
   /** A forecast that reaches into the guest, so viewers may not ask for it (roles.ts). */
   'vm.rehearse': forecastMove,
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** For a move that a restart has interrupted before its mark. The logs take its repeated entries as the same move. */
 export function beginAgain(
@@ -113,7 +113,7 @@ export function beginAgain(
   return 'begun'
 }
 
-function forecastMove(context: Context, call: Call<Params<'vm.forecast'>, MoveForecast>): void {
+function forecastMove(context: Context, call: CallCb<Params<'vm.forecast'>, MoveForecast>): void {
   atHost(context, call, (vm) => {
     const params = withCheapestWindow(context, call.params)
     check(context, vm, params, (checked) =>
@@ -230,7 +230,7 @@ type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Checked, done: Done<Target>): void {
   const to = findTarget(context, params.to)
-  withCurrentDrain(context, to.ok ? to.value.host : undefined, done, () =>
+  withCurrentDrainCb(context, to.ok ? to.value.host : undefined, done, () =>
     checkNow(context, vm, params, done),
   )
 }
@@ -258,7 +258,7 @@ function checkNow(context: Context, vm: SiteVm, params: Checked, done: Done<Targ
         const refused =
           checked.ok && whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
         if (refused || !checked.ok || !params.opensSecrets) return answer(refused ? failed(refused) : checked)
-        checkSecretsAt(context, vm, checked.value, (opened) => answer(opened.ok ? checked : opened))
+        checkSecretsAtCb(context, vm, checked.value, (opened) => answer(opened.ok ? checked : opened))
       },
     )
   const chosen: Done<Target> = (to) =>

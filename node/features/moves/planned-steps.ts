@@ -11,7 +11,7 @@ import { tiesOf } from '../../state/ties.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from './costs.ts'
-import { informed, mapVms } from '../placement/informed.ts'
+import { informedCb, mapVms } from '../placement/informed.ts'
 import { hostsOfSite } from '../placement/load.ts'
 
 /** One by one, small VMs would take the only room for a large one. A VM that gets no destination here is tried with `auto`. */
@@ -50,7 +50,7 @@ export function withDestinations(context: Context, draft: PlanDraft, done: (plan
   }
   readCosts(context, (costs) =>
     inSlices(clock, snapshotting(context), (bare) =>
-      informed(context, bare, (snapshot) => inSlices(clock, placing(snapshot, costs), done)),
+      informedCb(context, bare, (snapshot) => inSlices(clock, placing(snapshot, costs), done)),
     ),
   )
 }

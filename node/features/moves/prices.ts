@@ -4,9 +4,9 @@ import { printWindow } from './host/cutover-window.ts'
 import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
 import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { atNamedSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { atNamedSite } from '../../toolkit/old/ask-site.ts'
 
 export const PRICES = {
   'site.prices'(context, call) {
@@ -29,7 +29,7 @@ export const PRICES = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** At the VM's host. @throws GodwitError USAGE */
 export function withCheapestWindow<P extends Params<'vm.forecast'>>(context: Context, params: P): P {

@@ -13,7 +13,7 @@ import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { newJob } from '../../toolkit/jobs/jobs.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
@@ -34,7 +34,7 @@ export const RECORDED_MOVES = {
   /** For a peer of another site, which does not have this site's log. */
   'job.recorded': (context, { params, done }) =>
     showRecordedMove(context, params.name, (job) => done(ok({ job }))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Whether what an operator typed is the id of this job, or its beginning or end. */
 export const namesJob = (typed: string, id: string): boolean =>

@@ -21,7 +21,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { forwardsOf, takes } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 
 /** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
@@ -52,7 +52,7 @@ export const START_HERE = {
     }
     until(ports.clock, ANSWER_MS, () => supply.outcome, answer)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @param isListening The VM's own guest has its ports on this machine, and frees them before the start. */
 export function whyNoStartHere(

@@ -19,8 +19,8 @@ import {
 import { generationOf } from '../../state/recovery.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
-import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
+import { completeAddressesCb, unaddressed, whyNoAddresses } from './addresses.ts'
 import { NETWORKS_MAX } from '../../../protocols/limits.ts'
 
 type Chore = (done: Done<unknown>) => void
@@ -97,7 +97,7 @@ function nextChore(context: Context): Chore | undefined {
       unaddressed(mesh, site, each).length > 0 &&
       !whyNoAddresses(context, each),
   )
-  if (vm !== undefined) return (done) => completeAddresses(context, vm, done)
+  if (vm !== undefined) return (done) => completeAddressesCb(context, vm, done)
   for (const network of networksOf(mesh)) {
     const command = blockCommand(context, network, pool)
     if (command !== undefined) return atMesh(command)

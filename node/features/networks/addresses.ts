@@ -12,6 +12,8 @@ import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { waitFor, type Routine } from '../../base/routine.ts'
+import { waitingFor, runForCallback } from '../../toolkit/old/bridge.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
@@ -63,7 +65,7 @@ export function issueAddress(
 }
 
 /** Runs `commit` with the VM's addresses once each card has one; with undefined if it needs no new one. */
-export function withAddresses(
+export function withAddressesCb(
   context: Context,
   vm: Vm,
   commit: (addresses: IssuedAddress[] | undefined, done: Done<unknown>) => void,
@@ -93,8 +95,8 @@ export function withAddresses(
 }
 
 /** For a VM of the site's log, whose `spec` may be its next one. */
-export const completeAddresses = (context: Context, vm: Vm, done: Done<unknown>): void =>
-  withAddresses(
+export const completeAddressesCb = (context: Context, vm: Vm, done: Done<unknown>): void =>
+  withAddressesCb(
     context,
     vm,
     (addresses, committed) =>
@@ -143,3 +145,14 @@ function nextIssue({ agreement, config }: Context, name: string): Outcome<Issue>
       .map((id) => mesh.sites[id]?.name ?? id),
   })
 }
+
+export const completeAddresses = waitingFor(completeAddressesCb)
+
+export const withAddresses = (
+  context: Context,
+  vm: Vm,
+  commit: (addresses: IssuedAddress[] | undefined) => Routine<unknown>,
+) =>
+  waitFor((done) =>
+    withAddressesCb(context, vm, (addresses, end) => runForCallback(context, commit(addresses), end), done),
+  )

@@ -3,14 +3,14 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
-import { answering, type Call } from '../../rpc/call.ts'
+import { answering, type CallCb } from '../../rpc/call.ts'
 import type { Answer, Asked, RequestName } from '../../rpc/operations.ts'
 import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from '../mesh/raft-handlers.ts'
+import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
 import { findNetwork } from './networks.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 
@@ -34,7 +34,7 @@ export const NETWORK_CHANGES = {
       context,
       andThen(done, () => whenRouted(context, params.network, done, () => done(ok({})))),
     ),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function catchUp(context: Context, done: Done<void>): void {
   const { clock, host } = context.ports
@@ -59,7 +59,7 @@ export const andThen =
 /** With the network as the mesh's leader has it. */
 export const withNetwork = (
   context: Context,
-  { done, params }: Call<{ name: string }, never>,
+  { done, params }: CallCb<{ name: string }, never>,
   run: (network: MeshNetwork) => void,
 ): void => withCurrent(context, ['mesh'], () => answering(done, () => run(findNetwork(context, params.name))))
 

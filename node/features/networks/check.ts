@@ -8,7 +8,7 @@ import type { Params } from '../../rpc/operations.ts'
 import type { NetworkCheck } from '../../rpc/operations/network-access.ts'
 import { laptopsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { find, findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { askHost } from './changes.ts'
 import { diagnose, type End, notTried } from './diagnosis.ts'
@@ -52,7 +52,7 @@ export const NETWORK_CHECK = {
       },
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function check(
   context: Context,

@@ -8,7 +8,7 @@ import { isPort, portsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
 import { parseForward } from '../../vm/forwards.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findAwakePeer } from '../../toolkit/lookup.ts'
 import { reaches, withNetwork } from './changes.ts'
 
@@ -49,7 +49,7 @@ export const ENTRY_HOSTS = {
         }),
       )
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Without a name, this host. @throws GodwitError NOT_FOUND; HOST_ASLEEP, upon which the command wakes it */
 export const entryHost = (

@@ -17,11 +17,11 @@ import {
   unreported,
 } from '../../state/networks.ts'
 import { inProject } from '../../state/projects.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { askSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { askSite, type Site, sitesWithPeers } from '../../toolkit/old/ask-site.ts'
 import { networksIn } from './addresses.ts'
 
 /** Most of them need a dial first. */
@@ -113,7 +113,7 @@ export const NETWORK_HANDLERS = {
       done(ok(users.map(({ name }) => name)))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @throws GodwitError NOT_FOUND */
 export const findNetwork = ({ agreement }: Context, typed: string): MeshNetwork =>

@@ -4,8 +4,8 @@ import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Echo, Probe, RouterPlan } from '../../drivers/network/router.ts'
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { andThen, whenRouted } from './changes.ts'
 
 export const NETWORK_PROBES = {
@@ -56,7 +56,7 @@ export const NETWORK_PROBES = {
         }),
       )
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function withPlan(
   context: Context,

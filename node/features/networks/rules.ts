@@ -4,8 +4,8 @@ import { ok } from '../../../protocols/outcome.ts'
 import { printRule, whyNoRule } from '../../drivers/network/rule-text.ts'
 import type { RuleView } from '../../rpc/operations/network-access.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { commit, rehearse, withNetwork } from './changes.ts'
 import { findNetwork } from './networks.ts'
 
@@ -55,7 +55,7 @@ export const NETWORK_RULES = {
       const command = { kind: 'rule-default', network: network.id, action } as const
       commit(context, { network, command, dryRun, text: `${action} what no rule matches` }, call.done)
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 export const showRules = ({ rules }: MeshNetwork): RuleView[] =>
   rules.map((rule, at) => ({ number: at + 1, ...rule }))

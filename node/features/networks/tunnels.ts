@@ -3,12 +3,12 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { reportOf } from './tunnels/tunnels.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 
 export const TUNNEL_HANDLERS = {
   'tunnel.list': (context, { done }) => done(ok(showTunnels(context))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function tunnelMetrics(context: Context) {
   const tunnels = showTunnels(context)

@@ -18,8 +18,8 @@ import {
   laptopsOf,
 } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { findPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { issueAddress } from './addresses.ts'
 import { andThen, askHost, type Change, commit, rehearse, withNetwork } from './changes.ts'
@@ -188,7 +188,7 @@ export const NETWORK_WAYS = {
         call.done,
       )
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Issues the address of a new entry host, and writes that of a laptop into `way`. @throws GodwitError what the log would answer */
 function open(context: Context, terms: Terms, host: PeerId, way: Opening, done: Done<NetworkChange>): void {

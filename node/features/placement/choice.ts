@@ -8,6 +8,7 @@ import { rulesOf } from '../../placement/rules.ts'
 import { inSlices } from '../../placement/slices.ts'
 import { derived } from '../../state/mesh-index.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 type Peer = Pick<Context, 'agreement' | 'ports'>
 
@@ -22,7 +23,7 @@ const WAITING_MAX = 256
 /** The first is in progress. Each has to see the result of the one before. */
 const waitingAt = derived<Peer['agreement'], (() => void)[]>(() => [])
 
-export function choose(
+export function chooseCb(
   peer: Peer,
   request: PlaceRequest,
   hosts: readonly Host[],
@@ -66,3 +67,5 @@ function* choosing(
 
 /** The log has the VM, or never will. */
 export const forgetChoice = ({ agreement }: Peer, vm: VmId): void => void chosenAt(agreement).delete(vm)
+
+export const choose = suspending(chooseCb)

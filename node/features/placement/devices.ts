@@ -4,9 +4,9 @@ import { compare } from '../../base/collections.ts'
 import { faultAmong } from '../../placement/devices.ts'
 import type { DeviceView } from '../../rpc/operations/devices.ts'
 import { holds, vmsAt } from '../../state/devices.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { askEachSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { askEachSite } from '../../toolkit/old/ask-site.ts'
 
 export const DEVICE_HANDLERS = {
   'device.list': (context, { done }) =>
@@ -16,7 +16,7 @@ export const DEVICE_HANDLERS = {
     }),
 
   'device.here': (context, { done }) => withCurrent(context, ['site'], () => done(ok(showDevices(context)))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function showDevices({ agreement, config: { identity }, observation, ports }: Context): DeviceView[] {
   const { state } = agreement.site

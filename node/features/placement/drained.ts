@@ -2,12 +2,13 @@
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { deletedUnder } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { askSite } from '../../toolkit/ask-site.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { askSite } from '../../toolkit/old/ask-site.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { answering } from '../../rpc/call.ts'
+import { waitFor } from '../../base/routine.ts'
 
 export const DRAINED = {
   'peer.drained'(context, { params: { name }, done }) {
@@ -34,10 +35,10 @@ export const DRAINED = {
       done(ok({ vms, isMoving }))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** A move to a host may follow the end of its drain at once, before this peer's copy of the mesh's log has that. */
-export function withCurrentDrain(
+export function withCurrentDrainCb(
   context: Context,
   host: PeerId | null | undefined,
   done: Done<never>,
@@ -46,3 +47,6 @@ export function withCurrentDrain(
   if (context.agreement.mesh.state.peers[host ?? '']?.draining !== true) return run()
   withCurrent(context, ['mesh'], () => answering(done, run))
 }
+
+export const withCurrentDrain = (context: Context, host: PeerId | null | undefined) =>
+  waitFor<void>((done) => withCurrentDrainCb(context, host, done, () => done({ ok: true, value: undefined })))

@@ -4,16 +4,17 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { all } from '../../base/tasks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
 import { measureRoundTrips } from './round-trips.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** An operator waits for it. */
 const ANSWER_MS = 1_000
 
 /** `done` gets the answers of hosts whose samples have not arrived yet. One that does not answer is of an older version. */
-export function learnAbilities(
+export function learnAbilitiesCb(
   context: Context,
   done: (learnt: ReadonlyMap<PeerId, Abilities | undefined>) => void,
 ): void {
@@ -37,11 +38,11 @@ export function learnAbilities(
 }
 
 /** The same, with the round trips that the rules of a VM name. */
-export const learnHosts = (
+export const learnHostsCb = (
   context: Context,
   rules: Rules | undefined,
-  done: Parameters<typeof learnAbilities>[1],
-): void => measureRoundTrips(context, rules, () => learnAbilities(context, done))
+  done: Parameters<typeof learnAbilitiesCb>[1],
+): void => measureRoundTrips(context, rules, () => learnAbilitiesCb(context, done))
 
 /** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
 export const latestLayout = ({ agreement }: Context): 2 | 3 =>
@@ -52,4 +53,8 @@ export const HOST_ABILITIES = {
     const abilities = context.ports.drivers.abilities()
     done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
   },
-} satisfies Handlers
+} satisfies HandlersCb
+
+export const learnAbilities = suspending(learnAbilitiesCb)
+
+export const learnHosts = suspending(learnHostsCb)

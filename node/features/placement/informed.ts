@@ -6,6 +6,7 @@ import { withPast } from '../../placement/policy/past-moves.ts'
 import { applying, inputOf, type Opinion, opinionIn } from '../../placement/policy/program.ts'
 import { inSlices } from '../../placement/slices.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { suspend } from '../../base/routine.ts'
 
 /** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
 const VMS_AT_ONCE = 64
@@ -59,7 +60,7 @@ export function askProgram(
   })
 }
 
-export function informed(
+export function informedCb(
   context: Context,
   snapshot: Snapshot,
   done: (snapshot: Snapshot) => void,
@@ -73,3 +74,6 @@ export function informed(
     }),
   )
 }
+
+export const informed = (context: Context, snapshot: Snapshot, load?: SiteLoad) =>
+  suspend<Snapshot>((resume) => informedCb(context, snapshot, resume, load))

@@ -4,15 +4,15 @@ import { LABELS_MAX, PROPOSE_MS } from '../../../protocols/limits.ts'
 import { failed, must, ok } from '../../../protocols/outcome.ts'
 import { findingBreaches } from '../../placement/breaches.ts'
 import { inSlices } from '../../placement/slices.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { relabelled } from '../../state/site-commands/hosts.ts'
 import type { SiteState } from '../../state/site.ts'
 import { fellowsOf } from '../../state/ties.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { findPeer, type FoundPeer } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { askSite } from '../../toolkit/ask-site.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { askSite } from '../../toolkit/old/ask-site.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { warningOf } from './rule-checks.ts'
 
@@ -36,12 +36,12 @@ export const HOST_LABELS = {
       terms,
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function label(
   context: Context,
   { id, name, site }: FoundPeer,
-  { params, done }: CallOf<'peer.label'>,
+  { params, done }: CallOfCb<'peer.label'>,
 ): void {
   const { agreement } = context
   const [{ state }, { dryRun, remove, set }] = [agreement.site, params]

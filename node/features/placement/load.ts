@@ -16,6 +16,7 @@ import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** After the end of a step, hosts have recorded it. */
 export const RECORDED_MS = 2_000
@@ -34,7 +35,7 @@ export const reachedHosts = (context: Context): PeerId[] =>
   hostsOfSite(context).filter((id) => canAsk(context, id))
 
 /** Undefined on a peer that keeps no history, as in the simulator. */
-export function readLoad(
+export function readLoadCb(
   context: Context,
   stepMs: number,
   spanMs: number,
@@ -97,3 +98,5 @@ function aheadMs({ observation, ports }: Context, host: PeerId): number {
   if (seen?.sample.wallMs === undefined) return 0
   return floorTo(seen.sample.wallMs + seen.ageMs - ports.clock.wallMs() + RECORDED_MS, TIERS[0].stepMs)
 }
+
+export const readLoad = suspending(readLoadCb)

@@ -11,12 +11,12 @@ import { meanOf } from '../../placement/sites/prices.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { isMet } from '../../vm/clauses.ts'
 import type { NewSpec } from '../../vm/spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { reachableHosts } from './reachable-hosts.ts'
-import { askSite, type Site } from '../../toolkit/ask-site.ts'
+import { askSite, type Site } from '../../toolkit/old/ask-site.ts'
 import { type Emulable, whyForeign } from '../../placement/architectures.ts'
-import { learnAbilities } from './host-abilities.ts'
+import { learnAbilitiesCb } from './host-abilities.ts'
 
 /** Sites without an offer that an answer names, and the length of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }
@@ -114,7 +114,7 @@ export const choiceOf = (offers: readonly (Offer & Scored)[], refusals: readonly
 export const OFFERS = {
   'site.offer'(context, { params: { host: id, rules, vm }, done }) {
     // A host that has just joined has not published its architecture yet.
-    learnAbilities(context, (learnt) => {
+    learnAbilitiesCb(context, (learnt) => {
       const host = reachableHosts(context, learnt, vm).find((each) => each.id === id || each.name === id)
       if (host === undefined) return done(failed({ code: 'NOT_FOUND', what: 'peer', name: id }))
       const { cpus, diskBytes, memoryMiB } = host.capacity
@@ -131,4 +131,4 @@ export const OFFERS = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb

@@ -9,7 +9,7 @@ import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { missingOf } from '../../../migration/availability/missing-chunks.ts'
 import { oneByOne } from '../../base/tasks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { Host } from '../../placement/filters.ts'
 import type { Placement } from '../../placement/place.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -54,7 +54,7 @@ export const PLACEMENT_QUOTA = {
       },
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Size of the chunks that are missing here; all of the image's data when its manifest is missing. */
 function missingBytes(

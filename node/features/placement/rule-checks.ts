@@ -16,6 +16,7 @@ import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** Compares them with those of the site's other VMs. */
 export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
@@ -49,8 +50,10 @@ export const breachOf = (context: Context, vm: SiteVm): Breach | undefined =>
   hasRules(vm) ? finish(findingBreaches([vm], hostsWithoutLoad(context)))[0] : undefined
 
 /** Of all VMs of this site. */
-export function findBreaches(context: Context, done: (breaches: Breach[]) => void): void {
+export function findBreachesCb(context: Context, done: (breaches: Breach[]) => void): void {
   const vms = Object.values(context.agreement.site.state.vms).filter(hasRules)
   if (vms.length === 0) done([])
   else inSlices(context.ports.clock, findingBreaches(vms, hostsWithoutLoad(context)), done)
 }
+
+export const findBreaches = suspending(findBreachesCb)

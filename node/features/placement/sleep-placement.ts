@@ -16,19 +16,21 @@ import type { Done } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
 import { showSleepJobs } from '../sleep/records.ts'
 import { LOOK_MS } from '../sleep/signals.ts'
+import { waitFor, type Routine } from '../../base/routine.ts'
+import { suspending, runForCallback } from '../../toolkit/old/bridge.ts'
 
 /** The largest sleep.timeoutSeconds. A wake fails by that of its host. */
 const WAKE_MS = 3_600_000
 
 /** Why the VMs of a host do not fit on the others that are awake. */
-export function whyNoRoom(context: Context, host: PeerId, done: (why: string | undefined) => void): void {
+export function whyNoRoomCb(context: Context, host: PeerId, done: (why: string | undefined) => void): void {
   const stateOf = ({ id, state }: SnapshotHost): HostState =>
     id === host ? 'draining' : state === 'awake' ? state : 'closed'
   planHosts(context, stateOf, ({ unmet: [first] }) => done(first && reasonText(first.reason)))
 }
 
 /** A host that sleeps, and that the VMs of these lost ones need. */
-export function findStandIn(
+export function findStandInCb(
   context: Context,
   lost: readonly PeerId[],
   done: (host: PeerId | undefined) => void,
@@ -82,7 +84,7 @@ export function findSleeper(
 }
 
 /** For a request of a job, which has no command that would wake the host. */
-export function withWake<T>(context: Context, ask: (done: Done<T>) => void, done: Done<T>): void {
+export function withWakeCb<T>(context: Context, ask: (done: Done<T>) => void, done: Done<T>): void {
   ask((outcome) => {
     if (outcome.ok || outcome.failure.code !== 'HOST_ASLEEP') return done(outcome)
     const { peer, vm } = outcome.failure
@@ -94,3 +96,10 @@ export function withWake<T>(context: Context, ask: (done: Done<T>) => void, done
     })
   })
 }
+
+export const findStandIn = suspending(findStandInCb)
+
+export const whyNoRoom = suspending(whyNoRoomCb)
+
+export const withWake = <T>(context: Context, ask: () => Routine<T>) =>
+  waitFor<T>((done) => withWakeCb<T>(context, (end) => runForCallback(context, ask(), end), done))

@@ -12,8 +12,9 @@ import type { Context } from '../../toolkit/context.ts'
 import { snapshotting } from './site-snapshot.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { askProgram, withLoad } from './informed.ts'
-import { hostsOfSite, readLoad } from './load.ts'
+import { hostsOfSite, readLoadCb } from './load.ts'
 import { staysOnHost } from '../../vm/runtimes.ts'
+import { suspend } from '../../base/routine.ts'
 
 export type SiteTerms = {
   readonly scores: Map<string, number>
@@ -30,7 +31,7 @@ const CANDIDATE_POINTS = 1e6
  *
  * @param isNew It is refused where it would take the room for a failure. A VM that exists is not.
  */
-export function termsFor(
+export function termsForCb(
   context: Context,
   request: PlaceRequest,
   candidates: readonly Host[],
@@ -93,7 +94,15 @@ export function explainedTerms(
 ): void {
   const { planner, stepMs } = policyOf(context.agreement.site.state)
   const judge = (load = context.balance.load): void =>
-    termsFor(context, request, hosts, request.id === undefined, done, load)
+    termsForCb(context, request, hosts, request.id === undefined, done, load)
   if (context.balance.load !== undefined || hostsOfSite(context).length < 2) judge()
-  else readLoad(context, stepMs, planner.windowMs, undefined, judge)
+  else readLoadCb(context, stepMs, planner.windowMs, undefined, judge)
 }
+
+export const termsFor = (
+  context: Context,
+  request: PlaceRequest,
+  candidates: readonly Host[],
+  isNew: boolean,
+  load = context.balance.load,
+) => suspend<SiteTerms>((resume) => termsForCb(context, request, candidates, isNew, resume, load))

@@ -9,7 +9,7 @@ import type { Holding } from './host/holdings.ts'
 import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import {
   find,
   findVm,
@@ -20,9 +20,10 @@ import {
   theOne,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
-import { outcomeOf, resolveVm } from '../../toolkit/resolver.ts'
+import { outcomeOf, resolveVm } from '../../toolkit/old/resolver.ts'
 import { compare } from '../../base/collections.ts'
 import { askFreed } from './room.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export type Found = Summary & {
   /** This peer first. */
@@ -42,7 +43,7 @@ type OfVm = Catalog & { readonly vm: string }
 
 export const POINT_CATALOG = {
   'point.list'(context, { params: { name, snapshots }, done }) {
-    findPoints(context, name, snapshots, (found) => {
+    findPointsCb(context, name, snapshots, (found) => {
       if (!found.ok) return done(found)
       const { missing, points } = found.value
       const view = viewing(context, found.value)
@@ -56,7 +57,7 @@ export const POINT_CATALOG = {
   },
 
   'point.show'(context, { params, done }) {
-    findPoints(context, params.name, false, (found) => {
+    findPointsCb(context, params.name, false, (found) => {
       const chosen = found.ok ? choose(found.value, params) : found
       done(
         found.ok && chosen.ok ? ok(viewing(context, found.value)(chosen.value)) : (chosen as Outcome<never>),
@@ -84,14 +85,14 @@ export const POINT_CATALOG = {
         : ok(holding.point),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /**
  * A VM that no site has any more is found by the name in its points, or by its id.
  *
  * @param snapshots Only these, and the newest point of each holder.
  */
-export function findPoints(context: Context, typed: string, snapshots: boolean, done: Done<OfVm>): void {
+export function findPointsCb(context: Context, typed: string, snapshots: boolean, done: Done<OfVm>): void {
   // The holders know an id whatever its site says.
   if (VM_ID.test(typed)) return askHolders(context, typed, findVm(context, typed), snapshots, done)
   resolveVm(context, typed, (resolution) =>
@@ -185,7 +186,7 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
 }
 
 /** The whole point, from any of its holders. */
-export function readPoint({ rpc }: Context, { holders, id, name, vm }: Found, done: Done<Point>): void {
+export function readPointCb({ rpc }: Context, { holders, id, name, vm }: Found, done: Done<Point>): void {
   firstFound(
     holders,
     ({ peer }, next: (point: Point | undefined) => void) =>
@@ -244,3 +245,7 @@ function summaryOf({ point, role }: Holding): Summary {
 }
 
 const iso = (atMs: number): string => new Date(atMs).toISOString()
+
+export const findPoints = waitingFor(findPointsCb)
+
+export const readPoint = waitingFor(readPointCb)

@@ -5,15 +5,15 @@
 import { POINTS } from '../../../protocols/features.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
 import { vmName, type VmSpec } from '../../vm/spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { showVm } from '../vms/list.ts'
-import { choose, findPoints } from './catalog.ts'
+import { choose, findPointsCb } from './catalog.ts'
 import {
   cancelled,
   captureSoon,
@@ -25,7 +25,7 @@ import {
   untilStarted,
 } from './point-jobs.ts'
 import { originOf } from './restore.ts'
-import { withWake } from '../placement/sleep-placement.ts'
+import { withWakeCb } from '../placement/sleep-placement.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 /** Of the point from which a VM is copied. The copy keeps its images by itself from then on. */
@@ -47,17 +47,17 @@ export const COPY = {
         { ...call, params: { ...call.params, name: vm.value.id } },
         SETTLE_MS,
       )
-    findPoints(context, name, false, (found) => {
+    findPointsCb(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, call.params) : found
       if (!chosen.ok) return call.done(chosen)
       begin(context, call, chosen.value.name, (job, done) => fetchPoint(context, job, chosen.value, done))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function begin(
   context: Context,
-  { done, params }: CallOf<'vm.copy'>,
+  { done, params }: CallOfCb<'vm.copy'>,
   subject: string,
   get: (job: PointJob, done: Done<Point>) => void,
 ): void {
@@ -87,7 +87,7 @@ export function createFrom(
     isTwin = false,
     start,
     replaces,
-  }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & {
+  }: Pick<CallOfCb<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & {
     readonly host?: string
     /** Its guest is the same machine as that of the point. */
     readonly isTwin?: boolean
@@ -114,7 +114,7 @@ export function createFrom(
         rpc.callLocal('vm.create-from', terms, answer)
       else answer(created)
     })
-  withWake(context, create, (created) => {
+  withWakeCb(context, create, (created) => {
     if (!created.ok) return job.end(created)
     const { id } = created.value
     let isSeen = false

@@ -7,13 +7,13 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { inOrder } from '../../base/tasks.ts'
 import { withMachine } from '../../placement/new-machine.ts'
-import { readBytes, storeBytes } from './host/attachments.ts'
+import { readBytesCb, storeBytesCb } from './host/attachments.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
-import { choose, findPoints, type Found, readPoint } from './catalog.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
+import { choose, findPointsCb, type Found, readPointCb } from './catalog.ts'
 import { captureSoon, describePoint, fetchPoint, runJob } from './point-jobs.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { latestLayout } from '../placement/host-abilities.ts'
@@ -38,7 +38,7 @@ export const VM_EXPORT = {
 
   'point.contents': (context, { done, params }) =>
     withPoint(context, params, done, (found) =>
-      readPoint(context, found, (read) =>
+      readPointCb(context, found, (read) =>
         read.ok ? contentsOf(context, found, read.value, done) : done(read),
       ),
     ),
@@ -83,7 +83,7 @@ export const VM_EXPORT = {
     const written = withKernel(withoutDiskHistory(params.spec))
     const disks = checkedDisks(context, written).map(({ image, bytes }) => ({ image, bytes }))
     const spec = writeSpec(withMachine(written, reachableHosts(context), latestLayout(context)))
-    storeBytes(ports, checkedVariables(params.variables), (stored) => {
+    storeBytesCb(ports, checkedVariables(params.variables), (stored) => {
       if (!stored.ok) return done(stored)
       const variables = stored.value
       const use = variables && retention.use(variables.image)
@@ -101,7 +101,7 @@ export const VM_EXPORT = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function withPoint(
   context: Context,
@@ -109,7 +109,7 @@ function withPoint(
   done: Done<never>,
   then: (found: Found) => void,
 ): void {
-  findPoints(context, name, false, (all) => {
+  findPointsCb(context, name, false, (all) => {
     const chosen = all.ok ? choose(all.value, { point }) : all
     if (chosen.ok) then(chosen.value)
     else done(chosen)
@@ -131,7 +131,7 @@ function contentsOf(
   const read = (): void =>
     inOrder(
       [point.variables, point.userData],
-      (image, next: Done<Uint8Array | undefined>) => readBytes(context.ports, image, next),
+      (image, next: Done<Uint8Array | undefined>) => readBytesCb(context.ports, image, next),
       (files) => {
         if (!files.ok) return done(files)
         const [variables, userData] = files.value.map((bytes) => Buffer.from(bytes ?? []))

@@ -2,11 +2,11 @@
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Reading } from '../../drivers/point-files.ts'
-import type { CallOf } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { ticketFor } from '../vms/access.ts'
-import { choose, findPoints } from './catalog.ts'
-import { SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { choose, findPointsCb } from './catalog.ts'
+import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 
 export const POINT_FILES = {
   'vm.files'(context, call) {
@@ -15,7 +15,7 @@ export const POINT_FILES = {
       context.points.holdings.of(vm).find(({ point }) => point.id === id)?.point
     const passed = own(params.name, params.point)
     if (passed !== undefined) return admit(context, call, passed)
-    findPoints(context, params.name, false, (found) => {
+    findPointsCb(context, params.name, false, (found) => {
       const chosen = found.ok ? choose(found.value, params) : found
       if (!chosen.ok) return done(chosen)
       const { holders, id, name, vm } = chosen.value
@@ -26,9 +26,9 @@ export const POINT_FILES = {
       context.rpc.forward(holder.peer, { ...call, params: { ...params, name: vm, point: id } }, SETTLE_MS)
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
-function admit(context: Context, { done, params }: CallOf<'vm.files'>, point: Point): void {
+function admit(context: Context, { done, params }: CallOfCb<'vm.files'>, point: Point): void {
   const { action, by, filesystem, path } = params
   const { disks, name, vm } = point
   const { files } = context.ports.drivers.namedIn(point)

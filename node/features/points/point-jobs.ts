@@ -10,9 +10,9 @@ import { answering } from '../../rpc/call.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { type Found, readPoint } from './catalog.ts'
+import { type Found, readPointCb } from './catalog.ts'
 import { isContainer } from '../../vm/runtimes.ts'
 
 export type PointJob = {
@@ -99,7 +99,7 @@ export function fetchPoint(context: Context, job: PointJob, found: Found, done: 
   const holders = found.holders
     .map(({ peer }) => peer)
     .filter((peer) => peer !== context.config.identity.peer)
-  readPoint(context, found, (read) =>
+  readPointCb(context, found, (read) =>
     read.ok ? pullPoint(context, job, read.value, holders, done) : done(read),
   )
 }

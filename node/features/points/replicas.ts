@@ -4,7 +4,7 @@ import { failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { homeOf } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 
 export const REPLICAS = {
@@ -36,7 +36,7 @@ export const REPLICAS = {
       done(removed.ok ? answer : removed)
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 const replicasOf = ({ points }: Context, vm: VmId): Point[] =>
   points.holdings.of(vm).flatMap(({ point, role }) => (role === 'replica' ? [point] : []))

@@ -21,9 +21,9 @@ import { whyNotResumed } from '../moves/host/live-checks.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/forwarding.ts'
-import { choose, findPoints } from './catalog.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/old/forwarding.ts'
+import { choose, findPointsCb } from './catalog.ts'
 import {
   cancelled,
   describePoint,
@@ -39,7 +39,7 @@ import { silentIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { retryOutdated } from '../../state/basis.ts'
 import { transition } from '../../state/site-commands/transitions.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { unknownFolderFailure } from '../../vm/disks-folder.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
@@ -51,7 +51,7 @@ export const RESTORE = {
     atHost(context, call, ({ id, name }) => {
       const refused = context.agreement.site.lacks(POINTS) ?? moving(context, id, name)
       if (refused !== undefined) return done(failed(refused))
-      findPoints(context, id, false, (found) => {
+      findPointsCb(context, id, false, (found) => {
         const chosen = found.ok ? choose(found.value, params) : found
         if (!chosen.ok) return done(chosen)
         runJob(context, { kind: 'restore', subject: name }, done, (job) =>
@@ -64,7 +64,7 @@ export const RESTORE = {
       })
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Without the point's memory, which fits only the VM that it is of. */
 export const originOf = (id: string, point: Point): Origin => ({

@@ -2,10 +2,10 @@
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { all, inOrder } from '../../base/tasks.ts'
-import { freedBytes } from './host/freed-bytes.ts'
+import { freedBytesCb } from './host/freed-bytes.ts'
 import { type Holding, imagesIn } from './host/holdings.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/old/forwarding.ts'
 
 /** Snapshots of one holder, on each side, that a snapshot is compared with. */
 const NEIGHBOURS = 8
@@ -38,14 +38,14 @@ export const POINT_ROOM = {
       const others = near.flatMap((each) => (each && each !== holding ? imagesIn(each.point) : []))
       inOrder(
         imagesIn(holding.point).filter((image) => !isShared(image, holding)),
-        (image, counted: Done<number>) => freedBytes(ports, image, [...others, ...used], counted),
+        (image, counted: Done<number>) => freedBytesCb(ports, image, [...others, ...used], counted),
         (sizes) =>
           next(sizes.ok ? ok([holding.point.id, sizes.value.reduce((sum, size) => sum + size, 0)]) : sizes),
       )
     }
     inOrder(snapshots, count, (counted) => done(counted.ok ? ok(Object.fromEntries(counted.value)) : counted))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** By the id of each snapshot, the sum over its holders. It lacks those that no holder has counted in time. */
 export function askFreed(

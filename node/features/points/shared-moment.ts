@@ -13,9 +13,9 @@ import type { Point } from '../../../protocols/points.ts'
 import { all } from '../../base/tasks.ts'
 import { type Stage, STAGES } from '../../drivers/moment.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
-import { withVms } from '../../toolkit/resolver.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
+import { withVms } from '../../toolkit/old/resolver.ts'
 import { cancelled, type PointJob, runJob } from './point-jobs.ts'
 
 /** Without a question for so long, the leading peer is dead or cut off. */
@@ -122,7 +122,7 @@ export const SHARED_MOMENT = {
       done(member?.ask(params) ?? cancelled(`the snapshot of ${name}, by a move or a restart of its peer,`))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** `done` with the state of each guest, for people. */
 function lead(

@@ -3,13 +3,13 @@ import { PAIRS } from '../../../protocols/features.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { siteRule } from './host/points.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { basedOn, retryOutdated } from '../../state/basis.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { isSynchronous, whyMisread } from '../../vm/protection.ts'
 import { protection } from '../../vm/spec-protection.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { whyCopiesStay } from '../vms/automatic-failover.ts'
 
 export const SITE_RULE = {
@@ -17,9 +17,12 @@ export const SITE_RULE = {
     retryOutdated(call.done, (done) =>
       withCurrent(context, ['site'], () => change(context, { ...call, done })),
     ),
-} satisfies Handlers
+} satisfies HandlersCb
 
-function change({ agreement, config }: Context, { params: { changes }, done }: CallOf<'site.protect'>): void {
+function change(
+  { agreement, config }: Context,
+  { params: { changes }, done }: CallOfCb<'site.protect'>,
+): void {
   const before = agreement.site.state.protect
   const parsed = protection.safeParse(merge(siteRule(before), changes) ?? {})
   const [issue] = parsed.error?.issues ?? []

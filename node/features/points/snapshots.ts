@@ -3,9 +3,9 @@ import { SNAPSHOTS_MAX } from '../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
 import type { Taken } from '../../drivers/moment.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/forwarding.ts'
-import { choose, findPoints, viewing } from './catalog.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/old/forwarding.ts'
+import { choose, findPointsCb, viewing } from './catalog.ts'
 import { captureSoon, describePoint, runJob } from './point-jobs.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { join, SHARED_MOMENT } from './shared-moment.ts'
@@ -21,7 +21,7 @@ export const SNAPSHOTS = {
   'vm.snapshot'(context, call) {
     const { done, params } = call
     atHost(context, call, (vm) =>
-      findPoints(context, vm.id, true, (found) => {
+      findPointsCb(context, vm.id, true, (found) => {
         if (!found.ok) return done(found)
         const making = reserved.get(context.points) ?? new Set()
         reserved.set(context.points, making)
@@ -67,7 +67,7 @@ export const SNAPSHOTS = {
   },
 
   'vm.snapshot.delete'(context, { params, done }) {
-    findPoints(context, params.name, false, (found) => {
+    findPointsCb(context, params.name, false, (found) => {
       if (!found.ok) return done(found)
       const chosen = choose(found.value, params)
       if (!chosen.ok) return done(chosen)
@@ -98,7 +98,7 @@ export const SNAPSHOTS = {
       (outcome) => done(outcome.ok ? ok({}) : outcome),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** snap1, snap2, … */
 function firstFree(isFree: (name: string) => boolean): string {

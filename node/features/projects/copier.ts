@@ -5,7 +5,7 @@ import type { Done } from '../../../protocols/outcome.ts'
 import { Tasks } from '../../base/tasks.ts'
 import { projectsOf } from '../../state/projects.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** After a failure. The mesh's log may be out of reach for weeks. */
 const RETRY_MS = 5_000

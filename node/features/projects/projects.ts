@@ -5,17 +5,17 @@ import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { until } from '../../base/tasks.ts'
 import { answering } from '../../rpc/call.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { CallOfCb, Params } from '../../rpc/operations.ts'
 import type { ProjectDetail, ProjectView } from '../../rpc/operations/projects.ts'
 import { ownedBy } from '../../state/mesh-commands/projects.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { type Project, projectNamed, projectsOf, RESOURCES } from '../../state/projects.ts'
 import { freeVolumesOf, membersOf, totalOf } from '../../state/quotas.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { askEachSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { askEachSite } from '../../toolkit/old/ask-site.ts'
 
 /** A site can be cut off as soon as the command has ended, so it waits this long for the site's log to have the quota. */
 const COPY_MS = 8_000
@@ -84,12 +84,12 @@ export const PROJECT_HANDLERS = {
     if (awaited === undefined) withCurrent(context, ['site'], answer)
     else until(ports.clock, COPY_MS, () => isDeepStrictEqual(quota(), awaited), answer)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function change(
   context: Context,
   command: MeshCommand,
-  { params: { dryRun, name }, done }: CallOf<'project.create' | 'project.set'>,
+  { params: { dryRun, name }, done }: CallOfCb<'project.create' | 'project.set'>,
 ): void {
   ifAccepted(context, command, done, (next) => {
     const shown = showProject(next, name)

@@ -4,9 +4,9 @@ import { compare } from '../../base/collections.ts'
 import { all } from '../../base/tasks.ts'
 import { added, AMOUNTS, keptSpan, type UsageRow } from '../../observation/history/usage.ts'
 import type { UsageView } from '../../rpc/operations/projects.ts'
-import type { Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { findSite } from '../../toolkit/ask-site.ts'
+import type { HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { findSite } from '../../toolkit/old/ask-site.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
 
 /** A dial over a slow link, and two years of records. */
@@ -79,7 +79,7 @@ export const USAGE = {
 
   'usage.read': ({ loadHistory: { usage } }, { params, done }) =>
     usage === undefined ? done(ok([])) : usage.read(params, done),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function shown({ amounts, of, vms }: Group): UsageView {
   const rounded = AMOUNTS.map((key, at) => [

@@ -8,8 +8,9 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Fault, Queued } from '../../state/queue.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import { namesJob } from '../moves/recorded-moves.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export const showQueued = (context: Context): JobView[] =>
   (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))
@@ -47,7 +48,7 @@ export const faultOf = (failure: Failure): Fault => ({
 })
 
 /** Ends one that its site has not taken. */
-export function dropQueued(context: Context, id: string, why: Failure, done: Done<JobView>): void {
+export function dropQueuedCb(context: Context, id: string, why: Failure, done: Done<JobView>): void {
   const { agreement, ports } = context
   const queued = agreement.mesh.state.queue?.find((each) => each.id === id)
   if (queued === undefined) return done(failed({ code: 'NOT_FOUND', what: 'job', name: id }))
@@ -59,3 +60,5 @@ export function dropQueued(context: Context, id: string, why: Failure, done: Don
     withCurrent(context, ['mesh'], () => done(ok(job)))
   })
 }
+
+export const dropQueued = waitingFor(dropQueuedCb)

@@ -6,15 +6,15 @@ import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
 import { all } from '../../base/tasks.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import type { Answer, CallOfCb } from '../../rpc/operations.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { openIn, type Queued, versionOf } from '../../state/queue.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { type FoundImage, searchImage } from '../images/search.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { type FoundImage, searchImageCb } from '../images/search.ts'
 import { findVm, splitName } from '../../toolkit/lookup.ts'
-import { resolveVm } from '../../toolkit/resolver.ts'
-import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
+import { resolveVm } from '../../toolkit/old/resolver.ts'
+import { askSite, findSite, type Site } from '../../toolkit/old/ask-site.ts'
 import { showLastSeen } from '../vms/list.ts'
 import { diskSizesOf, shownSpec } from '../vms/show.ts'
 import { jobOf } from './jobs.ts'
@@ -57,9 +57,9 @@ export const LAST_SEEN = {
     const detail = { vm: view, spec: shownSpec(state.images, vm), diskSizesMiB: diskSizesOf(vm) }
     done(ok({ generation, index, found: { version: versionOf(vm), detail } }))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
-function look(context: Context, target: Target, call: CallOf<'queue.look'>): void {
+function look(context: Context, target: Target, call: CallOfCb<'queue.look'>): void {
   const { params, done } = call
   if (target.site.id === context.config.identity.site) return done(ok({}))
   // Also if the site is back: a command must not overtake those that wait.
@@ -75,7 +75,7 @@ function look(context: Context, target: Target, call: CallOf<'queue.look'>): voi
 const waitingFor = ({ agreement }: Context, { site, vm }: Target): Queued[] =>
   openIn(agreement.mesh.state).filter((each) => each.site === site.id && each.vm === vm)
 
-function describe(context: Context, target: Target, { params, done }: CallOf<'queue.look'>): void {
+function describe(context: Context, target: Target, { params, done }: CallOfCb<'queue.look'>): void {
   const [{ config, ports }, { site, vm }] = [context, target]
   const earlier = waitingFor(context, target)
   const id = newUlid(ports.clock.wallMs(), ports.dice)
@@ -92,7 +92,7 @@ function describe(context: Context, target: Target, { params, done }: CallOf<'qu
     const [last, listed] = [earlier.at(-1), findVm(context, `${site.name}/${vm}`)]
     const isTaken = last === undefined ? listed.ok && listed.value.name === vm : last.method !== 'vm.delete'
     if (isTaken) return done(failed({ code: 'NAME_TAKEN', what: 'vm', name: `${site.name}/${vm}` }))
-    const search = (name: string, found: Done<FoundImage>): void => searchImage(context, name, found)
+    const search = (name: string, found: Done<FoundImage>): void => searchImageCb(context, name, found)
     return all(names, search, (found) => {
       const images = found.flatMap((each, at) =>
         each.ok && each.value.site !== '' ? [{ ...each.value, name: names[at] ?? '' }] : [],

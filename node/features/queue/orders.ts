@@ -14,13 +14,13 @@ import { DEFAULT_PROJECT, projectOf } from '../../state/projects.ts'
 import { isAsSeen, type Queued } from '../../state/queue.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { refusesEntry } from '../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { checkConverted } from '../images/converted.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
-import { findSite } from '../../toolkit/ask-site.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { checkConvertedCb } from '../images/converted.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
+import { findSite } from '../../toolkit/old/ask-site.ts'
 import { changeAtLeader } from '../vms/changes.ts'
-import { createNew } from '../vms/creation.ts'
+import { createNewCb } from '../vms/creation.ts'
 import { jobOf } from './jobs.ts'
 
 type Order = Params<'queue.add'>
@@ -63,11 +63,11 @@ export const QUEUE_ORDERS = {
       ...each,
       name: `${each.site}/${each.name.split('/').at(-1)}`,
     }))
-    checkConverted(context, claims, (found) =>
+    checkConvertedCb(context, claims, (found) =>
       found.ok ? agreement.proposeMesh({ kind: 'queue-add', ...entry }, added) : done(found),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Any peer of the mesh may have written it. @throws GodwitError unless this site accepts it. */
 export function readOrder({ config }: Context, queued: Queued): Order {
@@ -113,7 +113,7 @@ function create(
 ): void {
   const foreign = images.filter(({ name }) => !Object.hasOwn(context.agreement.site.state.images, name))
   const start = (whole: typeof params): void =>
-    createNew(context, { ...whole, queued: { id, seen: id } }, foreign, done)
+    createNewCb(context, { ...whole, queued: { id, seen: id } }, foreign, done)
   if (sealed === undefined) return start(params)
   const { spec } = params
   context.secrets.open(spec, [sealed], (opened) =>

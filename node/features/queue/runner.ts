@@ -13,10 +13,10 @@ import { answering } from '../../rpc/call.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { SETTLE_MS } from '../../toolkit/forwarding.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { showVm } from '../vms/list.ts'
-import { dropQueued, faultOf, jobOf } from './jobs.ts'
+import { dropQueuedCb, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
 
 /** Between two looks at the logs while commands wait. A look sends and writes nothing. */
@@ -60,7 +60,7 @@ export class QueueRunner {
     const late = watched.find((each) => each.expiresMs <= ports.clock.wallMs() && mayDrop(mesh.state, each))
     if (late !== undefined) {
       const why = { code: 'EXPIRED', site: mesh.state.sites[late.site]?.name ?? late.site } as const
-      this.#run('expiry', (done) => dropQueued(this.#context, late.id, why, done))
+      this.#run('expiry', (done) => dropQueuedCb(this.#context, late.id, why, done))
     }
     if (next !== undefined && site.level >= FLEETS) this.#advance(next)
   }

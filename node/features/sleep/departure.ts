@@ -15,14 +15,15 @@ import { all, type Tasks } from '../../base/tasks.ts'
 import { listed } from '../../base/text.ts'
 import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { showPlans, startMoves } from '../moves/plans/plans.ts'
+import { showPlans, startMovesCb } from '../moves/plans/plans.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { caughtUp, votesOf } from '../mesh/raft-handlers.ts'
+import { votesOf } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { dutyOf, whyBound } from './duties.ts'
-import { findDue, handOver } from '../hosts/hand-over.ts'
+import { findDueCb, handOverCb } from '../hosts/hand-over.ts'
 import { namesOf } from '../hosts/sole-copies.ts'
 import { heldBy } from '../../state/inventory.ts'
-import { whyNoRoom } from '../placement/sleep-placement.ts'
+import { whyNoRoomCb } from '../placement/sleep-placement.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
 import { LOOK_MS } from './signals.ts'
 import { awakePeers, whyStaysAwake } from './site-needs.ts'
@@ -49,11 +50,11 @@ export function foresee(context: Context, does: SleepJob['does'], done: Done<str
   const names = (peers: PeerId[]): string[] => peers.map((peer) => nameOfPeer(context, peer))
   const step = (words: string, things: string[]): string[] =>
     things.length > 0 ? [`${words} ${listed(things)}`] : []
-  whyNoRoom(context, self, (full) => {
+  whyNoRoomCb(context, self, (full) => {
     if (full !== undefined) return refuse(full)
     findWakers(context, ({ byHook, byPacket, card }) => {
       if (byHook.length + byPacket.length === 0) return refuse(NO_WAKER)
-      findDue(context, 'sleep', (copies) =>
+      findDueCb(context, 'sleep', (copies) =>
         done(
           ok([
             ...step('move', vms),
@@ -123,14 +124,14 @@ export class Departure {
       else this.#refuse(job.error)
     }
     const drains = { id: this.#self, name: context.config.identity.peerName }
-    startMoves(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }, (started) =>
+    startMovesCb(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }, (started) =>
       started.ok ? follow(started.value.job) : this.#refuse(describeFailure(started.failure)),
     )
   }
 
   #giveCopies(then: () => void): void {
     this.#phase('copying', () =>
-      handOver(
+      handOverCb(
         this.#context,
         'sleep',
         () => this.#isAt(),

@@ -2,21 +2,21 @@
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../protocols/limits.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { inTheWay } from '../../state/site-commands/sleep.ts'
 import { isAsleep, openJobs, type SleepJob } from '../../state/sleep.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { connectedOf, findPeer, type FoundPeer, nameOfPeer } from '../../toolkit/lookup.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
-import { inherit } from '../hosts/heir.ts'
+import { inheritCb } from '../hosts/heir.ts'
 
 /** The host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS
 
-type Order = CallOf<'peer.wake'>
+type Order = CallOfCb<'peer.wake'>
 
 export const SLEEP_ORDERS = {
   'peer.sleep'(context, call) {
@@ -64,8 +64,8 @@ export const SLEEP_ORDERS = {
     done(ok({ isReady: context.isReady() }))
   },
 
-  'sleep.inherit': (context, { params, done }) => inherit(context, params, done),
-} satisfies Handlers
+  'sleep.inherit': (context, { params, done }) => inheritCb(context, params, done),
+} satisfies HandlersCb
 
 /** `here` also gets whether this peer's copy of the site's log is current. */
 function atSiteOf(

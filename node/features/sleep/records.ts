@@ -10,7 +10,7 @@ import type { SiteCommand } from '../../state/site-machine.ts'
 import { openJobs, type SleepJob, type SleepRecord } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 
 type Untimed<C> = C extends { kind: `sleep-${string}` } ? Omit<C, 'atMs'> : never
 type Command = Untimed<SiteCommand>

@@ -16,7 +16,7 @@ import { Departure } from './departure.ts'
 import { type Change, commitStep } from './records.ts'
 import { LOOK_MS, Signals, timeoutMsOf, wakeWithoutLog } from './signals.ts'
 import { awakePeers, needsOf, whyWanted } from './site-needs.ts'
-import { findStandIn } from '../placement/sleep-placement.ts'
+import { findStandInCb } from '../placement/sleep-placement.ts'
 import { listed } from '../../base/text.ts'
 
 /** Between two searches for a reason to wake a host. Each reads all VMs of the site. */
@@ -147,7 +147,7 @@ export class SleepWatch {
     if (lost.length === 0) return done()
     this.#needsDueMs += PLAN_MS
     const why = `no other host has room for the VMs of ${listed(lost.map(({ name }) => name))}`
-    findStandIn(
+    findStandInCb(
       context,
       lost.map(({ id }) => id),
       (host) => (host === undefined ? done() : wake(host, why)),

@@ -4,13 +4,13 @@ import { type Guest, guestAddresses } from '../../drivers/guest-access/addresses
 import { unreachable } from '../../drivers/guest-access/forward.ts'
 import type { Visit } from '../../drivers/guest-access/guest-access.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { CallCb } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 
 const ANSWER_MS = 10_000
@@ -74,12 +74,12 @@ export const GUEST_ACCESS = {
   /** The answer is the channel itself: the control socket joins it to the command that asked. */
   'guest.connect': ({ ports }, { params, done }) =>
     ports.guestAccess.connect(params.peer, params.ticket, done),
-} satisfies Handlers
+} satisfies HandlersCb
 
 type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
 
 /** At the guest's host: a ticket for the channel that follows. */
-function admit(context: Context, call: Call<{ name: string; by: string }>, purpose: Purpose): void {
+function admit(context: Context, call: CallCb<{ name: string; by: string }>, purpose: Purpose): void {
   const here = ({ id, name }: SiteVm): void =>
     call.done(ok(ticketFor(context, { id, name }, call.params.by, purpose)))
   atHost(context, call, here, ANSWER_MS)

@@ -12,10 +12,11 @@ import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limit
 import { ok } from '../../../protocols/outcome.ts'
 import { all, Tasks } from '../../base/tasks.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
-import { withFreshReplicas } from '../../toolkit/fresh-load.ts'
+import { withFreshReplicas } from '../../toolkit/old/fresh-load.ts'
+import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
 const MORE_MS = 10_000
@@ -34,7 +35,7 @@ export const VM_LIST = {
   'vm.list'(context, { params, done }) {
     // names-file.ts calls it every few seconds, without parameters.
     if (!params.whole) return done(ok(showVms(context)))
-    withAllVms(context, () => withFreshReplicas(context, () => done(ok(showVms(context)))))
+    withAllVmsCb(context, () => withFreshReplicas(context, () => done(ok(showVms(context)))))
   },
 
   /** For another peer: VMs of this host, or of this site, in the order of their ids. */
@@ -60,10 +61,10 @@ export const VM_LIST = {
     if (of === 'host') answer()
     else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Calls `run` once `showVms` has the VMs that gossip leaves out; at once if there are none. */
-export function withAllVms(context: Context, run: () => void): void {
+export function withAllVmsCb(context: Context, run: () => void): void {
   withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, run)
 }
 
@@ -126,3 +127,5 @@ function ask(context: Context, source: Source, done: () => void): void {
     })
   page('')
 }
+
+export const withAllVms = suspending<[Context], void>(withAllVmsCb)

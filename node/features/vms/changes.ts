@@ -13,12 +13,12 @@ import { whyNotStay } from '../../placement/place.ts'
 import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { basedOn } from '../../state/basis.ts'
 import { whyMisread } from '../../vm/protection.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atSite, refuse } from '../../toolkit/forwarding.ts'
-import { learnAbilities } from '../placement/host-abilities.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atSite, refuse } from '../../toolkit/old/forwarding.ts'
+import { learnAbilitiesCb } from '../placement/host-abilities.ts'
 import { nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
-import { committedAtLeader } from '../../toolkit/lost-answers.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import { committedAtLeader } from '../../toolkit/old/lost-answers.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
 import { siteRule } from '../points/host/points.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
@@ -33,7 +33,7 @@ import { whyNotAutomatic } from './automatic-failover.ts'
 import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
 import { shownSpec } from './show.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
-import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { completeAddressesCb, whyNoAddresses } from '../networks/addresses.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyLocked } from '../fleets/rules/orders.ts'
 import type { Ticket } from '../../state/queue.ts'
@@ -42,6 +42,7 @@ import { withMarks } from '../../vm/mountable.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
 import { specWarnings } from './spec-warnings.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Context['config'], Set<VmId>>()
@@ -66,13 +67,13 @@ export const VM_CHANGES = {
     const disks = isSettled ? ports.drivers.disks.stateOf(name) : undefined
     done(ok({ ...(disks && { disks }) }))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
-type Change = CallOf<'vm.set'> & { readonly queued?: Ticket }
+type Change = CallOfCb<'vm.set'> & { readonly queued?: Ticket }
 
 export function changeAtLeader(context: Context, id: VmId, call: Change): void {
   const hasDisks = Object.hasOwn(call.params.changes, 'disks')
-  learnAbilities(context, (abilities) =>
+  learnAbilitiesCb(context, (abilities) =>
     learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
       answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
     ),
@@ -86,8 +87,8 @@ const APPLY_MS = 1_000
 function onceApplied(
   { agreement, ports }: Context,
   { id, spec }: SiteVm,
-  { done, params }: CallOf<'vm.set'>,
-): CallOf<'vm.set'>['done'] {
+  { done, params }: CallOfCb<'vm.set'>,
+): CallOfCb<'vm.set'>['done'] {
   return (outcome) => {
     if (!outcome.ok || params.dryRun) return done(outcome)
     if (outcome.value.atOnce.length + outcome.value.atNextStart.length === 0) return done(outcome)
@@ -124,7 +125,7 @@ function nextSpec(
   context: Context,
   vm: SiteVm,
   { disks }: Learnt,
-  params: CallOf<'vm.set'>['params'],
+  params: CallOfCb<'vm.set'>['params'],
 ): VmSpec {
   const [{ images }, volume] = [context.agreement.site.state, freeVolumeIn(context)]
   const [before, shown] = [namedSpecOf(vm), shownSpec(images, vm)]
@@ -231,7 +232,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
     ...(call.queued ? { queued: call.queued } : basedOn(agreement.site, vm.spec)),
   } as const
   const read = vm.spec
-  proposeSpec(context, vm, command, command, (outcome) => {
+  proposeSpecCb(context, vm, command, command, (outcome) => {
     // A VM that it depends on was renamed meanwhile, or another leader has changed the spec.
     const isOutdated =
       !outcome.ok &&
@@ -278,7 +279,7 @@ export function hostRefuses(
 }
 
 /** Proposes a command that gives the VM the spec `next`, after the addresses and ties that it needs. */
-export function proposeSpec(
+export function proposeSpecCb(
   context: Context,
   { addresses, id, name }: SiteVm,
   next: Pick<SiteVm, 'name' | 'spec'>,
@@ -295,8 +296,10 @@ export function proposeSpec(
     done(outcome)
   })
   const commit = (committed: Done<unknown>): void =>
-    completeAddresses(context, { id, addresses, spec: next.spec }, (issued) =>
+    completeAddressesCb(context, { id, addresses, spec: next.spec }, (issued) =>
       issued.ok ? agreement.proposeSite(command, committed) : committed(issued),
     )
   moves.siteTies.join({ ...next, id }, commit, end)
 }
+
+export const proposeSpec = waitingFor(proposeSpecCb)

@@ -9,14 +9,14 @@ import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
 import { ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
-import type { Answer, CallOf, Params } from '../../rpc/operations.ts'
+import type { Answer, CallOfCb, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
 import { withHintSites } from '../../toolkit/hints.ts'
-import { type FoundImage, searchImage } from '../images/search.ts'
+import { type FoundImage, searchImageCb } from '../images/search.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
+import { askSite, findSite, type Site } from '../../toolkit/old/ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor } from '../placement/offers.ts'
 import { withKernel } from '../../vm/kernel-disc.ts'
 
@@ -46,11 +46,11 @@ export function siteAsked(
 export function createAway(
   context: Context,
   site: Site | 'auto',
-  { params, done }: CallOf<'vm.create'>,
+  { params, done }: CallOfCb<'vm.create'>,
 ): void {
   const { site: _, ...terms } = params
   const names = [...new Set(withKernel(terms.spec).disks.flatMap(({ image }) => image ?? []))]
-  const search = (name: string, found: Done<FoundImage>): void => searchImage(context, name, found)
+  const search = (name: string, found: Done<FoundImage>): void => searchImageCb(context, name, found)
   all(names, search, (found) => {
     // An id that no catalog has comes without its size.
     const images = found.flatMap((each, at) =>
@@ -81,7 +81,7 @@ function createAt(context: Context, site: Site, order: Order, done: Done<Created
   askSite(context, site, ['vm.create-here', order], answered, order.dryRun ? {} : terms)
 }
 
-function createAtBest(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
+function createAtBest(context: Context, order: Order, done: CallOfCb<'vm.create'>['done']): void {
   const { agreement, budgets } = context
   const { cloudInit: _, ...spec } = order.spec
   const probe = (site: Site, found: Done<Created>): void =>

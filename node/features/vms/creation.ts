@@ -2,31 +2,31 @@
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { whyMisread } from '../../vm/protection.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import { placeVm } from '../placement/placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { SiteImage } from '../../state/site.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import type { Placement } from '../../placement/place.ts'
-import { choose, forgetChoice } from '../placement/choice.ts'
+import { chooseCb, forgetChoice } from '../placement/choice.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
 import { tiedAt } from '../../placement/groups.ts'
 import { homeOf, isRemoved } from '../../state/mesh.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
-import { termsFor } from '../placement/terms.ts'
+import { termsForCb } from '../placement/terms.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { latestLayout, learnHostsCb } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { twinId } from '../../vm/twins.ts'
 import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
-import { committedAtLeader } from '../../toolkit/lost-answers.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import { committedAtLeader } from '../../toolkit/old/lost-answers.ts'
+import type { CallOfCb, Params } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { withholds } from '../../reconcile/user-data-extraction.ts'
 import type { Host } from '../../placement/filters.ts'
@@ -35,7 +35,7 @@ import { siteRule } from '../points/host/points.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { createAway, siteAsked } from './create-away.ts'
 import { findSleeper } from '../placement/sleep-placement.ts'
-import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { withAddressesCb, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
@@ -46,6 +46,7 @@ import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { allVersions } from '../images/store/versions.ts'
 import { nameTaken } from '../../state/site-commands/checks.ts'
 import { specWarnings } from './spec-warnings.ts'
+import { waitFor } from '../../base/routine.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -77,7 +78,7 @@ export const VM_CREATION = {
     if (away !== undefined && !isBound) return createAway(context, away, call)
     // An older leader does not know the option.
     const { site: _, ...params } = call.params
-    committedAtLeader(context, { ...call, params }, () => createNew(context, params, [], call.done))
+    committedAtLeader(context, { ...call, params }, () => createNewCb(context, params, [], call.done))
   },
 
   'vm.create-here'(context, call) {
@@ -87,7 +88,7 @@ export const VM_CREATION = {
       const downloads = foreign
         .filter(({ image }) => !own.some((each) => each.image === image))
         .map(({ dataBytes, name, site }) => ({ name, site, dataBytes }))
-      createNew(context, call.params, foreign, (outcome) =>
+      createNewCb(context, call.params, foreign, (outcome) =>
         call.done(outcome.ok ? ok({ ...outcome.value, downloads }) : outcome),
       )
     })
@@ -106,14 +107,14 @@ export const VM_CREATION = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** @param foreign Images of other sites, by the names that the spec has for them. */
-export function createNew(
+export function createNewCb(
   context: Context,
   { dryRun, extendsRule, host, queued, spec: written, start }: Params<'vm.create'> & Pick<Order, 'queued'>,
   foreign: readonly SiteImage[],
-  done: CallOf<'vm.create'>['done'],
+  done: CallOfCb<'vm.create'>['done'],
   id?: VmId,
 ): void {
   const { state } = context.agreement.site
@@ -143,10 +144,10 @@ export function createNew(
   )
 }
 
-function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
+function create(context: Context, order: Order, done: CallOfCb<'vm.create'>['done']): void {
   const { agreement, config, ports } = context
   const { disks, origin, preferred, replaces, start } = order
-  learnHosts(context, order.spec([]).placement, (abilities) => {
+  learnHostsCb(context, order.spec([]).placement, (abilities) => {
     const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
     const spec = order.spec(reachable)
     // An older host would give the guest the references in place of the values.
@@ -177,9 +178,9 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
       isFailover: replaces !== undefined,
     }
     const find = (found: (placed: Placement) => void): void =>
-      termsFor(context, request, free, replaces === undefined, (terms) => {
+      termsForCb(context, request, free, replaces === undefined, (terms) => {
         const place = (hosts: readonly Host[], chosen: typeof found): void =>
-          choose(context, request, hosts, { ...terms, ...given }, chosen)
+          chooseCb(context, request, hosts, { ...terms, ...given }, chosen)
         placeVm(context, place, free, { what: `vm ${spec.name}`, images }, found)
       })
     find((placed) => {
@@ -221,7 +222,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
         ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
       } as const
       const commit = (committed: Done<unknown>): void =>
-        withAddresses(
+        withAddressesCb(
           context,
           { id: vm, spec: text },
           (addresses, next) => agreement.proposeSite({ ...entry, ...(addresses && { addresses }) }, next),
@@ -308,3 +309,10 @@ export function checkedDisks(
   if (dependency !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: dependency })
   return disks
 }
+
+export const createNew = (
+  context: Context,
+  order: Parameters<typeof createNewCb>[1],
+  foreign: readonly SiteImage[],
+  id?: VmId,
+) => waitFor((done: CallOfCb<'vm.create'>['done']) => createNewCb(context, order, foreign, done, id))

@@ -2,10 +2,10 @@
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atSite, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 import { namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -13,15 +13,15 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { standbyOf } from '../../state/pair-status.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
 import { strandedAt } from '../hosts/inventory.ts'
-import { cancelForLostSource } from '../moves/lost-source.ts'
+import { cancelForLostSourceCb } from '../moves/lost-source.ts'
 
 const POLL_MS = 100
 
 export const VM_DELETION = {
   'vm.delete': (context, call) => atSite(context, call, (vm) => propose(context, vm, call)),
-} satisfies Handlers
+} satisfies HandlersCb
 
-function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void {
+function propose(context: Context, vm: SiteVm, call: CallOfCb<'vm.delete'>): void {
   const { id, name, host } = vm
   // A reachable host deletes the VM itself, and then nothing of it is left.
   const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
@@ -40,9 +40,9 @@ function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void 
   })
 }
 
-function deleteByForce(context: Context, vm: SiteVm, { done }: CallOf<'vm.delete'>): void {
+function deleteByForce(context: Context, vm: SiteVm, { done }: CallOfCb<'vm.delete'>): void {
   const { id, name } = vm
-  cancelForLostSource(context, vm, (freed) => {
+  cancelForLostSourceCb(context, vm, (freed) => {
     if (!freed.ok) return done(freed)
     context.agreement.proposeSite({ kind: 'vm-delete', vm: id, force: true }, (outcome) =>
       done(outcome.ok ? ok({ id, name, waitsFor: '' }) : outcome),
@@ -60,7 +60,7 @@ function whyStranded(context: Context, vm: SiteVm): Failure | undefined {
   return { code: 'VOLUME_STRANDED', volume: held.volume, vm: name, standby: uniqueNameOf(context, standby) }
 }
 
-function untilGone(context: Context, { id, name }: SiteVm, call: CallOf<'vm.delete'>): void {
+function untilGone(context: Context, { id, name }: SiteVm, call: CallOfCb<'vm.delete'>): void {
   const { site } = context.agreement
   const hasEnded = (): boolean =>
     site.state.vms[id] === undefined || isHostLost(context, site.state.vms[id].host)

@@ -11,12 +11,12 @@ import type { HostVerdict } from '../../rpc/operations/placement.ts'
 import { explainedTerms, type SiteTerms } from '../placement/terms.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atSite, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
 import { findVm } from '../../toolkit/lookup.ts'
-import { passToSite } from '../../toolkit/ask-site.ts'
+import { passToSite } from '../../toolkit/old/ask-site.ts'
 import { checkedDisks } from './creation.ts'
-import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { latestLayout, learnHostsCb } from '../placement/host-abilities.ts'
 import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
 import { staysOnHost } from '../../vm/runtimes.ts'
@@ -35,7 +35,7 @@ export const EXPLANATIONS = {
       )
     }
     atSite(context, call, (vm) =>
-      learnHosts(context, specOf(vm).placement, (abilities) => {
+      learnHostsCb(context, specOf(vm).placement, (abilities) => {
         // Its own host is judged without it, like the others.
         const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
         const isPinned = staysOnHost(specOf(vm))
@@ -53,14 +53,14 @@ export const EXPLANATIONS = {
     const { cloudInit: _, ...written } = withoutDiskHistory(params.spec)
     const [disks, refused] = [checkedDisks(context, written), refusesRules(context, written)]
     if (refused !== undefined) return done(failed(refused))
-    learnHosts(context, written.placement, (abilities) => {
+    learnHostsCb(context, written.placement, (abilities) => {
       const hosts = reachableHosts(context, abilities)
       const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
       const vm = { name: written.name, spec, disks }
       explainedTerms(context, requestOf(vm), hosts, (terms) => done(ok(explain(context, vm, hosts, terms))))
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 const tenths = (points: number): number => Math.round(points * 10) / 10 + 0
 

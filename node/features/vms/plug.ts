@@ -7,9 +7,9 @@ import { answering } from '../../rpc/call.ts'
 import { diskIn, GAP } from '../../vm/disk-slots.ts'
 import { type Plugs, plugsFor } from '../../vm/plugging.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
-import { caughtUp } from '../mesh/raft-handlers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
+import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** For the grant to follow the log, and for a recovery point in progress. Less than a forwarded request waits. */
 const BUSY_MS = 60_000
@@ -41,7 +41,7 @@ export const VM_PLUG = {
         ),
       )
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function plug(context: Context, vm: VmId, keys: readonly string[], done: Done<{ keys: string[] }>): void {
   const { retention, vms } = context

@@ -7,14 +7,14 @@
  */
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { atHost, refuse, SETTLE_MS } from '../../toolkit/forwarding.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import { atHost, refuse, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { answering } from '../../rpc/call.ts'
 import { isSameMachine } from '../../vm/twins.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { checkNoTwinRuns } from '../../toolkit/old/resolver.ts'
 import { isHostLost, showVm, wantedNow } from './list.ts'
 import { recordWanted, unlessWaiting } from './without-majority.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -85,7 +85,7 @@ export const VM_POWER = {
     onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done)),
   'vm.resume': (context, call) =>
     onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done)),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** The sites are asked only if one has reported a twin, so that other starts wait for none of them. */
 function unlessTwinRuns(context: Context, vm: SiteVm, done: Done<never>, start: () => void): void {
@@ -95,7 +95,7 @@ function unlessTwinRuns(context: Context, vm: SiteVm, done: Done<never>, start: 
 }
 
 /** An older peer answers with success as soon as it has recorded the command. */
-function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
+function confirming<C extends CallOfCb<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
   const done: Done<VmView> = (outcome) => {
     if (!outcome.ok) return call.done(outcome)
     const { host, hostState, name, site, state } = outcome.value
@@ -112,7 +112,7 @@ function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: '
 /** At the VM's host, unless the VM is armed and waits. */
 function atFreeVm(
   context: Context,
-  call: CallOf<'vm.pause' | 'vm.reset' | 'vm.restart' | 'vm.resume'>,
+  call: CallOfCb<'vm.pause' | 'vm.reset' | 'vm.restart' | 'vm.resume'>,
   here: (vm: SiteVm) => void,
 ): void {
   atHost(context, call, (vm) => unlessWaiting(context, vm, false, call.done, () => here(vm)))
@@ -120,7 +120,7 @@ function atFreeVm(
 
 function onGuest(
   context: Context,
-  call: CallOf<'vm.pause' | 'vm.resume' | 'vm.reset'>,
+  call: CallOfCb<'vm.pause' | 'vm.resume' | 'vm.reset'>,
   wanted: 'paused' | 'resumed' | 'reset',
   run: (vm: VmId, done: Done<void>) => void,
 ): void {

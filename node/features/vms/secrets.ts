@@ -2,14 +2,15 @@
 import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOfCb } from '../../rpc/operations.ts'
 import { projectOf } from '../../state/projects.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { audienceOf, whyTooLong } from '../../vm/envelope.ts'
 import { splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
 import { fillSecrets } from '../../vm/secret-filling.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
+import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export const VM_SECRETS = {
   'vm.seal'(context, call) {
@@ -34,13 +35,13 @@ export const VM_SECRETS = {
     if (off !== undefined) refuse(off)
     secrets.open(params, [params.envelope], (opened) => done(opened.ok ? ok({}) : opened))
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function addEnvelope(
   { ports, vms }: Context,
   { id, name }: SiteVm,
   stored: string | undefined,
-  { params, done }: CallOf<'vm.seal'>,
+  { params, done }: CallOfCb<'vm.seal'>,
 ): void {
   if (stored === undefined) return done(failed({ code: 'NOT_FOUND', what: 'user data of vm', name }))
   const { envelopes, text } = splitSealed(stored)
@@ -60,7 +61,7 @@ function addEnvelope(
 }
 
 /** On the VM's host, before a move changes anything. */
-export function checkSecretsAt(
+export function checkSecretsAtCb(
   { agreement, ports, rpc }: Context,
   vm: SiteVm,
   to: { readonly site: string; readonly host?: PeerId | undefined },
@@ -79,3 +80,5 @@ export function checkSecretsAt(
     rpc.call(to.host, 'secrets.check', { vm: id, name, project: projectOf(vm), envelope }, done)
   })
 }
+
+export const checkSecretsAt = waitingFor(checkSecretsAtCb)

@@ -1,12 +1,12 @@
 /** What operators ask about one VM. */
 import { ok } from '../../../protocols/outcome.ts'
 import { arrivingVms } from '../../toolkit/arriving-vms.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { namedSpecOf, specOf } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
-import { atSite } from '../../toolkit/forwarding.ts'
+import { atSite } from '../../toolkit/old/forwarding.ts'
 import { find, reportedVms } from '../../toolkit/lookup.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
@@ -39,7 +39,7 @@ export const VM_DETAIL = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 function networksOf(vm: VmRecord): Pick<Answer<'vm.show'>, 'networks'> {
   const held = (vm.addresses ?? []).filter(({ name }) => networksIn(vm).includes(name))

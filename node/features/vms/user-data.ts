@@ -4,8 +4,8 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { userDataIn } from '../../vm/withheld-user-data.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/forwarding.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/old/forwarding.ts'
 
 export const USER_DATA = {
   'vm.user-data': (context, call) => atHost(context, call, (vm) => readUserData(context, vm, call.done)),
@@ -16,7 +16,7 @@ export const USER_DATA = {
       const variables = Buffer.from(outcome.value ?? [])
       done(ok({ variables: hash('sha256', variables) === params.unless ? '' : variables.toString('base64') }))
     }),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function readUserData({ ports }: Context, vm: SiteVm, done: Done<{ userData: string }>): void {
   const inSpec = userDataIn(specOf(vm))

@@ -4,7 +4,7 @@ import { VOLUME_RECORDS_MAX } from '../../../protocols/limits.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { all } from '../../base/tasks.ts'
-import type { Answer, CallOf, Params } from '../../rpc/operations.ts'
+import type { Answer, CallOfCb, Params } from '../../rpc/operations.ts'
 import { VOLUMES_PAGE, type VolumeView } from '../../rpc/operations/volumes.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { applySite, type SiteCommand } from '../../state/site-machine.ts'
@@ -12,9 +12,9 @@ import type { VolumeRecord } from '../../state/volume-record.ts'
 import { holderOf } from '../../state/volumes.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { DEFAULT_VOLUME_MIB } from '../../vm/volume-disks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/forwarding.ts'
-import { withCurrent } from '../mesh/raft-handlers.ts'
+import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { refuse } from '../../toolkit/old/forwarding.ts'
+import { withCurrent } from '../../toolkit/old/logs.ts'
 import {
   askSite,
   atNamedSite,
@@ -22,7 +22,7 @@ import {
   type Site,
   SITES_AT_ONCE,
   sitesWithPeers,
-} from '../../toolkit/ask-site.ts'
+} from '../../toolkit/old/ask-site.ts'
 import { imageNamed } from '../vms/creation.ts'
 import { namesIn, showRecord, showVolume, useOf, withUse } from './views.ts'
 
@@ -81,7 +81,7 @@ export const VOLUME_HANDLERS = {
       (uses) => done(ok(uses)),
       MEASURED_AT_ONCE,
     ),
-} satisfies Handlers
+} satisfies HandlersCb
 
 function readPages(context: Context, site: Site, read: VolumeView[], done: Done<VolumeView[]>): void {
   const answered: Done<VolumeView[]> = (page) => {
@@ -112,7 +112,7 @@ function commit(
   { agreement, ports }: Context,
   command: SiteCommand,
   view: VolumeView,
-  { done, params }: CallOf<'volume.create' | 'volume.delete'>,
+  { done, params }: CallOfCb<'volume.create' | 'volume.delete'>,
 ): void {
   const { state } = agreement.site
   const [off, vm] = [agreement.site.lacks(RUNTIMES), holderOf(state, view.name)]

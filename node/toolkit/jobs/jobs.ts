@@ -24,7 +24,9 @@ import { compare } from '../../base/collections.ts'
 import { Bugs } from '../../base/events/bugs.ts'
 
 /** What a job reports of itself. Its end and its pace are set here. */
-type Figures = Partial<Omit<JobView, keyof End | keyof Begun | 'endedAt' | 'bytesPerSecond' | 'etaSeconds'>>
+export type Figures = Partial<
+  Omit<JobView, keyof End | keyof Begun | 'endedAt' | 'bytesPerSecond' | 'etaSeconds'>
+>
 type Begun = Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'startedAt'>
 
 type Job = JobRecord & {

@@ -1,32 +1,28 @@
 /** Follows a job of another peer that does a part of a job of this one. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import type { JobView } from '../../rpc/views.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, sleep, spawn } from '../../base/routine.ts'
+import { ask } from '../ask.ts'
 import type { Context } from '../context.ts'
-import type { PointJob } from '../../features/points/point-jobs.ts'
+import type { Job, JobResult } from './runner.ts'
 
 const LOOK_MS = 250
 /** A peer that reports nothing of its job for this long is given up. */
 const SILENT_MS = 60_000
 
 /** Cancels it when `job` is cancelled. @param name Its id. */
-export function awaitJob(
-  { ports, rpc }: Context,
-  job: PointJob,
-  peer: PeerId,
-  name: string,
-  done: Done<JobView['result']>,
-): void {
-  let heardMs = ports.clock.nowMs()
-  const look = (): void => {
-    if (job.isCancelled()) rpc.call(peer, 'job.cancel', { name, force: false }, () => {})
-    rpc.call(peer, 'job.show', { name }, (shown) => {
-      if (shown.ok) heardMs = ports.clock.nowMs()
-      if (!shown.ok && ports.clock.nowMs() - heardMs >= SILENT_MS) return done(shown)
-      if (!shown.ok || shown.value.state === 'running') return void ports.clock.after(LOOK_MS, look)
+export function* awaitJob(context: Context, job: Job, peer: PeerId, name: string): Routine<JobResult> {
+  const { clock } = context.ports
+  let heardMs = clock.nowMs()
+  for (;;) {
+    if (job.signal.aborted) yield* spawn(ask(context, peer, 'job.cancel', { name, force: false }))
+    const shown = yield* attempt(ask(context, peer, 'job.show', { name }))
+    if (shown.ok) {
       const { error, result, state } = shown.value
-      done(state === 'done' ? ok(result) : failed({ code: 'USAGE', why: error }))
-    })
+      if (state === 'done') return result
+      if (state !== 'running') refuse({ code: 'USAGE', why: error })
+      heardMs = clock.nowMs()
+    } else if (clock.nowMs() - heardMs >= SILENT_MS) refuse(shown.failure)
+    yield* sleep(LOOK_MS)
   }
-  look()
 }

@@ -1,6 +1,6 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
 import type { Context } from '../../../node/toolkit/context.ts'
-import { HANDLERS } from '../../../node/api/handlers.ts'
+import { HANDLERS } from '../../../node/features/features.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { CPU_LEVELS } from '../../../node/vm/cpu-levels.ts'

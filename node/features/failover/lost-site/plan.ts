@@ -25,14 +25,14 @@ import { inStartOrder } from '../../../vm/start-order.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { canAsk, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
+import { choose, findPointsCb, readPointCb, viewing } from '../../points/catalog.ts'
 import { whyUnsupported } from '../../points/point-jobs.ts'
 import { showSites } from '../../mesh/show.ts'
-import { learnAbilities } from '../../placement/host-abilities.ts'
+import { learnAbilitiesCb } from '../../placement/host-abilities.ts'
 import { reachableHosts } from '../../placement/reachable-hosts.ts'
-import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
+import { checkNoTwinRuns } from '../../../toolkit/old/resolver.ts'
 import { recoveredVms } from './recovered.ts'
-import { findRemains, type KnownVm, type Remains } from './remains.ts'
+import { findRemainsCb, type KnownVm, type Remains } from './remains.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { findSleeper } from '../../placement/sleep-placement.ts'
 
@@ -55,7 +55,7 @@ const DOUBT_MS = 30_000
 const NO_PLAN = { why: '', as: '', to: '', toId: '', point: null, lostMs: null }
 
 export function planRecovery(context: Context, order: Order, done: Done<Plan>): void {
-  findRemains(context, order.site.id, (remains) => {
+  findRemainsCb(context, order.site.id, (remains) => {
     const refused = order.drill ? undefined : whyNotLost(context, order.site, remains)
     if (refused !== undefined) return done(failed(refused))
     const heardMs =
@@ -72,7 +72,7 @@ export function planRecovery(context: Context, order: Order, done: Done<Plan>): 
       vms,
       search,
       (replicas) =>
-        learnAbilities(context, (abilities) => {
+        learnAbilitiesCb(context, (abilities) => {
           const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
           done(
             ok(
@@ -99,7 +99,7 @@ function whyNotLost(
 function findReplica(context: Context, { site }: Order, vm: KnownVm, done: Done<Replica>): void {
   if (!vm.hasReplica)
     return done(failed({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' }))
-  findPoints(context, vm.id, false, (found) => {
+  findPointsCb(context, vm.id, false, (found) => {
     if (!found.ok) return done(found)
     // During a drill the site's own hosts answer too.
     const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
@@ -109,7 +109,7 @@ function findReplica(context: Context, { site }: Order, vm: KnownVm, done: Done<
       .filter(({ holders }) => holders.length > 0)
     const chosen = choose({ ...found.value, points }, {})
     if (!chosen.ok) return done(chosen)
-    readPoint(context, chosen.value, (read) => {
+    readPointCb(context, chosen.value, (read) => {
       if (!read.ok) return done(read)
       const refused = whyUnsupported(read.value)
       if (refused !== undefined) return done(failed(refused))

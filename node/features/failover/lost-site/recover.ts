@@ -7,18 +7,18 @@
  * Invariant: that entry is the only change, and all else follows from it. So a repeated command goes on with the VMs that lack it.
  */
 import { PAIRS } from '../../../../protocols/features.ts'
-import { giveUpSite, invite } from '../../../toolkit/invitations.ts'
+import { giveUpSite, invite } from '../../../toolkit/old/invitations.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import { oneByOne } from '../../../base/tasks.ts'
-import type { CallOf, Params } from '../../../rpc/operations.ts'
+import type { CallOfCb, Params } from '../../../rpc/operations.ts'
 import { siteNamed } from '../../../state/mesh.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import { connectedOf, findTarget, uniqueNameOf, hostAsleep } from '../../../toolkit/lookup.ts'
-import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
-import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
-import { choose, findPoints } from '../../points/catalog.ts'
+import { awaitJob } from '../../../toolkit/old/remote-job.ts'
+import { checkNoTwinRuns } from '../../../toolkit/old/resolver.ts'
+import { choose, findPointsCb } from '../../points/catalog.ts'
 import {
   cancelled,
   describePoint,
@@ -84,7 +84,7 @@ export const SITE_RECOVERY = {
   },
 
   'recovery.take'(context, { params, done }) {
-    findPoints(context, params.name, false, (found) => {
+    findPointsCb(context, params.name, false, (found) => {
       const chosen = found.ok ? choose(found.value, params) : found
       if (!chosen.ok) return done(chosen)
       runJob(context, { kind: 'failover', subject: specOf(params).name }, done, (job) =>
@@ -101,12 +101,12 @@ export const SITE_RECOVERY = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** Only a peer of the site that gets the VMs knows its hosts. */
 function atTarget(
   context: Context,
-  call: CallOf<'site.recover'> | CallOf<'site.recover.plan'>,
+  call: CallOfCb<'site.recover'> | CallOfCb<'site.recover.plan'>,
   then: (order: Order) => void,
 ): void {
   const { agreement, config, rpc } = context

@@ -5,9 +5,10 @@ import { ok } from '../../../../protocols/outcome.ts'
 import { all, firstFound } from '../../../base/tasks.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { homeOf, peersOfSite } from '../../../state/mesh.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import { connectedOf, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { showVms } from '../../vms/list.ts'
+import { suspending } from '../../../toolkit/old/bridge.ts'
 
 type Report = Answer<'recovery.remains'>
 export type KnownVm = {
@@ -49,7 +50,7 @@ export const REMAINS = {
       done(ok({ answers, ...heldOf(context, site) })),
     )
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** About how long membership takes to notice that a site is gone. */
 const NOTICED_MS = 2 * WATCH_MS
@@ -85,7 +86,7 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   }
 }
 
-export function findRemains(context: Context, site: string, done: (remains: Remains) => void): void {
+export function findRemainsCb(context: Context, site: string, done: (remains: Remains) => void): void {
   const { agreement, config, rpc } = context
   const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const peers = Object.values(agreement.mesh.state.peers).flatMap((peer) =>
@@ -139,3 +140,5 @@ function vmsOf(
   }
   return { isListed, vms: [...vms.values()].filter(({ id }) => homeOf(state, id).site === site) }
 }
+
+export const findRemains = suspending(findRemainsCb)

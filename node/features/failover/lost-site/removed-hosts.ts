@@ -6,7 +6,8 @@ import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { connectedOf, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { findKeepers } from '../../mesh/log-holders.ts'
+import { findKeepersCb } from '../../mesh/log-holders.ts'
+import { suspending } from '../../../toolkit/old/bridge.ts'
 
 export function leftByRemovals(
   context: Context,
@@ -31,12 +32,12 @@ export function leftByRemovals(
 }
 
 /** Judges by the newest log that any peer has. @param done Gets no group if it is not lost, and undefined if that is unknown. */
-export function askIfLost(
+export function askIfLostCb(
   context: Context,
   name: string,
   done: (lost: LostGroup[] | undefined) => void,
 ): void {
-  findKeepers(context, siteGroupOf({ siteName: name }), (keepers, unheard) => {
+  findKeepersCb(context, siteGroupOf({ siteName: name }), (keepers, unheard) => {
     const { peers, sites } = context.agreement.mesh.state
     const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
     const isHost = (peer: PeerId): boolean => siteOf(peer) === name
@@ -95,3 +96,5 @@ function lostGroupOf(
     { name, keeper: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
   ]
 }
+
+export const askIfLost = suspending(askIfLostCb)

@@ -12,7 +12,7 @@ import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk
 import { chunkCount } from '../../../../storage/images/manifest.ts'
 import { type HeldImage, heldIn, heldOp, notHeldOp } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
-import { countStoredChunks } from './stored-chunks.ts'
+import { countStoredChunksCb } from './stored-chunks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'bytes' | 'sizes'>
@@ -62,7 +62,7 @@ export class HeldImages {
     manifests.get(image, (manifest) => {
       if (!manifest.ok) return done(manifest)
       const storeBytes = chunks.bytes()
-      countStoredChunks(manifest.value, chunks, (stored) => {
+      countStoredChunksCb(manifest.value, chunks, (stored) => {
         if (!stored.ok) return done(stored)
         const held = { image, chunks: chunkCount(manifest.value), storeBytes, ...stored.value }
         this.#held.set(image, held)

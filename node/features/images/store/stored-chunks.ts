@@ -12,6 +12,7 @@ import {
   pauseAfter,
 } from '../../../../storage/images/manifest.ts'
 import { oneByOne } from '../../../base/tasks.ts'
+import { waitFor } from '../../../base/routine.ts'
 
 export type StoredChunks = {
   /** Number of chunks that are not stored. */
@@ -29,7 +30,7 @@ const BATCH_MAX = 4_096
  * @param onChunk Called with the index of each chunk with content, equal ones once
  * @param counted Chunks that do not count any more; the others are added to them
  */
-export function countStoredChunks(
+export function countStoredChunksCb(
   manifest: Manifest,
   chunks: Pick<ChunkStore, 'sizes'>,
   done: Done<StoredChunks>,
@@ -71,7 +72,7 @@ export function measureImages(
   const measure = (image: ImageId, next: (bytes: number) => void): void => {
     const add: Done<StoredChunks> = (stored) => next(stored.ok ? stored.value.bytes : 0)
     manifests.get(image, (found) =>
-      found.ok ? countStoredChunks(found.value, chunks, add, undefined, counted) : add(found),
+      found.ok ? countStoredChunksCb(found.value, chunks, add, undefined, counted) : add(found),
     )
   }
   oneByOne(images, measure, done)
@@ -97,3 +98,10 @@ function batchOf(
   }
   return { ids, next }
 }
+
+export const countStoredChunks = (
+  manifest: Manifest,
+  chunks: Pick<ChunkStore, 'sizes'>,
+  onChunk?: (index: number) => void,
+  counted?: ChunkNames,
+) => waitFor<StoredChunks>((done) => countStoredChunksCb(manifest, chunks, done, onChunk, counted))

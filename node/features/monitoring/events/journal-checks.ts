@@ -3,7 +3,7 @@ import { type Done, ok } from '../../../../protocols/outcome.ts'
 import type { JournalCheck } from '../../../../storage/journal.ts'
 import { inOrder } from '../../../base/tasks.ts'
 import { showJournal } from './view.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import type { JournalCheckView, JournalView } from '../../../rpc/views.ts'
 
 export const JOURNALS = {
@@ -22,7 +22,7 @@ export const JOURNALS = {
   },
 
   'audit.list': (context, { done }) => withJournals(context, (journals) => done(ok(journals))),
-} satisfies Handlers
+} satisfies HandlersCb
 
 /** The journals that this peer has: its own, and copies. */
 function withJournals(context: Context, run: (journals: JournalView[]) => void): void {

@@ -5,10 +5,10 @@ import { compare } from '../../../base/collections.ts'
 import { parsePositions, type Positions } from '../../../base/events/positions.ts'
 import type { PeerEvent } from '../../../base/events/recent-events.ts'
 import { siteNamed } from '../../../state/mesh.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import { askOthers } from './sources.ts'
 import { levelOf, showEvent } from './view.ts'
-import { refuse } from '../../../toolkit/forwarding.ts'
+import { refuse } from '../../../toolkit/old/forwarding.ts'
 import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../../../toolkit/lookup.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../../rpc/views.ts'
@@ -47,7 +47,7 @@ export const EVENT_LIST = {
       })
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
 

@@ -19,7 +19,7 @@ import {
   printPositions,
 } from '../../../base/events/positions.ts'
 import { merged, type PeerEvent } from '../../../base/events/recent-events.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import { matcher } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
@@ -60,7 +60,7 @@ export const EVENT_NEWS = {
       )
     })
   },
-} satisfies Handlers
+} satisfies HandlersCb
 
 export function newsHere(
   context: Context,

@@ -29,7 +29,7 @@ import { isWithheld } from '../../../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'
 import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
-import { storeCopy } from './standby-chunks.ts'
+import { storeCopyCb } from './standby-chunks.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
@@ -231,7 +231,7 @@ export class Inbound {
     if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
     let isCancelled = false
     this.#pull = { cancel: () => void (isCancelled = true) }
-    storeCopy(this.#deps.drivers, this.destination.vm, (images) => {
+    storeCopyCb(this.#deps.drivers, this.destination.vm, (images) => {
       this.#keepCopied(images)
       if (!isCancelled) return this.#download(effect)
       this.#pull = undefined

@@ -26,10 +26,11 @@ import { generationOf } from '../../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../../state/site-machine.ts'
 import { reportStart, whyDropped, withDestinations } from '../planned-steps.ts'
 import { refusesEntry } from '../../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
+import type { Context, HandlersCb } from '../../../toolkit/context.ts'
 import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from '../../mesh/raft-handlers.ts'
+import { caughtUp, withCurrent } from '../../../toolkit/old/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
+import { suspending } from '../../../toolkit/old/bridge.ts'
 
 /** Between two looks at the jobs of a plan. */
 const LOOK_MS = 250
@@ -113,7 +114,7 @@ export class PlanLeader {
   }
 }
 
-export function startMoves(context: Context, moves: Moves, done: Done<{ job: string }>): void {
+export function startMovesCb(context: Context, moves: Moves, done: Done<{ job: string }>): void {
   const { agreement, config, ports, rpc } = context
   const id = newUlid(ports.clock.wallMs(), ports.dice)
   draftMoves(rpc, moves, id, (plan, [name = config.identity.siteName, ...others]) => {
@@ -135,8 +136,8 @@ export const JOB_PLANS = {
     store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }, done)
   },
 
-  'vm.move-batch': (context, { params, done }) => startMoves(context, params, done),
-} satisfies Handlers
+  'vm.move-batch': (context, { params, done }) => startMovesCb(context, params, done),
+} satisfies HandlersCb
 
 export const cancelPlan = (context: Context, id: string, done: Done<unknown>): void =>
   commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) }, done)
@@ -254,3 +255,5 @@ function isReachable(context: Context, to: string, home: string): boolean {
 }
 
 const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())
+
+export const startMoves = suspending(startMovesCb)

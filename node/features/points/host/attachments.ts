@@ -9,11 +9,12 @@ import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk
 import { buildManifest, chunkCount, readableChunkAt } from '../../../../storage/images/manifest.ts'
 import { inOrder } from '../../../base/tasks.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+import { waitingFor } from '../../../toolkit/old/bridge.ts'
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
 
 /** Done when the image is synced. Undefined for no bytes. Neither text nor compressed bytes have a chunk of zeros. */
-export function storeBytes(
+export function storeBytesCb(
   { chunks, manifests }: Stores,
   bytes: Uint8Array | undefined,
   done: Done<DiskImage | undefined>,
@@ -46,7 +47,7 @@ export function storeBytes(
   )
 }
 
-export function readBytes(
+export function readBytesCb(
   { chunks, manifests }: Stores,
   from: DiskImage | undefined,
   done: Done<Uint8Array | undefined>,
@@ -71,7 +72,7 @@ export function restoreUserData(
   from: DiskImage | undefined,
   done: Done<unknown>,
 ): void {
-  readBytes(ports, from, (read) =>
+  readBytesCb(ports, from, (read) =>
     read.ok && read.value ? ports.userData.put(vm, Buffer.from(read.value).toString(), done) : done(read),
   )
 }
@@ -83,3 +84,7 @@ function unpacked(id: string, frame: Uint8Array): Parameters<Done<Uint8Array>>[0
     return failed(failureOf(error))
   }
 }
+
+export const readBytes = waitingFor(readBytesCb)
+
+export const storeBytes = waitingFor(storeBytesCb)

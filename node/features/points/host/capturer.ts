@@ -28,7 +28,7 @@ import { asRunning } from '../../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
-import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
+import { readBytesCb, restoreUserData, storeBytesCb, type Stores } from './attachments.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../../../vm/disk-slots.ts'
 import type { SnapshotTerms } from '../../../reconcile/wanted-state.ts'
@@ -218,7 +218,7 @@ export class Capturer {
     inOrder(
       steps,
       (step, next: Done<unknown>) => step(next),
-      (outcome) => (outcome.ok ? readBytes(this.#ports, origin.variables, done) : done(outcome)),
+      (outcome) => (outcome.ok ? readBytesCb(this.#ports, origin.variables, done) : done(outcome)),
     )
   }
 
@@ -237,7 +237,7 @@ export class Capturer {
       if (!text.ok) return done(text)
       inOrder(
         [variables, text.value === undefined ? undefined : Buffer.from(text.value)],
-        (bytes, next: Parameters<typeof storeBytes>[2]) => storeBytes(this.#ports, bytes, next),
+        (bytes, next: Parameters<typeof storeBytesCb>[2]) => storeBytesCb(this.#ports, bytes, next),
         (stored) => {
           if (!stored.ok) return done(stored)
           const [first, second] = stored.value

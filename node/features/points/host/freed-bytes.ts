@@ -10,12 +10,13 @@ import { chunkAt, chunkCount, type Manifest, nextContent } from '../../../../sto
 import { PART_CHUNKS } from '../../../../storage/images/merkle.ts'
 import { inOrder } from '../../../base/tasks.ts'
 import type { Stores } from './attachments.ts'
+import { waitingFor } from '../../../toolkit/old/bridge.ts'
 
 /** Parts that are compared before other work gets a turn: some milliseconds. */
 const PARTS_AT_ONCE = 64
 
 /** @param others Images that stay, the most similar first. Those without a manifest here are left out. */
-export function freedBytes(
+export function freedBytesCb(
   stores: Stores,
   image: ImageId,
   others: readonly ImageId[],
@@ -74,3 +75,5 @@ function onlyIn(own: Manifest, related: readonly Manifest[], part: number): Chun
     return id === undefined || isShared ? [] : [id]
   })
 }
+
+export const freedBytes = waitingFor(freedBytesCb)

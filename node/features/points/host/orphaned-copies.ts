@@ -8,7 +8,7 @@ import { printEpoch } from '../../../../protocols/epoch.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Copy } from '../../../drivers/pairing.ts'
-import { readBytes, type Stores } from './attachments.ts'
+import { readBytesCb, type Stores } from './attachments.ts'
 
 type Ports = Stores & { readonly clock: Clock; readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
 
@@ -18,7 +18,7 @@ export function keepCopy(ports: Ports, { atMs, point, vm }: Copy, done: Done<voi
   const details = { atMs: clock.wallMs(), content: [], point: { cause: 'kept', epoch, name, spec, atMs } }
   const archive: Done<void> = (promoted) =>
     promoted.ok ? drivers.disks.archive(vm, `${printEpoch(epoch)}-copy`, details, done) : done(promoted)
-  readBytes(ports, point.variables, (read) =>
+  readBytesCb(ports, point.variables, (read) =>
     read.ok ? drivers.pairing.copies.promote(vm, read.value, archive) : done(read),
   )
 }

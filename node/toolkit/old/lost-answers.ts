@@ -2,13 +2,13 @@
  * What a command says when the peer to which it was passed on does not answer: that nothing was changed, or that it may have been
  * carried out, and how to find out. A command that the site's log can record without the VM's host is passed to another peer instead.
  */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
-import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { answering, type Call } from '../rpc/call.ts'
-import type { Operation } from '../rpc/operations.ts'
-import type { Context } from './context.ts'
+import { type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { type Done, failed, type Outcome } from '../../../protocols/outcome.ts'
+import { answering, type CallCb } from '../../rpc/call.ts'
+import type { Operation } from '../../rpc/operations.ts'
+import type { Context } from '../context.ts'
 import { atLeader } from './forwarding.ts'
-import { findVm } from './lookup.ts'
+import { findVm } from '../lookup.ts'
 
 /** The peer that is gone may have led its site. An election takes less. */
 const ELECTION_MS = 5_000
@@ -16,7 +16,7 @@ const ELECTION_MS = 5_000
 const REFUSED_MS = 500
 
 /** Runs an operation, and adds to its failure what is known of its effect. */
-export function withEffect<C extends Call>(
+export function withEffect<C extends CallCb>(
   context: Context,
   row: Operation,
   call: C,
@@ -58,7 +58,7 @@ export function withEffect<C extends Call>(
 }
 
 /** `atLeader` for a command that the leader commits: one that falls silent may have done so. */
-export function committedAtLeader(context: Context, call: Call, here: () => void): void {
+export function committedAtLeader(context: Context, call: CallCb, here: () => void): void {
   const { agreement, ports } = context
   const isSent = ports.transport.connected().includes(agreement.site.leader)
   const unknown: Failure = {

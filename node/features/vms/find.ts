@@ -1,0 +1,44 @@
+/** Answers a peer that looks for a VM and its twins at this site (node/toolkit/resolver.ts). */
+import type { VmId } from '../../../protocols/ids.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
+import { generationOf, silentIn } from '../../state/recovery.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { find, nameOfPeer } from '../../toolkit/lookup.ts'
+import { catchUpBriefly } from '../../toolkit/resolver.ts'
+import { isSameMachine } from '../../vm/twins.ts'
+import { isHostLost } from './list.ts'
+
+export const VM_SEARCH = {
+  *'vm.find'(context, { params: { name: typed } }) {
+    const { siteName: site } = context.config.identity
+    const isCurrent = yield* catchUpBriefly(context, 'site')
+    const { state } = context.agreement.site
+    const vms = Object.values(state.vms).map(({ host, id, name, wanted }) => ({
+      host,
+      id,
+      name,
+      site,
+      isActive: wanted === 'running' && !isHostLost(context, host),
+    }))
+    const found = find('vm', typed, vms, site)
+    const machine = VM_ID.test(typed) && {
+      twins: vms.filter(({ id }) => isSameMachine(id, typed)),
+      deleted: (state.tombstones ?? []).map(({ vm }) => vm).filter((id) => isSameMachine(id, typed)),
+      ...unheardHost(context, typed),
+    }
+    return { ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }
+  },
+} satisfies Handlers
+
+/**
+ * A recovered log may have lost the entry that restored this VM. So the VM may run on a host that has not reported its VMs since the
+ * recovery. No host is named if the VM was deleted after the recovery, because the operator has then said that it is gone.
+ */
+function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
+  const { mesh, site } = context.agreement
+  const host = silentIn(site.state).find((id) => mesh.state.peers[id] !== undefined)
+  const isGivenUp = site.state.tombstones?.some(
+    ({ epoch, vm: id }) => isSameMachine(id, vm) && epoch[2] === generationOf(site.state),
+  )
+  return host === undefined || isGivenUp === true ? undefined : { unheard: nameOfPeer(context, host) }
+}

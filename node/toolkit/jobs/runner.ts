@@ -1,0 +1,74 @@
+/** Runs a routine as a job: the runner owns its id, its record, its cancellation and its clean-up. Moves keep their state machines. */
+import { newUlid } from '../../../protocols/ids.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { type Routine, routineOf, Runner, suspend } from '../../base/routine.ts'
+import type { JobKind } from '../../rpc/job-kinds.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Context } from '../context.ts'
+import { endOf, type Figures } from './jobs.ts'
+
+export type JobResult = JobView['result']
+
+export type Job = {
+  readonly id: string
+  /** Aborted by `job cancel`. It takes effect at `cancellable` and at `endIfCancelled`. */
+  readonly signal: AbortSignal
+  /** @param what As in "the restore of web was cancelled". */
+  readonly endIfCancelled: (what: string) => void
+  /** For what one step takes and later steps need, such as the use of an image. `release` is called however the job ends. */
+  readonly atEnd: (release: () => void) => void
+  readonly phase: (phase: string) => void
+  readonly progress: (figures: Figures) => void
+  /** Gets the name of the site whose budget the job waits for, and an empty text when it continues. */
+  readonly onWait: (site: string) => void
+}
+
+/** `order` is stored with the job, for its feature to resume it after a restart (`interruptedJobs` in ../feature.ts). */
+type Terms = { readonly kind: JobKind; readonly subject: string; readonly order?: unknown }
+type Work = (job: Job) => Routine<JobResult> | JobResult
+type Peer = Pick<Context, 'bugs' | 'jobs' | 'ports'>
+
+/** Returns the id of a new job once that is on disk. The work begins then, and does not depend on the caller. */
+export function startJob(peer: Peer, terms: Terms, work: Work): Routine<{ job: string }> {
+  return suspend((resume) => {
+    const id = newUlid(peer.ports.clock.wallMs(), peer.ports.dice)
+    const run = begin(peer, id, terms)
+    peer.jobs.accept(id, terms.order, () => {
+      resume({ job: id })
+      run(work)
+    })
+  })
+}
+
+/** Continues an interrupted job under its id. */
+export const resumeJob = (peer: Peer, id: string, terms: Terms, work: Work): void =>
+  begin(peer, id, terms)(work)
+
+function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms): (work: Work) => void {
+  const cancellation = new AbortController()
+  const releases: (() => void)[] = []
+  const job: Job = {
+    id,
+    signal: cancellation.signal,
+    endIfCancelled(what) {
+      if (job.signal.aborted) refuse({ code: 'CANCELLED', what })
+    },
+    atEnd: (release) => void releases.push(release),
+    phase: (phase) => jobs.progress(id, { phase, step: null }),
+    progress: (figures) => jobs.progress(id, figures),
+    onWait: jobs.onWait(id),
+  }
+  let hasReportedBug = false
+  const runner = new Runner(ports.clock, (error) => {
+    hasReportedBug = true
+    bugs.report(kind, error)
+  })
+  jobs.begin(id, kind, subject, () => cancellation.abort())
+  return (work) =>
+    runner.run(routineOf(work, job), (outcome) => {
+      if (outcome.ok) jobs.end(id, undefined, { result: outcome.value })
+      else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
+      else jobs.end(id, outcome.failure)
+      for (const release of releases) release()
+    })
+}

@@ -1,0 +1,46 @@
+/** Writes to the logs of the site and the mesh, and brings this peer's copies of them up to date. */
+import { must, refuse } from '../../protocols/outcome.ts'
+import { attempt, poll, type Routine, waitFor } from '../base/routine.ts'
+import type { Agreement } from '../cluster/agreement/agreement.ts'
+import type { Clock } from '../../protocols/clock.ts'
+import type { Rpc } from '../rpc/rpc.ts'
+import { ATTEMPTS } from '../state/basis.ts'
+import type { GroupName } from '../state/genesis.ts'
+import type { MeshCommand } from '../state/mesh-machine.ts'
+import type { SiteCommand } from '../state/site-machine.ts'
+import { askHere } from './ask.ts'
+
+type Writer<K extends keyof Agreement> = { readonly agreement: Pick<Agreement, K> }
+type Reader = Writer<GroupName> & { readonly rpc: Rpc; readonly ports: { readonly clock: Clock } }
+
+/** A read from the leader, and the entries that this peer lacks, over a slow link. */
+const CATCH_UP_MS = 6_000
+
+export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteCommand): Routine<unknown> =>
+  waitFor((done) => agreement.proposeSite(command, done))
+
+export const proposeMesh = ({ agreement }: Writer<'proposeMesh'>, command: MeshCommand): Routine<unknown> =>
+  waitFor((done) => agreement.proposeMesh(command, done))
+
+/** Ends once this peer's copy has everything that was committed before the call. */
+export function* catchUp(reader: Reader, which: GroupName): Routine {
+  const { clock } = reader.ports
+  const group = reader.agreement[which]
+  const untilMs = clock.nowMs() + CATCH_UP_MS
+  const { index } = yield* askHere(reader, 'raft.read', { group: group.name })
+  const isCurrent = yield* poll(untilMs - clock.nowMs(), () => group.appliedIndex >= index)
+  if (!isCurrent) refuse({ code: 'TIMEOUT', what: `catching up with ${group.name}`, afterMs: CATCH_UP_MS })
+}
+
+/** Never fails: without a leader the caller continues with the present copy. */
+export function* tryToCatchUp(reader: Reader, ...groups: readonly GroupName[]): Routine {
+  for (const group of groups) yield* attempt(catchUp(reader, group))
+}
+
+/** Runs `change`, which reads and proposes, again while the log refuses it as outdated (node/state/basis.ts). */
+export function* retryOutdated<T>(change: () => Routine<T>): Routine<T> {
+  for (let attempts = 1; ; attempts++) {
+    const outcome = yield* attempt(change())
+    if (outcome.ok || outcome.failure.code !== 'STALE' || attempts === ATTEMPTS) return must(outcome)
+  }
+}

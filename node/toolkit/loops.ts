@@ -1,0 +1,184 @@
+/**
+ * Runs the loops of all features. A loop is a row that says where it runs, what is due, and what one pass does.
+ *
+ *   idle ── due ──▶ delayMs ── still due ──▶ pass ─┬─ ends ─────────────────────────────────────▶ idle
+ *                                                  ├─ fails ──▶ retryMs ─────────────────────────▶ idle
+ *                                                  └─ returns { restMs } ──▶ that, or a change ──▶ idle
+ *
+ * Invariants: each key has one pass at a time. No pass starts before the peer is ready, or after it has lost the loop's leadership.
+ * A pass in progress then runs to its end, because its proposal may be undecided. A bug fails only its pass.
+ */
+import type { Clock, Timer } from '../../protocols/clock.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import { withoutSecrets } from '../../protocols/url-secrets.ts'
+import type { Bugs } from '../base/events/bugs.ts'
+import { attempt, type Routine, routineOf, type Runner, sleep, spawn } from '../base/routine.ts'
+import { Tasks } from '../base/tasks.ts'
+
+export type Loop<C> = {
+  /** As `godwit doctor` and the metrics show it. */
+  readonly name: string
+  readonly on: 'every-peer' | 'site-leader' | 'mesh-leader'
+  /** The feature level that it needs: of the mesh's group on the mesh's leader, otherwise of the site's. */
+  readonly level?: number
+  /**
+   * Whether there is work, or the keys that each need passes of their own. It is asked after each change of agreed state or of a guest,
+   * and after each pass, so it must be cheap. A loop that watches the time stays due.
+   */
+  readonly due: (context: C) => boolean | readonly string[]
+  /** The pause before each pass. */
+  readonly delayMs: number | ((context: C) => number)
+  /** The additional pause after a pass that has failed. */
+  readonly retryMs?: number
+  readonly run: (context: C, key: string) => Routine<Rest | void> | Rest | void
+  /** Forgets what the passes have remembered, when this peer loses the leadership or stops. */
+  readonly end?: (context: C) => void
+}
+
+/** There is nothing to do until the next change, or for this long. */
+export type Rest = { readonly restMs: number }
+
+/** The last failure of a loop. `atMs` is by the wall clock. */
+export type LoopFailure = {
+  readonly why: string
+  readonly atMs: number
+  /** Failed passes since this peer started. */
+  readonly count: number
+  /** Whether some key is still due whose last pass has failed. */
+  readonly isFailing: boolean
+}
+
+type Group = { readonly role: string; readonly level: number }
+type Peer = {
+  readonly agreement: { readonly mesh: Group; readonly site: Group }
+  readonly bugs: Pick<Bugs, 'runner'>
+  readonly ports: { readonly clock: Clock }
+  readonly isReady: () => boolean
+}
+
+export class Loops<C extends Peer> {
+  readonly #context: () => C
+  readonly #tasks: Tasks
+  readonly #loops: RunningLoop<C>[] = []
+
+  constructor(context: () => C, clock: Clock) {
+    this.#context = context
+    this.#tasks = new Tasks(clock)
+  }
+
+  add(rows: readonly Loop<C>[]): void {
+    this.#loops.push(...rows.map((row) => new RunningLoop(this.#context(), row)))
+  }
+
+  /** Something has changed. Entries come in batches, so the loops look at the end of the turn. */
+  update(): void {
+    if (this.#loops.length > 0)
+      this.#tasks.soon('update', 0, () => this.#loops.forEach((loop) => loop.changed()))
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+    for (const loop of this.#loops) loop.stop()
+  }
+
+  /** By the name of each loop; undefined for one that has never failed. */
+  failures(): Map<string, LoopFailure | undefined> {
+    return new Map(this.#loops.map((loop) => [loop.row.name, loop.failure()]))
+  }
+}
+
+class RunningLoop<C extends Peer> {
+  readonly row: Loop<C>
+  readonly #context: C
+  readonly #runner: Runner
+  readonly #busy = new Set<string>()
+  readonly #resting = new Map<string, Timer | undefined>()
+  readonly #failing = new Set<string>()
+  #last: Omit<LoopFailure, 'isFailing'> | undefined
+  #changes = 0
+  #wasActive = false
+
+  constructor(context: C, row: Loop<C>) {
+    this.row = row
+    this.#context = context
+    this.#runner = context.bugs.runner(`the loop ${row.name}`)
+  }
+
+  changed(): void {
+    this.#changes++
+    for (const timer of this.#resting.values()) timer?.cancel()
+    this.#resting.clear()
+    this.#look()
+  }
+
+  stop(): void {
+    this.#runner.stop()
+    this.row.end?.(this.#context)
+  }
+
+  failure(): LoopFailure | undefined {
+    return this.#last && { ...this.#last, isFailing: this.#failing.size > 0 }
+  }
+
+  #look(): void {
+    this.#runner.run(this.#startDue(), (outcome) => {
+      if (!outcome.ok) this.#noteFailure('', outcome.failure)
+    })
+  }
+
+  *#startDue(): Routine {
+    const due = this.#dueKeys()
+    for (const key of this.#failing) if (!due.includes(key)) this.#failing.delete(key)
+    for (const key of due) if (!this.#busy.has(key) && !this.#resting.has(key)) yield* spawn(this.#turn(key))
+  }
+
+  *#turn(key: string): Routine {
+    const { delayMs, retryMs = 0 } = this.row
+    const pauseMs = typeof delayMs === 'number' ? delayMs : delayMs(this.#context)
+    this.#busy.add(key)
+    yield* sleep(pauseMs)
+    // In a branch of its own a bug becomes a failure.
+    const pass = yield* spawn(this.#pass(key))
+    const outcome = yield* attempt(pass.join())
+    if (outcome.ok) this.#failing.delete(key)
+    else {
+      this.#noteFailure(key, outcome.failure)
+      yield* sleep(Math.max(retryMs, outcome.failure.code === 'INTERNAL' ? AFTER_BUG_MS : 0))
+    }
+    this.#busy.delete(key)
+    this.#look()
+  }
+
+  *#pass(key: string): Routine {
+    if (!this.#dueKeys().includes(key)) return
+    const changes = this.#changes
+    const rest = yield* routineOf(this.row.run, this.#context, key)
+    // The pass may not have seen a change that came while it ran.
+    if (rest === undefined || changes !== this.#changes) return
+    const wake = (): void => {
+      this.#resting.delete(key)
+      this.#look()
+    }
+    this.#resting.set(key, rest.restMs === Infinity ? undefined : this.#runner.after(rest.restMs, wake))
+  }
+
+  #dueKeys(): readonly string[] {
+    const { due, end, level = 0, on } = this.row
+    const { agreement, isReady } = this.#context
+    const group = on === 'mesh-leader' ? agreement.mesh : agreement.site
+    const isActive = isReady() && group.level >= level && (on === 'every-peer' || group.role === 'leader')
+    if (this.#wasActive && !isActive) end?.(this.#context)
+    this.#wasActive = isActive
+    const keys = isActive && due(this.#context)
+    return keys === true ? [''] : keys || []
+  }
+
+  #noteFailure(key: string, failure: Failure): void {
+    const why = withoutSecrets(describeFailure(failure))
+    this.#failing.add(key)
+    this.#last = { why, atMs: this.#context.ports.clock.wallMs(), count: (this.#last?.count ?? 0) + 1 }
+  }
+}
+
+/** A bug that repeats writes a stack to the journal at each pass. */
+const AFTER_BUG_MS = 30_000

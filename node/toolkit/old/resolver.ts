@@ -1,0 +1,295 @@
+/**
+ * Decides which VM a name means. This peer's copies (lookup.ts) answer where they can; otherwise one peer of each site is asked.
+ *
+ *   found       one VM has the name. Without a site in it: a VM of this site, or else the only one in the mesh
+ *   gone        every site that could have it has read its current log, and has none
+ *   unknown     a site that could have it is cut off, or has no majority
+ *   ambiguous   several VMs have it
+ *
+ * Invariant: silence never makes a VM gone, and never makes a name unique.
+ */
+import { compareHomes, type Epoch } from '../../../protocols/epoch.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { all, orAfter } from '../../base/tasks.ts'
+import { answering, type FoundVm } from '../../rpc/call.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
+import { siteGroupOf } from '../../state/genesis.ts'
+import { homeOf } from '../../state/mesh.ts'
+import { generationOf, silentIn } from '../../state/recovery.ts'
+import { isSameMachine } from '../../vm/twins.ts'
+import type { Context, HandlersCb } from '../context.ts'
+import { find, findVm, fullNameOf, nameOfPeer, reportedVms, splitName } from '../lookup.ts'
+import { caughtUp } from './logs.ts'
+import { askSite, type Site, sitesWithPeers } from './ask-site.ts'
+import { movesHome } from '../arriving-vms.ts'
+import { isHostLost } from '../../features/vms/list.ts'
+
+export type Resolution =
+  | { readonly kind: 'found'; readonly vm: FoundVm }
+  | { readonly kind: 'gone' | 'unknown' | 'ambiguous'; readonly failure: Failure }
+
+/** Some round trips over a slow link. A typing error waits this long for a site that is silent. */
+export const SEARCH_MS = 2_000
+/** A host of the site has often just died, so there is time to ask a second peer. */
+const MACHINE_MS = 2 * SEARCH_MS
+/** For a read from a group's leader. It leaves the answer time to arrive within SEARCH_MS. */
+const READ_MS = 1_500
+/** Sites that one line names. */
+const SILENT_MAX = 8
+
+export const outcomeOf = (resolution: Resolution): Outcome<FoundVm> =>
+  resolution.kind === 'found' ? ok(resolution.vm) : failed(resolution.failure)
+
+export function resolveVm(context: Context, typed: string, done: (resolution: Resolution) => void): void {
+  const known = findVm(context, typed)
+  if (!known.ok) {
+    if (known.failure.code === 'NOT_FOUND') return searchVm(context, typed, done)
+    return done({ kind: 'ambiguous', failure: known.failure })
+  }
+  const vm = known.value
+  if (vm.name !== typed || vm.siteId === context.config.identity.site) return done({ kind: 'found', vm })
+  // This peer's log may lag, for example on a full disk, and a VM of its own site comes first.
+  const doubtful = sitesWithPeers(context).filter(
+    (site) => isOwn(context, site) || (site.id !== vm.siteId && !isReported(context, site)),
+  )
+  askSites(context, doubtful, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [vm])))
+}
+
+/** Runs with the VMs of all these names. A name that is not found, or a GodwitError of `run`, goes to `done`. */
+export function withVms(
+  context: Context,
+  names: readonly string[],
+  done: Done<never>,
+  run: (vms: FoundVm[]) => void,
+): void {
+  all<string, Resolution>(
+    names,
+    (name, resolved) => resolveVm(context, name, resolved),
+    (resolutions) => answering(done, () => run(resolutions.map((each) => must(outcomeOf(each))))),
+  )
+}
+
+/** For a name that this peer's copies lack: asks the sites, whatever they have reported. */
+export function searchVm(context: Context, typed: string, done: (resolution: Resolution) => void): void {
+  const { site } = splitName(typed)
+  const meant = sitesWithPeers(context).filter(({ name }) => name === (site ?? name))
+  askSites(context, meant, typed, SEARCH_MS, (replies) => done(decide(context, typed, replies, [])))
+}
+
+function decide(
+  context: Context,
+  typed: string,
+  replies: readonly Reply[],
+  known: readonly FoundVm[],
+): Resolution {
+  const told = replies.flatMap(({ answer, site }) => (answer?.vm ? [locatedAt(site, answer.vm)] : []))
+  // Both sites of a move may have the VM.
+  const vms = new Map([...known, ...told].map((vm) => [vm.id, vm]))
+  const found = find('vm', typed, [...vms.values()], context.config.identity.siteName)
+  const silent = replies.filter(isInconclusive).map(({ site }) => site)
+  if (!found.ok) {
+    if (found.failure.code !== 'NOT_FOUND') return { kind: 'ambiguous', failure: found.failure }
+    const failure = { ...found.failure, ...hintAfterMove(context, typed) }
+    if (silent.length === 0) return { kind: 'gone', failure }
+    return { kind: 'unknown', failure: { ...failure, silent: namesOf(silent).map((name) => `site ${name}`) } }
+  }
+  const vm = found.value
+  if (vm.siteId === context.config.identity.site) return { kind: 'found', vm }
+  const rivals = silent.filter(
+    (site) => vm.name === typed && mayHave(context, site, ({ id, name }) => name === typed && id !== vm.id),
+  )
+  if (rivals.length === 0) return { kind: 'found', vm }
+  const next = `the same command with ${fullNameOf(vm)}, if you mean that one`
+  return { kind: 'unknown', failure: { code: 'VM_UNKNOWN', vm: typed, sites: namesOf(rivals), next } }
+}
+
+/** `OLDSITE/name` does not mean a VM that has moved away: another one may get that name at any time. */
+function hintAfterMove(context: Context, typed: string): { check: string } | undefined {
+  const { state } = context.agreement.mesh
+  const move = movesHome(state).findLast(({ from, name }) => `${state.sites[from]?.name}/${name}` === typed)
+  const moved = move && findVm(context, move.vm)
+  return moved?.ok === true ? { check: `godwit vm show ${fullNameOf(moved.value)}` } : undefined
+}
+
+/** `isActive`: it is to run, and its host answers. */
+type Twin = FoundVm & { readonly isActive: boolean }
+/** The machine is gone only if all lists are empty. */
+export type Machine = {
+  readonly vms: readonly Twin[]
+  /** Names of the sites that may have a further one. */
+  readonly silent: string[]
+  /** Hosts, as `site/name`, that may run it although their site's recovered log does not say so. */
+  readonly unheard: string[]
+}
+
+/**
+ * Asks every site for a VM and its twins (node/vm/twins.ts), before a command starts that machine again.
+ *
+ * @param others Ids that twins of it are known to have had.
+ */
+export function resolveMachine(
+  context: Context,
+  vm: VmId,
+  others: readonly VmId[],
+  done: (machine: Machine) => void,
+): void {
+  askSites(context, sitesWithPeers(context), vm, MACHINE_MS, (replies) =>
+    // Read last, the mesh's log has a VM that has moved between two answers.
+    readLog(context, 'mesh', () => {
+      const { state } = context.agreement.mesh
+      const told = replies.flatMap((reply) => twinsIn(context, reply, vm))
+      const vms = new Map(told.map((each) => [each.id, each]))
+      const homes = new Set([vm, ...others].map((id) => homeOf(state, id).site))
+      const arriving = movesHome(state).filter((move) => isSameMachine(move.vm, vm) && !vms.has(move.vm))
+      const isInDoubt = (reply: Reply): boolean => {
+        const { answer, site } = reply
+        if (arriving.some((move) => move.to === site.id && !answer?.deleted?.includes(move.vm))) return true
+        if (!isInconclusive(reply)) return false
+        return homes.has(site.id) || mayHave(context, site, ({ id }) => isSameMachine(id, vm))
+      }
+      done({
+        vms: [...vms.values()],
+        silent: namesOf(replies.filter(isInDoubt).map(({ site }) => site)),
+        unheard: replies.flatMap(({ answer, site }) =>
+          answer?.unheard !== undefined && homes.has(site.id) ? `${site.name}/${answer.unheard}` : [],
+        ),
+      })
+    }),
+  )
+}
+
+/** Fails while another VM runs as this machine. With `epoch` the VM itself counts too, if it has come to another site since then. */
+export function checkNoTwinRuns(
+  context: Context,
+  vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch },
+  done: Done<void>,
+): void {
+  resolveMachine(context, vm.id, [], ({ vms }) => {
+    const home = homeOf(context.agreement.mesh.state, vm.id)
+    const hasLeft = vm.epoch !== undefined && compareHomes(home.epoch, vm.epoch) > 0
+    const twin = vms.find(
+      ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
+    )
+    done(
+      twin === undefined ? ok(undefined) : failed({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) }),
+    )
+  })
+}
+
+function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
+  if (answer === undefined) return []
+  if (answer.twins !== undefined) return answer.twins.map((each) => locatedAt(site, each))
+  // An older peer answers only for the id itself, so its site's last report tells the others.
+  const reported = reportedVms(context).filter(
+    ({ id, siteId }) => siteId === site.id && id !== vm && isSameMachine(id, vm),
+  )
+  const wanted =
+    context.observation.digest(site.id)?.digest.vms.filter((each) => each.wanted === 'running') ?? []
+  return [...reported, ...(answer.vm ? [answer.vm] : [])].map((each) => ({
+    ...locatedAt(site, each),
+    isActive: wanted.some(({ id }) => id === each.id) && !isHostLost(context, each.host),
+  }))
+}
+
+type Reply = { readonly site: Site; readonly answer: Answer<'vm.find'> | undefined }
+
+function askSites(
+  context: Context,
+  sites: readonly Site[],
+  name: string,
+  waitMs: number,
+  done: (replies: Reply[]) => void,
+): void {
+  const ask = (site: Site, replied: (reply: Reply) => void): void => {
+    const reply = (answer?: Reply['answer']): void => replied({ site, answer })
+    const tell = orAfter(context.ports.clock, waitMs, reply, reply)
+    const answered: Done<Answer<'vm.find'>> = (outcome) => {
+      if (outcome.ok) return tell(outcome.value)
+      if (outcome.failure.code !== 'UNSUPPORTED') return tell(undefined)
+      // The earliest versions lack the question. They are connected, so their reports are recent.
+      const found = find(
+        'vm',
+        name,
+        reportedVms(context).filter(({ siteId }) => siteId === site.id),
+        '',
+      )
+      tell(found.ok ? { vm: found.value } : {})
+    }
+    askSite(context, site, ['vm.find', { name }], answered, { timeoutMs: SEARCH_MS })
+  }
+  all(sites, ask, done)
+}
+
+const isInconclusive = ({ answer }: Reply): boolean =>
+  answer === undefined || (answer.vm === undefined && answer.isStale === true)
+
+/** By the last that this peer has heard of a silent site. After a restart that is only a copy of its log, if this peer keeps one. */
+function mayHave(
+  context: Context,
+  site: Site,
+  isMeant: (vm: { id: VmId; name: string }) => boolean,
+): boolean {
+  // A leader that this peer cannot follow has gone on without it.
+  if (isOwn(context, site) && context.agreement.site.leader !== '') return true
+  if (isOwn(context, site)) return context.observation.digest(site.id)?.digest.vms.some(isMeant) === true
+  if (isReported(context, site))
+    return reportedVms(context).some((vm) => vm.siteId === site.id && isMeant(vm))
+  const copy = context.copies.get(siteGroupOf({ siteName: site.name }))
+  return copy === undefined || copy.appliedIndex === 0 || Object.values(copy.state.vms).some(isMeant)
+}
+
+/** Whether this peer has a digest that names all VMs of the site. */
+function isReported({ observation }: Context, site: Site): boolean {
+  const digest = observation.digest(site.id)?.digest
+  return digest !== undefined && digest.vmsTotal <= digest.vms.length
+}
+
+const isOwn = ({ config }: Context, { id }: Site): boolean => id === config.identity.site
+
+const locatedAt = <T>(site: Site, vm: T) => ({ ...vm, site: site.name, siteId: site.id })
+
+const namesOf = (sites: readonly Site[]): string[] => sites.slice(0, SILENT_MAX).map(({ name }) => name)
+
+function readLog(context: Context, group: 'mesh' | 'site', done: (isCurrent: boolean) => void): void {
+  const finish = orAfter(context.ports.clock, READ_MS, () => done(false), done)
+  caughtUp(context, group, (read) => finish(read.ok))
+}
+
+/**
+ * A recovered log may have lost the entry that restored this VM. So the VM may run on a host that has not reported its VMs since the
+ * recovery. No host is named if the VM was deleted after the recovery, because the operator has then said that it is gone.
+ */
+function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
+  const { mesh, site } = context.agreement
+  const host = silentIn(site.state).find((id) => mesh.state.peers[id] !== undefined)
+  const isGivenUp = site.state.tombstones?.some(
+    ({ epoch, vm: id }) => isSameMachine(id, vm) && epoch[2] === generationOf(site.state),
+  )
+  return host === undefined || isGivenUp === true ? undefined : { unheard: nameOfPeer(context, host) }
+}
+
+export const VM_SEARCH = {
+  'vm.find'(context, { params: { name: typed }, done }) {
+    const { siteName: site } = context.config.identity
+    readLog(context, 'site', (isCurrent) => {
+      const { state } = context.agreement.site
+      const vms = Object.values(state.vms).map(({ host, id, name, wanted }) => ({
+        host,
+        id,
+        name,
+        site,
+        isActive: wanted === 'running' && !isHostLost(context, host),
+      }))
+      const found = find('vm', typed, vms, site)
+      const machine = VM_ID.test(typed) && {
+        twins: vms.filter(({ id }) => isSameMachine(id, typed)),
+        deleted: (state.tombstones ?? []).map(({ vm }) => vm).filter((id) => isSameMachine(id, typed)),
+        ...unheardHost(context, typed),
+      }
+      done(ok({ ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }))
+    })
+  },
+} satisfies HandlersCb
