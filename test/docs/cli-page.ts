@@ -1,4 +1,4 @@
-/** docs/CLI.md from the tables of commands and options. */
+/** docs/reference/cli.md from the tables of commands and options. */
 import {
   type Command,
   EXIT_CODES,
@@ -46,7 +46,7 @@ function section(command: Command): string {
   const more = [
     command.about,
     command.lists ? 'It has the [options of every list](#options-of-every-list).' : '',
-    configured ? 'Every [configuration key](CONFIG.md) is also an option.' : '',
+    configured ? 'Every [configuration key](config.md) is also an option.' : '',
     command.timeout === undefined ? '' : `Default timeout: ${command.timeout}.`,
     command.aliases?.length ? `Alias: ${command.aliases.map((alias) => `\`${alias}\``).join(', ')}.` : '',
   ]

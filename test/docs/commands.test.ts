@@ -3,7 +3,14 @@
  * The mesh is whole again under each heading. SITUATIONS has what a command needs beyond that. `npm run test:docs`.
  */
 import test from 'ava'
-import { commandsOf, type PageCommand, PAGES, SERVICE, withoutComment } from './page-commands.ts'
+import {
+  commandsOf,
+  FOUNDING_PAGES,
+  type PageCommand,
+  PAGES,
+  SERVICE,
+  withoutComment,
+} from './page-commands.ts'
 import { type Host, PageMesh } from './page-mesh.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
@@ -42,9 +49,6 @@ const withFiles: Situation = {
 
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
-  'godwit image import app docker://registry.example/app:1.4': {
-    lacks: 'a registry; test/drills/container-images.test.ts has one',
-  },
   'godwit vm set web --device printer': { lacks: 'a USB device; test/drills/devices.test.ts has one' },
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
   'godwit vm create till --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot':
@@ -193,8 +197,6 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit raft recover --group site/hill --here web --yes': { at: 'mast' },
 }
 
-const FOUNDING_PAGE = 'README.md'
-
 test.before(async () => {
   if (process.env['GODWIT_LONG'] === '1') await pageMesh.open()
 })
@@ -208,7 +210,7 @@ for (const page of PAGES) {
     const failures: string[] = []
     let heading = ''
     for (const command of commands) {
-      if (page !== FOUNDING_PAGE && command.heading !== heading) await pageMesh.settle()
+      if (!FOUNDING_PAGES.includes(page) && command.heading !== heading) await pageMesh.settle()
       heading = command.heading
       const startedMs = performance.now()
       const failure = await perform(command)
@@ -223,9 +225,9 @@ for (const page of PAGES) {
 
 async function perform({ page, text }: PageCommand): Promise<string | undefined> {
   // Their fleet would be in the way of later pages. test/drills/files.test.ts runs them in a mesh of its own.
-  if (/operations\/(files|fleets|rollouts|fleet-sites)\.md$/.test(page)) return undefined
+  if (/guides\/(apply|fleets)\.md$/.test(page)) return undefined
   // They need a container and Debian's packages. test/drills/small-vm.test.ts and containers.test.ts run them.
-  if (/(containers|small-vms)\.md$/.test(page)) return undefined
+  if (page === 'docs/guides/containers.md') return undefined
   const command = withoutComment(text)
   const service = SERVICE.exec(command)?.groups
   if (service !== undefined) {

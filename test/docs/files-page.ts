@@ -1,4 +1,4 @@
-/** docs/FILES.md from the schemas of the documents for `apply`. */
+/** docs/reference/files.md from the schemas of the documents for `apply`. */
 import { KIND_NAMES, type KindName } from '../../node/cli/files/kinds.ts'
 import { keysOf } from '../../node/cli/files/schema.ts'
 import { policyKeys } from '../../node/placement/policy/schema.ts'
@@ -8,15 +8,15 @@ import { rowsOf, type Schema } from './spec-page.ts'
 /** Keys that another page has. */
 const ELSEWHERE: Partial<Record<KindName, readonly [text: string, has: (key: string) => boolean]>> = {
   policy: [
-    "Besides the keys of [a site's policy](POLICY.md):",
+    "Besides the keys of [a site's policy](policy.md):",
     (key) => (/^\w+/.exec(key)?.[0] ?? '') in policyKeys.shape,
   ],
   vm: [
-    'Besides the keys of [a spec](VM-SPEC.md):',
+    'Besides the keys of [a spec](vm-spec.md):',
     (key) => (/^\w+/.exec(key)?.[0] ?? '') in storedSpec.shape,
   ],
   fleet: [
-    '`vm` has the keys of [a spec](VM-SPEC.md).',
+    '`vm` has the keys of [a spec](vm-spec.md).',
     (key) => key.startsWith('vm.') && !key.endsWith('.replace'),
   ],
 }
@@ -26,7 +26,7 @@ export const filesPage =
 
 # The keys of files
 
-What \`godwit diff\` and \`godwit apply\` read. [Files](operations/files.md) and [fleets](operations/fleets.md) say how to use them.
+What \`godwit diff\` and \`godwit apply\` read. [Files](../guides/apply.md) and [fleets](../guides/fleets.md) say how to use them.
 ${KIND_NAMES.map(sectionOf).join('')}`
 
 function sectionOf(kind: KindName): string {

@@ -4,7 +4,7 @@ import test from 'ava'
 import { METRICS } from '../../node/observation/metrics.ts'
 
 type Target = { readonly expr: string; readonly legendFormat: string }
-const text = readFileSync(join(import.meta.dirname, '../../docs/grafana.json'), 'utf8')
+const text = readFileSync(join(import.meta.dirname, '../../docs/reference/grafana.json'), 'utf8')
 const { panels } = JSON.parse(text) as { panels: { title: string; targets: Target[] }[] }
 
 for (const { targets, title } of panels)

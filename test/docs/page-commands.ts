@@ -1,4 +1,4 @@
-/** The `godwit` commands that the hand-written pages show, in the order in which a reader meets them. */
+/** The `godwit` commands that the hand-written pages show, in the order in which commands.test.ts types them. */
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -14,18 +14,41 @@ export type PageCommand = {
   readonly text: string
 }
 
-const INDEX = 'docs/OPERATIONS.md'
-const OPERATIONS = [...read(INDEX).matchAll(/\]\((operations\/[\w-]+\.md)\)/g)].map(
-  ([, page]) => `docs/${page}`,
-)
+/** These pages found the mesh that the others use. */
+export const FOUNDING_PAGES = ['README.md']
 
-/** The README founds the mesh that the other pages use. The order of the index puts lost hosts and recoveries last. */
+/** Guides that change the mesh for the pages after them. Lost hosts and recoveries come last. */
+const ORDERED_GUIDES = [
+  'access',
+  'install',
+  'upgrade',
+  'vms',
+  'volumes',
+  'hardware',
+  'placement',
+  'health',
+  'moves',
+  'balance',
+  'protect',
+  'replicas',
+  'failover',
+  'images',
+  'projects',
+  'monitoring',
+  'capacity',
+  'traffic',
+  'hosts',
+  'sleep',
+  'quorum',
+  'backup',
+  'signers',
+].map((name) => `docs/guides/${name}.md`)
+
 export const PAGES = [
   ...new Set([
-    'README.md',
-    ...globSync('docs/**/*.md', { cwd: root })
-      .sort()
-      .flatMap((page) => (page === INDEX ? [page, ...OPERATIONS] : [page])),
+    ...FOUNDING_PAGES,
+    ...ORDERED_GUIDES,
+    ...globSync(['*.md', 'docs/**/*.md'], { cwd: root }).sort(),
   ]),
 ].filter((page) => !read(page).startsWith('<!-- Printed from'))
 

@@ -53,15 +53,15 @@ test('every page is linked from the readme, or from a page that is', (t) => {
 })
 
 test('every promise links to its tests', (t) => {
-  const promises = read('docs/SPECIFICATION.md')
+  const promises = read('docs/internals/specification.md')
     .split('\n')
     .filter((row) => /^\| (?!promise )/.test(row))
   t.true(promises.length > 50)
-  for (const row of promises) t.regex(row, /\]\(\.\.\/test\/[^)]+\.ts\)/)
+  for (const row of promises) t.regex(row, /\]\(\.\.\/\.\.\/test\/[^)]+\.ts\)/)
 })
 
-test('files and folders that ARCHITECTURE.md names exist', (t) => {
-  const text = read('docs/ARCHITECTURE.md')
+test('files and folders that architecture.md names exist', (t) => {
+  const text = read('docs/internals/architecture.md')
   const named = [...text.matchAll(/`((?:protocols|storage|migration|node|simulator|test)\/[\w./-]*)`/g)]
   t.true(named.length > 30)
   for (const [, path = ''] of named) t.true(existsSync(join(root, path)), `${path}: no such file`)

@@ -26,22 +26,22 @@ const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
 export const PAGES: Readonly<Record<string, () => string>> = {
-  'docs/ACCESS.md': accessPage,
-  'docs/CLI.md': cliPage,
-  'docs/CONFIG.md': configPage,
-  'docs/ERRORS.md': errorsPage,
-  'docs/EVENTS.md': eventsPage,
-  'docs/FILES.md': filesPage,
-  'docs/LIMITS.md': limitsPage,
-  'docs/METRICS.md': metricsPage,
-  'docs/operations/install.md': installPage,
-  'docs/POLICY.md': policyPage,
-  'docs/PROBLEMS.md': problemsPage,
-  'docs/PROTOCOLS.md': protocolsPage,
-  'docs/SIMULATOR.md': () => simulatorPage(read('docs/SIMULATOR.md')),
-  'docs/STORAGE.md': storagePage,
-  'docs/VM-SPEC.md': specPage,
-  'docs/decisions/README.md': decisionsPage,
+  'docs/guides/access.md': accessPage,
+  'docs/reference/cli.md': cliPage,
+  'docs/reference/config.md': configPage,
+  'docs/reference/errors.md': errorsPage,
+  'docs/reference/events.md': eventsPage,
+  'docs/reference/files.md': filesPage,
+  'docs/reference/limits.md': limitsPage,
+  'docs/reference/metrics.md': metricsPage,
+  'docs/guides/install.md': installPage,
+  'docs/reference/policy.md': policyPage,
+  'docs/reference/problems.md': problemsPage,
+  'docs/internals/protocols.md': protocolsPage,
+  'docs/guides/simulator.md': () => simulatorPage(read('docs/guides/simulator.md')),
+  'docs/internals/storage.md': storagePage,
+  'docs/reference/vm-spec.md': specPage,
+  'docs/internals/decisions/README.md': decisionsPage,
 }
 
 const printed = (source: string): string =>
@@ -186,7 +186,7 @@ ${CONFIG_EXAMPLE}\`\`\`
 function installPage(): string {
   const rows = CHECKS.map(({ looksAt, name }) => `| \`${name}\` | ${inline(looksAt)} |`)
   const table = ['| check | what it looks at |', '|---|---|', ...rows].join('\n')
-  return read('docs/operations/install.md').replace(
+  return read('docs/guides/install.md').replace(
     /^\| check \| what it looks at \|\n(?:\|.*\n)+/m,
     () => `${table}\n`,
   )
@@ -196,7 +196,7 @@ function installPage(): string {
 function storagePage(): string {
   const rows = Object.values(KEYSPACE).map(({ prefix, what }) => `| \`${prefix}\` | ${inline(what)} |`)
   const table = ['| prefix | what |', '|---|---|', ...rows].join('\n')
-  return read('docs/STORAGE.md').replace(/^\| prefix \| what \|\n(?:\|.*\n)+/m, () => `${table}\n`)
+  return read('docs/internals/storage.md').replace(/^\| prefix \| what \|\n(?:\|.*\n)+/m, () => `${table}\n`)
 }
 
 /** The tables of what works from another machine, and those of roles, likewise. */
@@ -235,16 +235,16 @@ function accessPage(): string {
     ),
     table('for viewers', open),
     table('for operators only', closed),
-  ].reduce((text, fill) => fill(text), read('docs/ACCESS.md'))
+  ].reduce((text, fill) => fill(text), read('docs/guides/access.md'))
 }
 
 /** Decisions in the order of their numbers, each by its own title. */
 function decisionsPage(): string {
-  const rows = globSync('docs/decisions/[0-9]*.md', { cwd: root })
+  const rows = globSync('docs/internals/decisions/[0-9]*.md', { cwd: root })
     .toSorted()
     .map((path) => {
       const [, number = '', title = ''] = /^# (\d+)\. (.+)$/m.exec(read(path)) ?? []
-      return `| ${number} | [${inline(title)}](${path.replace('docs/decisions/', '')}) |`
+      return `| ${number} | [${inline(title)}](${path.replace('docs/internals/decisions/', '')}) |`
     })
   return `${printed('the titles of these pages')}
 # Decisions

@@ -1,4 +1,4 @@
-/** docs/POLICY.md from the schema of a site's policy. */
+/** docs/reference/policy.md from the schema of a site's policy. */
 import { policyKeys } from '../../node/placement/policy/schema.ts'
 import { resolved, spelledOut } from '../../node/placement/policy/site-policy.ts'
 import { inline } from './source.ts'
@@ -30,7 +30,7 @@ export const policyPage =
 
 # A site's policy
 
-What \`godwit policy apply FILE\` reads, as YAML or JSON; [Balance](operations/balance.md) says how to use it. Each key at the top is optional. An
+What \`godwit policy apply FILE\` reads, as YAML or JSON; [Balance](../guides/balance.md) says how to use it. Each key at the top is optional. An
 error names the file, line, column and key, and exits with 2.
 
 | key | type | what it is | default |

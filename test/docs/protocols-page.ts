@@ -1,4 +1,4 @@
-/** docs/PROTOCOLS.md from the catalogue of conversations, and from the comments where their messages are declared. */
+/** docs/internals/protocols.md from the catalogue of conversations, and from the comments where their messages are declared. */
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { OPERATIONS } from '../../node/rpc/operations.ts'
@@ -26,7 +26,7 @@ export function protocolsPage(): string {
 
 The messages between peers. Each is MessagePack of the fields named here. The receiver checks its shape and size before it
 uses it, and disconnects a peer that sends too many bad frames (BAD_FRAMES_PER_MINUTE_MAX). The named bounds
-are in [LIMITS.md](LIMITS.md).
+are in [Limits](../reference/limits.md).
 
 Peers of several versions work in one mesh. An older peer reads as much of a message as it knows:
 
@@ -53,7 +53,7 @@ ${CONVERSATIONS.map(overview).join('\n')}
 ${spoken.map((each, index) => section(each, spoken.slice(0, index))).join('\n')}
 ## Requests
 
-What [ask](#ask) carries, from [operations.ts](../node/rpc/operations.ts) and [peer-questions.ts](../node/rpc/peer-questions.ts).
+What [ask](#ask) carries, from [operations.ts](../../node/rpc/operations.ts) and [peer-questions.ts](../../node/rpc/peer-questions.ts).
 
 | request | allowed for |
 |---|---|
@@ -70,7 +70,7 @@ ${groups.join('\n')}
 
 ${prose(headOf(read('protocols/features.ts')))}
 
-Source: [protocols/features.ts](../protocols/features.ts). This version knows levels up to ${FEATURE_LEVEL}.
+Source: [protocols/features.ts](../../protocols/features.ts). This version knows levels up to ${FEATURE_LEVEL}.
 
 | level | feature | not there below it | until then |
 |---|---|---|---|
@@ -127,7 +127,7 @@ function section({ name, frames, source: file = '' }: Conversation, before: read
   const rows = [...records, ...unions.flat()]
   const folder = file.split('/')[1] ?? ''
   const frameOf = (row: Row): string => frames[unions.findIndex((each) => each.includes(row))]?.name ?? folder
-  return `## ${name}\n\n${about}\n\nSource: [${file}](../${file})\n\n${table('message', rows, (row) => held([frameOf(row), folder], row))}`
+  return `## ${name}\n\n${about}\n\nSource: [${file}](../../${file})\n\n${table('message', rows, (row) => held([frameOf(row), folder], row))}`
 }
 
 /** Where the bytes of a message are held in place, when they are. */
@@ -135,7 +135,7 @@ function held(prefixes: readonly string[], { name }: Row): string {
   const file = [...prefixes.map((prefix) => `${prefix}-${name}`), name].find((each) =>
     existsSync(join(root, 'test/fixtures/frames', `${each}.hex`)),
   )
-  return file === undefined ? '' : `[bytes](../test/fixtures/frames/${file}.hex)`
+  return file === undefined ? '' : `[bytes](../../test/fixtures/frames/${file}.hex)`
 }
 
 function table(what: string, rows: readonly Row[], bytes: (row: Row) => string): string {

@@ -1,4 +1,4 @@
-/** The table of keys in docs/SIMULATOR.md, which is otherwise written by hand, from the form of network files. */
+/** The table of keys in docs/guides/simulator.md, which is otherwise written by hand, from the form of network files. */
 import { meshFile } from '../../simulator/plan/mesh-file.ts'
 import { inline } from './source.ts'
 

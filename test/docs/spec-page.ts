@@ -1,4 +1,4 @@
-/** docs/VM-SPEC.md from the schema of VM specs. */
+/** docs/reference/vm-spec.md from the schema of VM specs. */
 import { vmSpec } from '../../node/vm/spec-checks.ts'
 import { inline } from './source.ts'
 

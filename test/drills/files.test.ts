@@ -9,7 +9,7 @@ import { importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { launcherOf, SECOND } from '../upgrade/released.ts'
 
-const PAGES = ['files', 'fleets', 'rollouts', 'fleet-sites'].map((page) => `docs/operations/${page}.md`)
+const PAGES = ['docs/guides/apply.md', 'docs/guides/fleets.md']
 const HOST = { driver: 'tcg', memoryMiB: 4_096 } as const
 
 function open(t: ExecutionContext) {

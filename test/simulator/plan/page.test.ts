@@ -1,10 +1,10 @@
-/** The examples of docs/SIMULATOR.md, as an operator copies them. */
+/** The examples of docs/guides/simulator.md, as an operator copies them. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { readOf, timesOf } from './support.ts'
 
-const page = readFileSync(join(import.meta.dirname, '../../../docs/SIMULATOR.md'), 'utf8')
+const page = readFileSync(join(import.meta.dirname, '../../../docs/guides/simulator.md'), 'utf8')
 const fenced = (language: string): string[] =>
   [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))].map(([, text = '']) => text)
 
