@@ -8,22 +8,25 @@ import { modeOf } from '../../../migration/move/mode.ts'
 import { expectedRounds } from '../../../migration/move/rounds.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
+import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
-import { oneByOne } from '../../base/tasks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import type { CapturedDisk } from '../../drivers/disks.ts'
+import type { MemoryEstimate } from '../../drivers/guest-transfer.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
-import { costOfImageCb } from '../images/pull-plan.ts'
+import { costOfImage } from '../images/pull-plan.ts'
 import { isFull } from '../images/store/quota.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './host/move-times.ts'
 import { atSource } from './host/remedies.ts'
-import { storeCopyCb } from './host/standby-chunks.ts'
+import { storeCopy } from './host/standby-chunks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
@@ -45,30 +48,22 @@ type Plan = {
 }
 
 /** At the source. */
-export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<MoveForecast>): void {
-  const { rpc, config, ports } = context
+export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<MoveForecast> {
+  const { budgets, config, ports } = context
   // The comparison and the test of the link are bulk data themselves.
-  const spent = context.budgets.spentOn(plan.host)
-  if (spent !== undefined) return done(failed({ code: 'BUDGET_SPENT', site: spent }))
+  const spent = budgets.spentOn(plan.host)
+  if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
   // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
   const rttMs = ports.transport.rttMs(plan.host)
-  capture(context, vm, (captured) => {
-    if (!captured.ok) return done(failed(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host))))
-    const { images, overlayBytes } = captured.value
-    discardLater(context, images)
-    weighMemory(context, vm, plan, images, (memory) => {
-      if (!memory.ok) return done(memory)
-      const memoryBytes = memory.value?.wireBytes ?? 0
-      const question = { vm: vm.id, from: config.identity.peer, images, memoryBytes }
-      const answered: Done<Answer<'move.cost'>> = (cost) => {
-        if (!cost.ok)
-          return done(failed(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host))))
-        const disks = { ...cost.value, overlayBytes }
-        done(ok(forecastOf(context, plan, { disks, memory: memory.value, rttMs })))
-      }
-      rpc.call(plan.host, 'move.cost', question, answered, { timeoutMs: COST_MS })
-    })
-  })
+  const captured = yield* attempt(capture(context, vm))
+  if (!captured.ok) refuse(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host)))
+  const { images, overlayBytes } = captured.value
+  discardLater(context, imagesOf(images))
+  const memory = yield* estimateMemory(context, vm, plan, images)
+  const question = { vm: vm.id, from: config.identity.peer, images, memoryBytes: memory?.wireBytes ?? 0 }
+  const cost = yield* attempt(ask(context, plan.host, 'move.cost', question, { timeoutMs: COST_MS }))
+  if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
+  return forecastOf(context, plan, { disks: { ...cost.value, overlayBytes }, memory, rttMs })
 }
 
 function atDestination(failure: Failure, vm: string, host: string): Failure {
@@ -77,26 +72,23 @@ function atDestination(failure: Failure, vm: string, host: string): Failure {
   return { code: 'MOVE_REFUSED', vm, why, next: `godwit image prune --dry-run on ${host}` }
 }
 
-/** Undefined when it does not cross. */
-function weighMemory(
+/** Returns undefined if the move sends no memory. */
+function* estimateMemory(
   { whenIndexed, ports }: Context,
   vm: SiteVm,
   { host, isRunning, whyCold }: Plan,
   images: DiskState,
-  done: Done<MemoryCost | undefined>,
-): void {
+): Routine<MemoryCost | undefined> {
   const { transfer } = ports.drivers.of(vm.id)
-  if (transfer === undefined || !isRunning || whyCold !== '') return done(ok(undefined))
+  if (transfer === undefined || !isRunning || whyCold !== '') return undefined
   const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
   const order = { to: host, images: imagesOf(images), memoryBytes }
-  whenIndexed(() =>
-    transfer.estimateMemory(vm.id, order, (shares) => {
-      if (!shares.ok) return done(shares)
-      const { used, onWire, speed } = shares.value
-      const slowness = speed.slowness * speed.crowding
-      done(ok({ memoryBytes: used * memoryBytes, wireBytes: Math.round(onWire * memoryBytes), slowness }))
-    }),
+  yield* suspend((resume) => whenIndexed(resume))
+  const { used, onWire, speed } = yield* waitFor<MemoryEstimate>((done) =>
+    transfer.estimateMemory(vm.id, order, done),
   )
+  const slowness = speed.slowness * speed.crowding
+  return { memoryBytes: used * memoryBytes, wireBytes: Math.round(onWire * memoryBytes), slowness }
 }
 
 type Findings = {
@@ -132,56 +124,42 @@ const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =
   Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
 
 /** They save the move most of its work, if it follows. */
-function discardLater({ ports, retention }: Context, images: DiskState): void {
-  ports.clock.after(KEPT_MS, () => retention.discard(imagesOf(images)))
+function discardLater({ ports, retention }: Context, images: readonly ImageId[]): void {
+  ports.clock.after(KEPT_MS, () => retention.discard(images))
 }
 
 /** Its disks as they are now. A VM that never ran has none: it moves as the images that it was created from. */
-function capture(
-  { ports }: Context,
-  { id, disks }: SiteVm,
-  done: Done<{ images: DiskState; overlayBytes: number }>,
-): void {
-  if (!ports.drivers.disks.has(id)) return done(ok({ images: disks, overlayBytes: 0 }))
-  ports.drivers.capture(id, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const images = outcome.value.map(({ image, bytes }) => ({ image, bytes }))
-    done(ok({ images, overlayBytes: outcome.value.reduce((sum, disk) => sum + disk.overlayBytes, 0) }))
-  })
+function* capture({ ports }: Context, vm: SiteVm): Routine<{ images: DiskState; overlayBytes: number }> {
+  if (!ports.drivers.disks.has(vm.id)) return { images: vm.disks, overlayBytes: 0 }
+  const disks = yield* waitFor<readonly CapturedDisk[]>((done) => ports.drivers.capture(vm.id, done))
+  const images = disks.map(({ image, bytes }) => ({ image, bytes }))
+  return { images, overlayBytes: disks.reduce((sum, disk) => sum + disk.overlayBytes, 0) }
 }
 
 export const MOVE_COST = {
   /** At the destination. */
-  'move.cost'(context, { params, done }) {
-    const { sites, peers } = context.agreement.mesh.state
+  *'move.cost'(context, { params }) {
+    const { agreement, ports, retention, speeds } = context
+    const { sites, peers } = agreement.mesh.state
     const { from } = params
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
-    const images = params.images.filter(({ image }) => image !== BLANK.image)
+    const standbyImages = yield* storeCopy(ports.drivers, params.vm)
+    if (standbyImages.length > 0) discardLater(context, standbyImages)
     const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }
-    const measure = (): void => {
-      const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
-      if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
-      context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
+    for (const each of params.images.filter(({ image }) => image !== BLANK.image)) {
+      const cost = yield* costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from)
+      // Only a manifest that was fetched for the forecast has no other use.
+      if (cost.manifestBytes > 0) discardLater(context, imagesOf([each]))
+      sum.wireBytes += cost.wireBytes
+      sum.unsureBytes += cost.unsureBytes
+      sum.comparedBytes += cost.comparedBytes
     }
-    const add = (each: (typeof images)[number], next: () => void): void =>
-      costOfImageCb(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
-        if (!cost.ok) return done(cost)
-        // Only a manifest that was fetched for the forecast has no other use.
-        if (cost.value.manifestBytes > 0) discardLater(context, [each])
-        sum.wireBytes += cost.value.wireBytes
-        sum.unsureBytes += cost.value.unsureBytes
-        sum.comparedBytes += cost.value.comparedBytes
-        next()
-      })
-    storeCopyCb(context.ports.drivers, params.vm, (copied) => {
-      if (copied.length > 0) context.ports.clock.after(KEPT_MS, () => context.retention.discard(copied))
-      // What crosses is the least that has to be stored.
-      oneByOne(images, add, () =>
-        context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
-          room.ok ? measure() : done(room),
-        ),
-      )
-    })
+    // What crosses is the least that has to be stored.
+    yield* waitFor((done) => retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, done))
+    const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
+    if (isQuick) return { ...sum, bytesPerSecond: null }
+    const speed = yield* suspend<number | undefined>((resume) => speeds.from(from, resume))
+    return { ...sum, bytesPerSecond: speed ?? null }
   },
-} satisfies HandlersCb
+} satisfies Handlers

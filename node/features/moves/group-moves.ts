@@ -2,8 +2,9 @@
  * How a `together` group moves: one member goes ahead, and the others join it. A member may go ahead only of those that the same plan
  * moves after it, and only to a place that takes them all. If one of their moves fails, the rule is broken, and reported as that.
  */
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { firstDefined } from '../../base/collections.ts'
+import type { Routine } from '../../base/routine.ts'
 import { refusedMove, whyPinned } from './host/remedies.ts'
 import { boundTo, type Follower } from '../../placement/groups.ts'
 import { isOver } from '../../state/plans.ts'
@@ -21,57 +22,50 @@ import {
 } from '../../state/ties.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { findVm } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 
 /**
  * At the VM's host. It refuses a move to another site that would leave members behind; inside the site the leader does.
  *
  * @param along The other VMs of a dry run, which has no plan.
  */
-export function followersOf(
+export function* followersOf(
   context: Context,
   vm: SiteVm,
   to: string,
   along: readonly string[],
-  done: Done<Required<Follower>[]>,
-): void {
-  if (!tiesOf(vm).some(({ kind }) => kind === 'together')) return done(ok([]))
+): Routine<Required<Follower>[]> {
+  if (!tiesOf(vm).some(({ kind }) => kind === 'together')) return []
   // The plan may have been committed a moment ago.
-  withCurrent(context, ['site'], () => {
-    const [mesh, site] = [context.agreement.mesh.state, context.agreement.site.state]
-    const leaves = to !== context.config.identity.site
-    const named = along
-      .map((name) => findVm(context, name))
-      .flatMap((found) => (found.ok ? [found.value.id] : []))
-    const coming = new Set([...named, ...plannedWith(site, vm)])
-    const followers = boundTo(vm, Object.values(site.vms), (tie) => leaves || !isBySite(tie)).filter(
-      ({ id, move }) => coming.has(id) && move === undefined,
-    )
-    const groups = new Map([
-      ...groupsOfSite(site, fellowsOf([vm], Object.values(site.vms))),
-      ...groupsOfMesh(mesh),
-    ])
-    const why = firstDefined(leaves ? tiesOf(vm) : [], (tie) => {
-      const others = fellowsIn(groups, tie, vm.id)
-        .filter(({ id }) => !followers.some((each) => each.id === id))
-        .map((each) => ({ ...each, at: homeOf(mesh, each.id).site, to: site.vms[each.id]?.move?.to }))
-      return tie.kind === 'together' ? whyBroken(tie, others, to, 'joins') : undefined
-    })
-    if (why !== undefined)
-      return done(failed(refusedMove(vm.name, { host: mesh.sites[to]?.name ?? to, why })))
-    const pinned = firstDefined(followers, whyPinned)
-    if (pinned !== undefined) return done(failed(pinned))
-    done(
-      ok(
-        followers.map((each) => ({
-          id: each.id,
-          name: each.name,
-          spec: each.spec,
-          bytes: demandOf(each).diskBytes,
-        })),
-      ),
-    )
+  yield* tryToCatchUp(context, 'site')
+  const mesh = context.agreement.mesh.state
+  const site = context.agreement.site.state
+  const leaves = to !== context.config.identity.site
+  const named = along
+    .map((name) => findVm(context, name))
+    .flatMap((found) => (found.ok ? [found.value.id] : []))
+  const coming = new Set([...named, ...plannedWith(site, vm)])
+  const followers = boundTo(vm, Object.values(site.vms), (tie) => leaves || !isBySite(tie)).filter(
+    ({ id, move }) => coming.has(id) && move === undefined,
+  )
+  const groups = new Map([
+    ...groupsOfSite(site, fellowsOf([vm], Object.values(site.vms))),
+    ...groupsOfMesh(mesh),
+  ])
+  const why = firstDefined(leaves ? tiesOf(vm) : [], (tie) => {
+    const others = fellowsIn(groups, tie, vm.id)
+      .filter(({ id }) => !followers.some((each) => each.id === id))
+      .map((each) => ({ ...each, at: homeOf(mesh, each.id).site, to: site.vms[each.id]?.move?.to }))
+    return tie.kind === 'together' ? whyBroken(tie, others, to, 'joins') : undefined
   })
+  if (why !== undefined) refuse(refusedMove(vm.name, { host: mesh.sites[to]?.name ?? to, why }))
+  refuseIf(firstDefined(followers, whyPinned))
+  return followers.map((each) => ({
+    id: each.id,
+    name: each.name,
+    spec: each.spec,
+    bytes: demandOf(each).diskBytes,
+  }))
 }
 
 /** The VMs that a plan still has to move besides this one. The step of one that has arrived ends a moment later. */

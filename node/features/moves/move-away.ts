@@ -3,8 +3,8 @@
  * other stays in its site; if that has no host for it, the refusal names a site that has one.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { oneByOne, orAfter } from '../../base/tasks.ts'
+import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, within } from '../../base/routine.ts'
 import { LAN_BYTES_PER_S, ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { demandOf } from '../../state/capacity.ts'
@@ -12,8 +12,8 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
 import type { Target } from './preflight.ts'
-import type { Site } from '../../toolkit/old/ask-site.ts'
-import { choiceOf, collectOffers, noSiteFor, type Offered, type Refusal } from '../placement/offers.ts'
+import type { Site } from '../../toolkit/ask-site.ts'
+import { choiceOf, type Collected, collectOffers, noSiteFor, type Offered } from '../placement/offers.ts'
 import { boundTo } from '../../placement/groups.ts'
 
 /** For all forecasts of one choice: the command waits 30 s for its job. A later one still serves the next request. */
@@ -29,40 +29,27 @@ type Move = {
   readonly vm: SiteVm
   /** Its fleet keeps it at its site. */
   readonly isBound: boolean
-  /** As for a move to that site. */
-  readonly check: (site: string, done: Done<Target>) => void
-  readonly forecast: (to: Found, done: Done<MoveForecast>) => void
+  /** Checks a move to that site, and returns the host that the site chooses. */
+  readonly check: (site: string) => Routine<Target>
+  readonly forecast: (to: Found) => Routine<MoveForecast>
   readonly restartsGuest: (to: Target) => boolean
 }
 
-export function chooseDestination(context: Context, move: Move, done: Done<Target>): void {
-  const { config, ports } = context
-  const { name } = move.vm
+export function* chooseDestination(context: Context, move: Move): Routine<Target> {
+  const { guestAccess, identity } = context.config
   // Other sites may ask such a host for a move with `auto`, and could enter the guest where it arrives.
-  const mayLeave = config.guestAccess !== 'site' && allowsOtherSites(context, move.vm)
-  move.check(config.identity.site, (home) => {
-    if (move.isBound) return done(home)
-    const refusal = home.ok ? undefined : home.failure
-    // An election, or a host that wakes, is no reason to leave the site.
-    if (refusal !== undefined && refusal.code !== 'NO_HOST' && refusal.code !== 'MOVE_REFUSED')
-      return done(home)
-    if (mayLeave)
-      return askSites(context, move, home, (offers, refusals) =>
-        choose(context, move, offers, refusals, done),
-      )
-    if (refusal === undefined) return done(home)
-    const advise = ([offer]: Offered<Found>[]): void => {
-      if (offer === undefined) return done(home)
-      const next = `godwit vm move ${config.identity.siteName}/${name} --to ${offer.site}, where ${offer.host} can take it`
-      done(failed({ ...refusal, next: refusal.next === undefined ? next : `${next}; or ${refusal.next}` }))
-    }
-    askSites(
-      context,
-      move,
-      home,
-      orAfter(ports.clock, ADVICE_MS, () => done(home), advise),
-    )
-  })
+  const mayLeave = guestAccess !== 'site' && allowsOtherSites(context, move.vm)
+  const home = yield* attempt(move.check(identity.site))
+  if (move.isBound) return must(home)
+  const refusal = home.ok ? undefined : home.failure
+  // An election, or a host that wakes, is no reason to leave the site.
+  if (refusal !== undefined && refusal.code !== 'NO_HOST' && refusal.code !== 'MOVE_REFUSED') refuse(refusal)
+  if (mayLeave) return yield* chooseOffer(context, move, yield* askSites(context, move, home))
+  if (refusal === undefined) return must(home)
+  const collected = yield* within(ADVICE_MS, askSites(context, move, home))
+  const offer = collected?.offers[0] ?? refuse(refusal)
+  const next = `godwit vm move ${identity.siteName}/${move.vm.name} --to ${offer.site}, where ${offer.host} can take it`
+  refuse({ ...refusal, next: refusal.next === undefined ? next : `${next}; or ${refusal.next}` })
 }
 
 /** The others of a `together` group would follow the first that leaves. */
@@ -71,75 +58,56 @@ function allowsOtherSites({ agreement }: Context, vm: SiteVm): boolean {
   return allows(vm) && boundTo(vm, Object.values(agreement.site.state.vms), () => true).every(allows)
 }
 
-function askSites(
-  context: Context,
-  { check, vm }: Move,
-  home: Outcome<Target>,
-  done: (offers: Offered<Found>[], refusals: Refusal[]) => void,
-): void {
+function askSites(context: Context, { check, vm }: Move, home: Outcome<Target>): Routine<Collected<Found>> {
   const { budgets, config } = context
-  const probe = ({ id }: Site, found: Done<Found>): void => {
-    const checked: Done<Target> = (to) => found(to.ok ? ok({ ...to.value, host: to.value.host ?? '' }) : to)
-    if (id === config.identity.site) return checked(home)
-    const spent = budgets.spent() ?? budgets.spent(id)
-    if (spent === undefined) check(id, checked)
-    else found(failed({ code: 'BUDGET_SPENT', site: spent }))
+  function* probe({ id }: Site): Routine<Found> {
+    const isHome = id === config.identity.site
+    const spent = isHome ? undefined : (budgets.spent() ?? budgets.spent(id))
+    if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
+    const to = isHome ? must(home) : yield* check(id)
+    return { ...to, host: to.host ?? '' }
   }
   const isMetered = (site: string): boolean =>
     site !== config.identity.site && (budgets.isMetered(site) || (budgets.isMetered() && home.ok))
-  collectOffers<Found>(context, { id: vm.id, spec: specOf(vm), probe, isMetered }, done)
+  return collectOffers<Found>(context, { id: vm.id, spec: specOf(vm), probe, isMetered })
 }
 
-function choose(
+function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collected<Found>): Routine<Target> {
+  const cold = offers.filter(({ found }) => move.restartsGuest(found))
+  const worse = cold.length < offers.length ? cold : []
+  const able = offers.filter((offer) => !worse.includes(offer))
+  const others = [...worse.map(({ site }) => ({ site, why: 'the guest would have to restart' })), ...refusals]
+  const endMs = context.ports.clock.nowMs() + FORECASTS_MS
+  const timed: (Offered<Found> & { seconds: number })[] = []
+  // In turn, because tests of speed would share this site's uplink.
+  for (const offer of able) {
+    const seconds = able.length === 1 ? 0 : yield* estimateSeconds(context, move, offer.found, endMs)
+    if (seconds !== undefined) timed.push({ ...offer, seconds })
+    else others.unshift({ site: offer.site, why: `${offer.host} has no space for its disks` })
+  }
+  const ranking = ranked(timed)
+  const best = ranking[0] ?? refuse(noSiteFor(move.vm.name, others))
+  return { ...best.found, choice: choiceOf(ranking, others) }
+}
+
+/** Guesses from the VM's size if there is no forecast by `endMs`. Returns undefined if the host refuses the disks. */
+function* estimateSeconds(
   context: Context,
   move: Move,
-  offered: Offered<Found>[],
-  refusals: Refusal[],
-  done: Done<Target>,
-): void {
+  to: Found,
+  endMs: number,
+): Routine<number | undefined> {
   const { config, ports, shared } = context
-  const { vm } = move
-  const cold = offered.filter(({ found }) => move.restartsGuest(found))
-  const worse = cold.length < offered.length ? cold : []
-  const able = offered.filter((offer) => !worse.includes(offer))
-  const others = [...worse.map(({ site }) => ({ site, why: 'the guest would have to restart' })), ...refusals]
-  const { diskBytes, memoryMiB } = demandOf(vm)
-  const endMs = ports.clock.nowMs() + FORECASTS_MS
-  const measure = (
-    offer: Offered<Found>,
-    next: (offers: (Offered<Found> & { seconds: number })[]) => void,
-  ): void => {
-    const { found, site } = offer
-    const usual = found.site === config.identity.site ? LAN_BYTES_PER_S : WAN_BYTES_PER_S
-    const guess = (): void => next([{ ...offer, seconds: (diskBytes + memoryMiB * 1024 ** 2) / usual }])
-    const measured: Done<MoveForecast> = (made) => {
-      if (made.ok)
-        return next([{ ...offer, seconds: made.value.wireBytes / (made.value.bytesPerSecond ?? usual) }])
-      if (made.failure.code !== 'MOVE_REFUSED') return guess()
-      others.unshift({ site, why: `${offer.host} has no space for its disks` })
-      next([])
-    }
-    const leftMs = endMs - ports.clock.nowMs()
-    if (able.length === 1) return next([{ ...offer, seconds: 0 }])
-    if (leftMs <= 0) return guess()
-    const question = `forecast ${vm.id} ${vm.epoch.join()} ${found.host} ${move.restartsGuest(found)}`
-    shared.get<MoveForecast>(
-      question,
-      FORECAST_KEPT_MS,
-      (made) => move.forecast(found, made),
-      orAfter(ports.clock, leftMs, guess, measured),
-    )
-  }
-  // In turn, because tests of speed would share this site's uplink.
-  oneByOne(able, measure, (measured) => {
-    const offers = ranked(measured.flat())
-    done(
-      offers[0]
-        ? ok({ ...offers[0].found, choice: choiceOf(offers, others) })
-        : failed(
-            refusals.find(({ failure }) => failure?.code === 'HOST_ASLEEP')?.failure ??
-              noSiteFor(vm.name, others),
-          ),
-    )
-  })
+  const { diskBytes, memoryMiB } = demandOf(move.vm)
+  const usual = to.site === config.identity.site ? LAN_BYTES_PER_S : WAN_BYTES_PER_S
+  const guess = (diskBytes + memoryMiB * 1024 ** 2) / usual
+  const leftMs = endMs - ports.clock.nowMs()
+  if (leftMs <= 0) return guess
+  const question = `forecast ${move.vm.id} ${move.vm.epoch.join()} ${to.host} ${move.restartsGuest(to)}`
+  const made = yield* within(
+    leftMs,
+    attempt(shared.answer(question, FORECAST_KEPT_MS, () => move.forecast(to))),
+  )
+  if (made?.ok === true) return made.value.wireBytes / (made.value.bytesPerSecond ?? usual)
+  return made?.failure.code === 'MOVE_REFUSED' ? undefined : guess
 }

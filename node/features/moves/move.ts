@@ -1,12 +1,13 @@
 /** Starts a move, or predicts it, once both ends have checked that it can end well. */
 import type { Failure } from '../../../protocols/errors.ts'
+import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import { namesSigners } from '../../state/signers.ts'
-import { permitMove, withOwnInvitation } from '../../toolkit/old/invitations.ts'
+import { permitMove, inviteOwnMove } from '../../toolkit/invitations.ts'
 import { CHANGED_SPECS } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { nameOfCheck, serverOf } from '../../vm/check-text.ts'
 import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
 import { wayBack, withBridges } from './host/bridge-map.ts'
@@ -20,66 +21,54 @@ import type { Order } from './host/outbound.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
 import { connectedOf, findTarget, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
-import type { CallCb } from '../../rpc/call.ts'
+import type { Call } from '../../rpc/call.ts'
 import { PAIRS } from '../../../protocols/features.ts'
-import { withCurrentDrainCb } from '../placement/drained.ts'
+import { withCurrentDrain } from '../placement/drained.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { whyBound } from '../fleets/rules/orders.ts'
-import { checkSecretsAtCb } from '../vms/secrets.ts'
+import { checkSecretsAt } from '../vms/secrets.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
 
 export const MOVES = {
-  'vm.move'(context, call) {
+  *'vm.move'(context, call) {
     const { agreement, config, jobs, moves, ports } = context
-    const { params, done } = call
-    const { assigned } = params
-    const isRepeated = (): boolean => assigned !== undefined && jobs.get(assigned.job) !== undefined
-    const m = (): string => assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
-    if (isRepeated()) return done(ok({ job: m() }))
-    if (assigned !== undefined && !context.isReady())
-      return done(failed({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' }))
-    const begin = (vm: SiteVm): void => {
-      if (assigned !== undefined && assigned.host !== vm.host)
-        refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
-      const timed = withCheapestWindow(context, params)
-      checkAndPermit(context, vm, params, (checked) => {
-        if (isRepeated()) return done(ok({ job: m() }))
-        if (!checked.ok) return done(checked)
-        // Another command may have come first.
-        const now = agreement.site.state.vms[vm.id] ?? vm
-        const refusal = whyNotNow(context, now)
-        if (refusal !== undefined) return done(failed(refusal))
-        const job = m()
-        const { choice, host = '', site } = checked.value
-        const { bridges, bwlimit: bytesPerSecond } = params
-        const known = knownOf(context, now, params, checked.value)
-        const to = {
-          site,
-          host,
-          bridges,
-          bytesPerSecond,
-          wishes: wishesOf(now, timed),
-          whyCold: whyCold(known),
-        }
-        moves.begin(job, { ...now, spec: withBridges(now, bridges) }, to)
-        const answer = ok({
-          job,
-          ...(choice && { choice }),
-          ...warningsOf(context, now, params, checked.value, known),
-        })
-        jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
-      })
-    }
-    withOwnInvitation(context, call, () => atHost(context, call, begin))
+    const { params } = call
+    const { assigned, bridges, bwlimit: bytesPerSecond } = params
+    if (assigned && jobs.get(assigned.job)) return { job: assigned.job }
+    if (assigned && !context.isReady())
+      refuse({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' })
+    yield* inviteOwnMove(context, call)
+    const found = yield* atHost(context, call)
+    if (assigned && assigned.host !== found.host)
+      refuse({ code: 'MOVE_REFUSED', vm: found.name, why: 'another command has just moved it' })
+    const timed = withCheapestWindow(context, params)
+    const checked = yield* attempt(checkAndPermit(context, found, params))
+
+    // A repetition of this request, or another command, may have come first.
+    if (assigned && jobs.get(assigned.job)) return { job: assigned.job }
+    const target = must(checked)
+    const vm = agreement.site.state.vms[found.id] ?? found
+    refuseIf(whyNotNow(context, vm))
+
+    const job = assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
+    const { choice, host = '', site } = target
+    const known = knownOf(context, vm, params, target)
+    const to = { site, host, bridges, bytesPerSecond, wishes: optionsOf(vm, timed), whyCold: whyCold(known) }
+    moves.begin(job, { ...vm, spec: withBridges(vm, bridges) }, to)
+    const warnings = warningsOf(context, vm, params, target, known)
+    yield* suspend((resume) =>
+      jobs.accept(job, { vm: vm.id, epoch: vm.epoch, to } satisfies MoveOrder, resume),
+    )
+    return { job, ...(choice && { choice }), ...warnings }
   },
 
   /** Checks come only from older peers, which pass them on for viewers as well as for operators. */
@@ -87,12 +76,12 @@ export const MOVES = {
     if (call.params.checks === undefined) return forecastMove(context, call)
     const why = 'checks of a dry run are for operators, and a peer with an older godwit does not say who asks'
     const next = `the same command on ${context.config.identity.peerName}, or without --check`
-    call.done(failed({ code: 'USAGE', why, next }))
+    refuse({ code: 'USAGE', why, next })
   },
 
   /** A forecast that reaches into the guest, so viewers may not ask for it (roles.ts). */
   'vm.rehearse': forecastMove,
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** For a move that a restart has interrupted before its mark. The logs take its repeated entries as the same move. */
 export function beginAgain(
@@ -113,24 +102,21 @@ export function beginAgain(
   return 'begun'
 }
 
-function forecastMove(context: Context, call: CallCb<Params<'vm.forecast'>, MoveForecast>): void {
-  atHost(context, call, (vm) => {
-    const params = withCheapestWindow(context, call.params)
-    check(context, vm, params, (checked) =>
-      checked.ok ? forecastTo(context, vm, params, checked.value, call.done) : call.done(checked),
-    )
-  })
+function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Routine<MoveForecast> {
+  const vm = yield* atHost(context, call)
+  const params = withCheapestWindow(context, call.params)
+  const to = yield* check(context, vm, params)
+  return yield* forecastTo(context, vm, params, to)
 }
 
-function forecastTo(
+function* forecastTo(
   context: Context,
   vm: SiteVm,
   params: Params<'vm.forecast'>,
   to: Target,
-  done: Done<MoveForecast>,
-): void {
+): Routine<MoveForecast> {
   const { choice, host } = to
-  if (host === undefined) return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
+  if (host === undefined) refuse({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' })
   const known = knownOf(context, vm, params, to)
   const isRunning = hasMemory(known.guest)
   const terms = {
@@ -146,13 +132,9 @@ function forecastTo(
     window: printWindow(params.window, config.limits.wallTime, ports.clock.wallMs()),
   }
   const isResting = restOf(known) !== undefined && terms.whyCold === ''
-  forecast(context, { ...vm, spec }, terms, (made) => {
-    if (!made.ok) return done(made)
-    const figures = isResting ? withoutDowntime(made.value) : made.value
-    done(
-      ok({ ...figures, ...window, ...(choice && { choice }), ...warningsOf(context, vm, params, to, known) }),
-    )
-  })
+  const made = yield* forecast(context, { ...vm, spec }, terms)
+  const figures = isResting ? withoutDowntime(made) : made
+  return { ...figures, ...window, ...(choice && { choice }), ...warningsOf(context, vm, params, to, known) }
 }
 
 /** For a guest that is paused anyway. */
@@ -162,7 +144,7 @@ const withoutDowntime = ({ ranges, ...others }: MoveForecast): MoveForecast => (
   ...(ranges && { ranges: { ...ranges, downtimeSeconds: { low: 0, high: 0 } } }),
 })
 
-const wishesOf = (
+const optionsOf = (
   vm: SiteVm,
   { after, bridges, checks, ifBusy, ifCheckFails, mode, pauseMsMax, window }: Params<'vm.move'>,
 ): MoveOptions => ({
@@ -216,101 +198,75 @@ function warningsOf(
   return warnings.length === 0 ? {} : { warnings }
 }
 
-function checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
-  check(context, vm, { ...params, opensSecrets: true }, (to) =>
-    to.ok
-      ? permitMove(context, vm, to.value.site, params, (permit) => done(permit.ok ? to : permit))
-      : done(to),
-  )
+function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>): Routine<Target> {
+  const to = yield* check(context, vm, { ...params, opensSecrets: true })
+  yield* permitMove(context, vm, to.site, params)
+  return to
 }
 
 /** Viewers may ask for a forecast, so that reads no user data. */
 type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 
-/** On the VM's host. */
-function check(context: Context, vm: SiteVm, params: Checked, done: Done<Target>): void {
-  const to = findTarget(context, params.to)
-  withCurrentDrainCb(context, to.ok ? to.value.host : undefined, done, () =>
-    checkNow(context, vm, params, done),
-  )
-}
-
-function checkNow(context: Context, vm: SiteVm, params: Checked, done: Done<Target>): void {
+/** Runs on the VM's host. Returns the destination, once both ends have found nothing against the move. */
+function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> {
   const { agreement } = context
-  const refusal = whyNotNow(context, vm)
-  if (refusal !== undefined) return done(failed(refusal))
+  const named = findTarget(context, params.to)
+  yield* withCurrentDrain(context, named.ok ? named.value.host : undefined)
+  refuseIf(whyNotNow(context, vm))
   const target = targetOf(context, vm, params.to)
   const bound = whyBound(agreement.site.state, vm)
-  if (bound !== undefined && target.site !== context.config.identity.site) return done(failed(bound))
+  if (target.site !== context.config.identity.site) refuseIf(bound)
   const spec = withBridges(vm, params.bridges)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
     refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
-  const checkSite = (site: string, answer: Done<Target>): void =>
-    preflight(
-      context,
-      { ...vm, spec, running, along: params.along },
-      { ...target, site },
-      isLiveWanted,
-      (checked) => {
-        const refused =
-          checked.ok && whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
-        if (refused || !checked.ok || !params.opensSecrets) return answer(refused ? failed(refused) : checked)
-        checkSecretsAtCb(context, vm, checked.value, (opened) => answer(opened.ok ? checked : opened))
-      },
-    )
-  const chosen: Done<Target> = (to) =>
-    to.ok && params.checks !== undefined ? tryHere(context, vm, params, to.value, done) : done(to)
-  if (params.to !== 'auto') return checkSite(target.site, chosen)
+  function* checkSite(site: string): Routine<Target> {
+    if (site !== target.site && namesSigners(agreement.mesh.state, site))
+      refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'the site names signers, so --to has to name it' })
+    const moving = { ...vm, spec, running, along: params.along }
+    const to = yield* preflight(context, moving, { ...target, site }, isLiveWanted)
+    refuseIf(whyRefused(vm.name, knownOf(context, vm, params, to), params.to))
+    if (params.opensSecrets) yield* checkSecretsAt(context, vm, to)
+    return to
+  }
   const move = {
     vm,
     isBound: bound !== undefined,
-    check: (site: string, answer: Done<Target>) =>
-      site !== target.site && namesSigners(agreement.mesh.state, site)
-        ? answer(
-            failed({
-              code: 'MOVE_REFUSED',
-              vm: vm.name,
-              why: 'the site names signers, so --to has to name it',
-            }),
-          )
-        : checkSite(site, answer),
-    forecast: (to: Target, made: Done<MoveForecast>) => forecastTo(context, vm, params, to, made),
+    check: checkSite,
+    forecast: (to: Target) => forecastTo(context, vm, params, to),
     restartsGuest: (to: Target) => isLiveWanted && whyCold(knownOf(context, vm, params, to)) !== '',
   }
-  chooseDestination(context, move, chosen)
+  const chosen =
+    params.to === 'auto' ? yield* chooseDestination(context, move) : yield* checkSite(target.site)
+  if (params.checks !== undefined) yield* tryGuestChecks(context, vm, params, chosen)
+  return chosen
 }
 
 /** A check that fails before the move would only send the VM there and back. */
-function tryHere(
-  { agreement, config, ports, vms }: Context,
-  vm: SiteVm,
-  { bridges, checks = [], ifCheckFails }: Params<'vm.move'>,
-  to: Target,
-  done: Done<Target>,
-): void {
-  const { id, name } = vm
-  const end = (why: string | undefined, next?: string): void =>
-    done(why === undefined ? ok(to) : failed({ code: 'MOVE_REFUSED', vm: name, why, ...(next && { next }) }))
-  if (!vms.runs(id)) return end('it does not run, so there is nothing to check', `godwit vm start ${name}`)
+function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>, to: Target): Routine {
+  const { agreement, config, ports, vms } = context
+  const { bridges, checks = [], ifCheckFails } = params
+  const refuseMove = (why: string, next?: string): never =>
+    refuse({ code: 'MOVE_REFUSED', vm: vm.name, why, ...(next && { next }) })
+  if (!vms.runs(vm.id))
+    refuseMove('it does not run, so there is nothing to check', `godwit vm start ${vm.name}`)
   // An older destination would run it as a command.
-  const off = checks.some((check) => serverOf(check)?.path) ? agreement.mesh.lacks(PAIRS) : undefined
-  if (off !== undefined) return done(failed(off))
+  if (checks.some((check) => serverOf(check)?.path)) refuseIf(agreement.mesh.lacks(PAIRS))
   if (to.checks !== true)
-    return end(
+    refuseMove(
       'its destination cannot check it: it is of an earlier version, keeps other sites out of its guests, or is not connected to this host',
     )
   if (ifCheckFails !== 'stay' && wayBack(vm, bridges) === undefined)
-    return end('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
-  ports.guestAccess.check(guestOf({ vms }, vm), checks, (results) => {
-    const index = results.findIndex((why) => why !== '')
-    if (index === -1) return end(undefined)
-    end(
-      `the check ${checks.map(nameOfCheck)[index]} fails on ${config.identity.peerName} already: ${results[index]}`,
-    )
-  })
+    refuseMove('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
+  const results = yield* suspend<string[]>((resume) =>
+    ports.guestAccess.check(guestOf(context, vm), checks, resume),
+  )
+  const index = results.findIndex((why) => why !== '')
+  if (index === -1) return
+  const name = checks.map(nameOfCheck)[index]
+  refuseMove(`the check ${name} fails on ${config.identity.peerName} already: ${results[index]}`)
 }
 
 function whyNotNow(

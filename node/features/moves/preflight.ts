@@ -15,8 +15,10 @@
  */
 import { featureName } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { SITE_UNREACHABLE } from './plans/move-steps.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -49,97 +51,71 @@ type Moving = SiteVm & {
 const HOSTS_TRIED_MAX = 8
 
 /**
- * `done` with the host that was chosen; undefined if the site chooses one when room is reserved.
+ * Returns the target with the host that was chosen. It has none if the site chooses one when room is reserved.
  *
  * @param isLiveWanted Whether the guest is to keep its memory.
  */
-export function preflight(
-  context: Context,
-  vm: Moving,
-  to: Target,
-  isLiveWanted: boolean,
-  done: Done<Target>,
-): void {
+export function* preflight(context: Context, vm: Moving, to: Target, isLiveWanted: boolean): Routine<Target> {
   const isGood = (outcome: Outcome<Target>): boolean => outcome.ok && !(isLiveWanted && outcome.value.whyCold)
-  checkHost(context, vm, to, (first, chosen) => {
-    if (to.host !== undefined || chosen === undefined || isGood(first)) return done(first)
-    const others = connectedOf(context, to.site)
-      .filter((host) => host !== chosen)
-      .slice(0, HOSTS_TRIED_MAX)
-    const next = (best: Outcome<Target>): void => {
-      const host = others.shift()
-      if (host === undefined) return done(best)
-      checkHost(context, vm, { ...to, host }, (other) => {
-        if (isGood(other)) done(other)
-        else next(best.ok || !other.ok ? best : other)
-      })
-    }
-    next(first)
-  })
+  const first = yield* checkAtSite(context, vm, to)
+  let best = first.outcome
+  if (to.host !== undefined || first.chosen === undefined || isGood(best)) return must(best)
+  const others = connectedOf(context, to.site).filter((host) => host !== first.chosen)
+  for (const host of others.slice(0, HOSTS_TRIED_MAX)) {
+    const other = yield* attempt(preflight(context, vm, { ...to, host }, isLiveWanted))
+    if (isGood(other)) return must(other)
+    if (other.ok && !best.ok) best = other
+  }
+  return must(best)
 }
 
-/** `answer` gets the host too that the site has chosen, also when that host refuses. */
-function checkHost(
-  context: Context,
-  vm: Moving,
-  to: Target,
-  answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
-): void {
-  const { rpc, config } = context
+/** `chosen` is the host that the site has chosen, and `outcome` is the answer of that host. */
+type Choice = { readonly chosen?: PeerId; readonly outcome: Outcome<Target> }
+
+function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice> {
+  const { agreement, config } = context
   const { id, name, spec, running, epoch, disks, host: from } = vm
   const there = connectedOf(context, to.site)
   const isOwnSite = to.site === config.identity.site
-  const open = isOwnSite ? undefined : whyNotTakenAlong(context.agreement.site.state, vm)
-  if (open !== undefined) return answer(failed(open))
+  if (!isOwnSite) refuseIf(whyNotTakenAlong(agreement.site.state, vm))
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
-  if (peer === undefined) {
-    return answer(failed({ code: 'MOVE_REFUSED', vm: name, why: SITE_UNREACHABLE, next: 'godwit peer list' }))
-  }
-  const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
+  if (peer === undefined)
+    refuse({ code: 'MOVE_REFUSED', vm: name, why: SITE_UNREACHABLE, next: 'godwit peer list' })
   const question = {
     vm: id,
     name,
     spec: roomiest(spec, running),
     host: to.host ?? null,
     epoch,
-    bytes,
+    bytes: disks.reduce((sum, disk) => sum + disk.bytes, 0),
     from,
-    ...(!isOwnSite && withDiskSize(context.agreement.mesh.state, vm)),
+    ...(!isOwnSite && withDiskSize(agreement.mesh.state, vm)),
   }
-  const ask = (answered: Done<Answer<'move.check'>>): void =>
-    followersOf(context, vm, to.site, vm.along ?? [], (found) => {
-      if (!found.ok) return answered(found)
-      rpc.call(
-        peer,
-        'move.check',
-        { ...question, ...(found.value.length > 0 && { followers: found.value }) },
-        answered,
-      )
-    })
-  ask((chosen) => {
-    if (!chosen.ok) return answer(isUnknown(chosen) ? unasked(context, vm, to, peer) : chosen)
-    const { host } = chosen.value
-    const target = { ...to, host }
-    const done: Done<Target> = (outcome) => answer(outcome, host)
-    // The move itself asks a host that this one is not connected to.
-    if (host !== config.identity.peer && !there.includes(host)) return done(ok(target))
-    const engine = askedEngine(context, id)
-    const asked = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
-    rpc.call(host, 'move.check-host', asked, (checked) => {
-      if (!checked.ok) return done(isUnknown(checked) ? unasked(context, vm, target, host) : checked)
-      const compared = withCpuCompared(context, vm, { ...target, ...checked.value })
-      if (!compared.ok) return done(compared)
-      const answered = compared.value
-      if (running === undefined || answered.whyCold !== '') return done(ok(answered))
-      rpc.call(host, 'move.check-host', { vm: id, spec: running }, (asItRuns) => {
-        if (asItRuns.ok) return done(ok(answered))
-        const { failure } = asItRuns
-        if (failure.code !== 'MOVE_REFUSED') return done(asItRuns)
-        const whyCold = `for the hardware that it has until its next start, ${spelled(failure.why)}`
-        done(ok({ ...answered, whyCold }))
-      })
-    })
-  })
+  const followers = yield* followersOf(context, vm, to.site, vm.along ?? [])
+  const group = followers.length > 0 && { followers }
+  const placed = yield* attempt(ask(context, peer, 'move.check', { ...question, ...group }))
+  if (isUnknown(placed)) return { outcome: unasked(context, vm, to, peer) }
+  const { host } = must(placed)
+  // The move itself asks a host that this one is not connected to.
+  if (host !== config.identity.peer && !there.includes(host))
+    return { chosen: host, outcome: ok({ ...to, host }) }
+  return { chosen: host, outcome: yield* attempt(checkAtHost(context, vm, { ...to, host })) }
+}
+
+function* checkAtHost(context: Context, vm: Moving, to: Target & { host: PeerId }): Routine<Target> {
+  const { id, running, spec } = vm
+  const engine = askedEngine(context, id)
+  const question = { vm: id, spec, ...(engine && { engine }) }
+  const checked = yield* attempt(ask(context, to.host, 'move.check-host', question))
+  if (isUnknown(checked)) return must(unasked(context, vm, to, to.host))
+  const answered = must(withCpuCompared(context, vm, { ...to, ...must(checked) }))
+  if (running === undefined || answered.whyCold !== '') return answered
+  const asItRuns = yield* attempt(ask(context, to.host, 'move.check-host', { vm: id, spec: running }))
+  if (asItRuns.ok) return answered
+  const { failure } = asItRuns
+  if (failure.code !== 'MOVE_REFUSED') refuse(failure)
+  const whyCold = `for the hardware that it has until its next start, ${spelled(failure.why)}`
+  return { ...answered, whyCold }
 }
 
 function unasked({ agreement }: Context, vm: Moving, to: Target, older: PeerId): Outcome<Target> {

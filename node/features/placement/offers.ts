@@ -1,22 +1,23 @@
 /** Collects the offers of sites for a VM, and says why one was chosen (node/placement/sites/offers.ts). */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
-import { all } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import { pointsAt, rulesOf } from '../../placement/rules.ts'
 import { type Offer, type Scored, shortlist } from '../../placement/sites/offers.ts'
 import { meanOf } from '../../placement/sites/prices.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
+import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { isMet } from '../../vm/clauses.ts'
 import type { NewSpec } from '../../vm/spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers, HandlersCb } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { reachableHosts } from './reachable-hosts.ts'
-import { askSite, type Site } from '../../toolkit/old/ask-site.ts'
+import { askSite, type Site } from '../../toolkit/ask-site.ts'
 import { type Emulable, whyForeign } from '../../placement/architectures.ts'
-import { learnAbilitiesCb } from './host-abilities.ts'
+import { learnAbilities } from './host-abilities.ts'
 
 /** Sites without an offer that an answer names, and the length of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }
@@ -28,23 +29,52 @@ type Request<T> = {
   readonly spec: Pick<NewSpec, 'memoryMiB'> & Emulable
   readonly isMetered: (site: string) => boolean
   /** Has the site choose a host, without a change. */
-  readonly probe: (site: Site, done: Done<T & { readonly host: string }>) => void
+  readonly probe: (site: Site) => Routine<T & { readonly host: string }>
 }
 
 export type Refusal = { readonly site: string; readonly why: string; readonly failure?: Failure }
 export type Offered<T> = Omit<Offer, 'seconds'> & { readonly found: T }
+export type Collected<T> = { readonly offers: Offered<T>[]; readonly refusals: Refusal[] }
 
-export function collectOffers<T>(
-  context: Context,
-  { id: vm, isMetered, probe, spec }: Request<T>,
-  done: (offers: Offered<T>[], refusals: Refusal[]) => void,
-): void {
-  const { agreement, config, observation, ports } = context
-  const { memoryMiB, placement: rules } = spec
-  /** Of hosts that would emulate the guest. They count only where every site would. */
+/** Asks the sites in rounds, the most promising first, until a round brings an offer. */
+export function* collectOffers<T>(context: Context, request: Request<T>): Routine<Collected<T>> {
+  const { clock } = context.ports
+  const { spec } = request
+  const { candidates, unasked } = candidatesFor(context, request)
+  /** The offers of hosts that would emulate the guest. They count only where every site would. */
   const foreign: Offered<T>[] = []
-  const { prefer, require } = rulesOf({ rules })
-  const [refused, unasked]: [Refusal[], Refusal[]] = [[], []]
+  const refused: Refusal[] = []
+  function* collect(site: Site): Routine<Offered<T>[]> {
+    const offer = yield* attempt(askForOffer(context, request, site))
+    if (!offer.ok) {
+      const { failure } = offer
+      refused.push({ site: site.name, why: whyNot(failure).slice(0, REFUSALS.lengthMax), failure })
+      return []
+    }
+    const why = whyForeign(spec, offer.value.arch)
+    if (why === undefined) return [offer.value]
+    foreign.push(offer.value)
+    refused.push({ site: site.name, why: `${offer.value.host} ${why}` })
+    return []
+  }
+  const rounds = shortlist(candidates, spec.memoryMiB)
+  const endMs = clock.nowMs() + ROUNDS_MS
+  let offers: Offered<T>[] = []
+  while (offers.length === 0 && rounds.length > 0 && clock.nowMs() < endMs)
+    offers = (yield* parallel(rounds.shift() ?? [], collect)).flat()
+  if (offers.length === 0 && foreign.length > 0 && foreign.length === refused.length + unasked.length)
+    return { offers: foreign, refusals: [] }
+  const others = rounds.flat().map((site) => ({
+    site: site.name,
+    why: `not asked: ${site.isMetered ? 'the line is metered' : 'other sites came first'}`,
+  }))
+  return { offers, refusals: [...refused, ...unasked, ...others].slice(0, REFUSALS.countMax) }
+}
+
+function candidatesFor(context: Context, { isMetered, spec }: Request<unknown>) {
+  const { agreement, config, observation } = context
+  const { prefer, require } = rulesOf({ rules: spec.placement })
+  const unasked: Refusal[] = []
   const candidates = Object.values(agreement.mesh.state.sites).flatMap(({ id, name }) => {
     const isOwn = id === config.identity.site
     const broken = require.find((clause) => clause.kind === 'site' && !isMet(clause, name))
@@ -57,38 +87,13 @@ export function collectOffers<T>(
     const points = met.reduce((sum, { weight }) => sum + weight, 0)
     return [{ id, name, isOwn, points, isMetered: isMetered(id), freeMiB: allMiB - memoryCommittedMiB }]
   })
-  const ask = (site: Site, offered: (offers: Offered<T>[]) => void): void => {
-    const refuse = (failure: Failure): void => {
-      refused.push({ site: site.name, why: whyNot(failure).slice(0, REFUSALS.lengthMax), failure })
-      offered([])
-    }
-    probe(site, (found) => {
-      if (!found.ok) return refuse(found.failure)
-      askSite(context, site, ['site.offer', { host: found.value.host, vm, rules }], (terms) => {
-        if (!terms.ok) return refuse(terms.failure)
-        const offer = { ...terms.value, site: site.name, found: found.value }
-        const why = whyForeign(spec, offer.arch)
-        if (why === undefined) return offered([offer])
-        foreign.push(offer)
-        refused.push({ site: site.name, why: `${offer.host} ${why}` })
-        offered([])
-      })
-    })
-  }
-  const rounds = shortlist(candidates, memoryMiB)
-  const endMs = ports.clock.nowMs() + ROUNDS_MS
-  const next = (offers: Offered<T>[]): void => {
-    const round = offers.length === 0 && ports.clock.nowMs() < endMs ? rounds.shift() : undefined
-    if (round !== undefined) return all(round, ask, (answers) => next(answers.flat()))
-    if (offers.length === 0 && foreign.length > 0 && foreign.length === refused.length + unasked.length)
-      return done(foreign, [])
-    const others = rounds.flat().map((site) => ({
-      site: site.name,
-      why: `not asked: ${site.isMetered ? 'the line is metered' : 'other sites came first'}`,
-    }))
-    done(offers, [...refused, ...unasked, ...others].slice(0, REFUSALS.countMax))
-  }
-  next([])
+  return { candidates, unasked }
+}
+
+function* askForOffer<T>(context: Context, { id: vm, probe, spec }: Request<T>, site: Site) {
+  const found = yield* probe(site)
+  const terms = yield* askSite(context, site, 'site.offer', { host: found.host, vm, rules: spec.placement })
+  return { ...terms, site: site.name, found }
 }
 
 function whyNot(failure: Failure): string {
@@ -111,24 +116,26 @@ export const choiceOf = (offers: readonly (Offer & Scored)[], refusals: readonly
   refusals: refusals.map(({ site, why }) => ({ site, why })),
 })
 
-export const OFFERS = {
-  'site.offer'(context, { params: { host: id, rules, vm }, done }) {
+export const SITE_OFFERS = {
+  *'site.offer'(context, { params: { host: id, rules, vm } }) {
     // A host that has just joined has not published its architecture yet.
-    learnAbilitiesCb(context, (learnt) => {
-      const host = reachableHosts(context, learnt, vm).find((each) => each.id === id || each.name === id)
-      if (host === undefined) return done(failed({ code: 'NOT_FOUND', what: 'peer', name: id }))
-      const { cpus, diskBytes, memoryMiB } = host.capacity
-      const { prices } = policyOf(context.agreement.site.state)
-      done(
-        ok({
-          host: host.name,
-          arch: host.published?.abilities?.arch,
-          capacity: { cpus, memoryMiB, diskBytes },
-          held: host.committed,
-          points: pointsAt(host, { id: vm ?? '', rules }).reduce((sum, { points }) => sum + points, 0),
-          price: prices && { unit: prices.unit, mean: meanOf(prices.hourly) },
-        }),
-      )
-    })
+    const learnt = yield* learnAbilities(context)
+    const host = reachableHosts(context, learnt, vm).find((each) => each.id === id || each.name === id)
+    if (host === undefined) refuse({ code: 'NOT_FOUND', what: 'peer', name: id })
+    const { cpus, diskBytes, memoryMiB } = host.capacity
+    const { prices } = policyOf(context.agreement.site.state)
+    return {
+      host: host.name,
+      arch: host.published?.abilities?.arch,
+      capacity: { cpus, memoryMiB, diskBytes },
+      held: host.committed,
+      points: pointsAt(host, { id: vm ?? '', rules }).reduce((sum, { points }) => sum + points, 0),
+      price: prices && { unit: prices.unit, mean: meanOf(prices.hourly) },
+    }
   },
+} satisfies Handlers
+
+export const OFFERS = {
+  'site.offer': (context, call) =>
+    runForCallback(context, SITE_OFFERS['site.offer'](context, call), call.done),
 } satisfies HandlersCb

@@ -6,17 +6,18 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import { all } from '../../base/tasks.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
 import type { Answer, CallOfCb, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
+import { askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
 import { withHintSites } from '../../toolkit/hints.ts'
-import { type FoundImage, searchImageCb } from '../images/search.ts'
+import { runForCallback } from '../../toolkit/old/bridge.ts'
+import { searchImage } from '../images/search.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { askSite, findSite, type Site } from '../../toolkit/old/ask-site.ts'
+import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor } from '../placement/offers.ts'
 import { withKernel } from '../../vm/kernel-disc.ts'
 
@@ -43,77 +44,55 @@ export function siteAsked(
   return found.id === context.config.identity.site ? undefined : found
 }
 
-export function createAway(
+export function* createElsewhere(
   context: Context,
   site: Site | 'auto',
-  { params, done }: CallOfCb<'vm.create'>,
-): void {
+  params: Params<'vm.create'>,
+): Routine<Answer<'vm.create'>> {
   const { site: _, ...terms } = params
   const names = [...new Set(withKernel(terms.spec).disks.flatMap(({ image }) => image ?? []))]
-  const search = (name: string, found: Done<FoundImage>): void => searchImageCb(context, name, found)
-  all(names, search, (found) => {
-    // An id that no catalog has comes without its size.
-    const images = found.flatMap((each, at) =>
-      each.ok && each.value.site !== '' ? [{ ...each.value, name: names[at] ?? '' }] : [],
-    )
-    const order = { ...terms, name: terms.spec.name, images }
-    const answered: typeof done = (outcome) => {
-      const failure = outcome.ok ? undefined : outcome.failure
-      const searched =
-        failure?.code === 'NOT_FOUND' && failure.what === 'image'
-          ? found[names.indexOf(failure.name)]
-          : undefined
-      done(searched?.ok === false && searched.failure.code === 'AMBIGUOUS' ? searched : outcome)
-    }
-    if (site === 'auto') createAtBest(context, order, answered)
-    else createAt(context, site, order, answered)
-  })
+  const found = yield* parallel(names, (name) => attempt(searchImage(context, name)))
+  // An id that no catalog has comes without its size.
+  const images = found.flatMap((each, at) =>
+    each.ok && each.value.site !== '' ? [{ ...each.value, name: names[at] ?? '' }] : [],
+  )
+  const order = { ...terms, name: terms.spec.name, images }
+  const created = yield* attempt(
+    site === 'auto' ? createAtBest(context, order) : createAt(context, site, order),
+  )
+  if (created.ok) return created.value
+  const { failure } = created
+  const lacksImage = failure.code === 'NOT_FOUND' && failure.what === 'image'
+  const searched = lacksImage ? found[names.indexOf(failure.name)] : undefined
+  refuse(searched?.ok === false && searched.failure.code === 'AMBIGUOUS' ? searched.failure : failure)
 }
 
-function createAt(context: Context, site: Site, order: Order, done: Done<Created & { site: string }>): void {
-  const answered: Done<Created> = (outcome) =>
-    done(
-      outcome.ok
-        ? ok({ ...outcome.value, site: site.name })
-        : withHintSites(context, outcome, { site: site.name, name: order.name }),
-    )
+function* createAt(context: Context, site: Site, order: Order): Routine<Created & { site: string }> {
   const terms = { check: `godwit vm show ${site.name}/${order.name}`, timeoutMs: CREATE_MS }
-  askSite(context, site, ['vm.create-here', order], answered, order.dryRun ? {} : terms)
+  const created = yield* attempt(askSite(context, site, 'vm.create-here', order, order.dryRun ? {} : terms))
+  if (created.ok) return { ...created.value, site: site.name }
+  return must(withHintSites<never>(context, created, { site: site.name, name: order.name }))
 }
 
-function createAtBest(context: Context, order: Order, done: CallOfCb<'vm.create'>['done']): void {
+function* createAtBest(context: Context, order: Order): Routine<Answer<'vm.create'>> {
   const { agreement, budgets } = context
   const { cloudInit: _, ...spec } = order.spec
-  const probe = (site: Site, found: Done<Created>): void =>
-    createAt(context, site, { ...order, spec, dryRun: true }, found)
+  const { name } = spec
   // A command that is repeated would otherwise make its VM again at the next site.
-  context.rpc.callLocal('vm.show', { name: spec.name }, (shown) => {
-    if (shown.ok ? shown.value.vm.name === spec.name : shown.failure.code !== 'NOT_FOUND')
-      return done(
-        failed({
-          code: 'NAME_TAKEN',
-          what: 'vm',
-          name: shown.ok ? `${shown.value.vm.site}/${spec.name}` : spec.name,
-        }),
-      )
-    collectOffers<Created>(
-      context,
-      { spec, probe, isMetered: (site) => budgets.isMetered(site) },
-      (offered, refusals) => {
-        const offers = ranked(offered.map((offer) => ({ ...offer, seconds: downloadSeconds(offer.found) })))
-        const site = offers[0] && siteNamed(agreement.mesh.state, offers[0].site)
-        if (site === undefined)
-          return done(
-            failed(
-              mistakeIn(refusals.flatMap(({ failure }) => failure ?? [])) ?? noSiteFor(spec.name, refusals),
-            ),
-          )
-        createAt(context, site, order, (created) =>
-          done(created.ok ? ok({ ...created.value, choice: choiceOf(offers, refusals) }) : created),
-        )
-      },
-    )
+  const shown = yield* attempt(askHere(context, 'vm.show', { name }))
+  if (shown.ok ? shown.value.vm.name === name : shown.failure.code !== 'NOT_FOUND')
+    refuse({ code: 'NAME_TAKEN', what: 'vm', name: shown.ok ? `${shown.value.vm.site}/${name}` : name })
+  const { offers, refusals } = yield* collectOffers<Created>(context, {
+    spec,
+    probe: (site) => createAt(context, site, { ...order, spec, dryRun: true }),
+    isMetered: (site) => budgets.isMetered(site),
   })
+  const ranking = ranked(offers.map((offer) => ({ ...offer, seconds: downloadSeconds(offer.found) })))
+  const best = ranking[0] && siteNamed(agreement.mesh.state, ranking[0].site)
+  if (best === undefined)
+    refuse(mistakeIn(refusals.flatMap(({ failure }) => failure ?? [])) ?? noSiteFor(name, refusals))
+  const created = yield* createAt(context, best, order)
+  return { ...created, choice: choiceOf(ranking, refusals) }
 }
 
 const downloadSeconds = ({ downloads }: Created): number =>
@@ -122,3 +101,6 @@ const downloadSeconds = ({ downloads }: Created): number =>
 /** What every site has refused for is a mistake in the command, and keeps its exit status. */
 const mistakeIn = (failures: readonly Failure[]): Failure | undefined =>
   failures.every(({ code }) => code === 'USAGE' || code === 'NOT_FOUND') ? failures[0] : undefined
+
+export const createAway = (context: Context, site: Site | 'auto', call: CallOfCb<'vm.create'>): void =>
+  runForCallback(context, createElsewhere(context, site, call.params), call.done)
