@@ -6,7 +6,7 @@ import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { Answer, Given, Method } from '../rpc/operations.ts'
 import { envelopeOf, usage } from './failures.ts'
 import type { Io } from './invocation.ts'
-import { follow } from './job-wait.ts'
+import { follow } from './waits/job.ts'
 import { durationOf, Session } from './session.ts'
 
 export type { Answer, Given as Params, Method }

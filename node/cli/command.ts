@@ -82,7 +82,7 @@ type Question = {
     readonly params?: (words: Words, values: Values) => object
     /** What to type when the answer takes long. */
     readonly ifSlow?: (words: Words, values: Values) => string | undefined
-    /** The peer answers when a state is reached, and the request may be repeated while it is not (long-wait.ts). */
+    /** The peer answers when a state is reached, and the request may be repeated while it is not (waits/long-request.ts). */
     readonly waits?: true
   }
 }[Method]

@@ -9,9 +9,9 @@ import type { Revision } from '../features/fleets/rules/revision.ts'
 import { type Draft, planRevision, type Published } from '../features/fleets/rules/waves.ts'
 import type { Answer } from '../rpc/operations.ts'
 import { usage } from './failures.ts'
-import { humanShare } from './human.ts'
+import { humanShare } from './output/human.ts'
 import type { Session } from './session.ts'
-import { signed } from './signing-key.ts'
+import { signed } from './credentials/signing-key.ts'
 
 export type ReadFleet = Published & {
   readonly base: Answer<'fleet.base'>

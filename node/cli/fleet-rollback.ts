@@ -2,10 +2,10 @@
 import { listed } from '../base/text.ts'
 import { planRevision } from '../features/fleets/rules/waves.ts'
 import type { RevisionView } from '../rpc/operations/rollouts.ts'
-import { agreed } from './confirmation.ts'
+import { agreed } from './input/confirmation.ts'
 import { usage } from './failures.ts'
 import { fetchRevision, isUnvouched, publishRevision, readFleet } from './fleet-publish.ts'
-import { awaitRollout } from './rollout-wait.ts'
+import { awaitRollout } from './waits/rollout.ts'
 import type { Session } from './session.ts'
 
 export async function rollBack(session: Session): Promise<number> {

@@ -3,11 +3,11 @@
  * at a terminal is asked first.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { agreed, isAtTerminal } from './confirmation.ts'
-import { humanBytes } from './human.ts'
-import { follow, summary } from './job-wait.ts'
+import { agreed, isAtTerminal } from './input/confirmation.ts'
+import { humanBytes } from './output/human.ts'
+import { follow, summary } from './waits/job.ts'
 import type { Session } from './session.ts'
-import { onceStored } from './volume-wait.ts'
+import { onceStored } from './waits/volume.ts'
 
 type Spec = { readonly disks?: readonly { readonly image?: string }[] }
 

@@ -9,11 +9,11 @@ import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
 import { failureOfJob, INTERRUPTED, Refused, unlessOlder } from './failures.ts'
 import { AWAY_MS } from './job-poller.ts'
-import { follow, type FollowTerms } from './job-wait.ts'
+import { follow, type FollowTerms } from './waits/job.ts'
 import { tellForecast } from './move-start.ts'
 import type { Session } from './session.ts'
 import { runEach } from './several.ts'
-import { tellChoice } from './choice-text.ts'
+import { tellChoice } from './output/choice-text.ts'
 
 const VM = { name: 'vm', summary: 'VM to move', several: 'at once' } as const
 /** For the leader to record the end of the last move. */

@@ -2,8 +2,8 @@
 import { failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
-import { agreed } from './confirmation.ts'
-import { humanBytes, humanRange, humanSeconds } from './human.ts'
+import { agreed } from './input/confirmation.ts'
+import { humanBytes, humanRange, humanSeconds } from './output/human.ts'
 import type { Session } from './session.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
 

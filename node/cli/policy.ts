@@ -6,10 +6,10 @@ import { parsePolicy, POLICY_FILE_BYTES_MAX } from '../placement/policy/policy-t
 import type { WrittenPolicy } from '../placement/policy/schema.ts'
 import type { PolicyView } from '../rpc/operations/balance.ts'
 import { usage } from './failures.ts'
-import { parseDuration } from './human.ts'
+import { parseDuration } from './output/human.ts'
 import type { Session } from './session.ts'
-import { readBytes } from './text-input.ts'
-import { localTime } from './times.ts'
+import { readBytes } from './input/text-input.ts'
+import { localTime } from './input/times.ts'
 
 export async function show(session: Session): Promise<number> {
   const answered = await session.ask('policy.show', {

@@ -15,8 +15,8 @@ import {
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
-import { failureWithTypedSites } from './hints.ts'
-import { askUntilTimeout } from './long-wait.ts'
+import { failureWithTypedSites } from './output/hints.ts'
+import { askUntilTimeout } from './waits/long-request.ts'
 import { Session } from './session.ts'
 import { suggestionFor } from './suggestions.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
@@ -88,7 +88,7 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     usage(`godwit ${command.name} works on ${command.worksOn}: type it there, without --peer and GODWIT_PEER`)
   if (command.name === 'help') return help(session, program)
   if (command.force !== undefined && session.has('force')) {
-    const { agreed, isAtTerminal } = await import('./confirmation.ts')
+    const { agreed, isAtTerminal } = await import('./input/confirmation.ts')
     const { question, risk } = command.force
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
@@ -108,7 +108,7 @@ async function runOne(session: Session, command: Command): Promise<number> {
   const { kind, method } = question
   const params = question.params?.(session.words, session.values) ?? {}
   if (session.has('watch')) {
-    const { ANSWER_MS, watch } = await import('./watch.ts')
+    const { ANSWER_MS, watch } = await import('./output/watch.ts')
     return watch(session, () => session.ask(method, params, ANSWER_MS), kind)
   }
   const waiting = command.options?.some((option) => QUEUE_FLAGS.includes(option))
@@ -125,7 +125,7 @@ async function runOne(session: Session, command: Command): Promise<number> {
 
 async function help(session: Session, program: Parser): Promise<number> {
   if (session.values['json'] === true) {
-    const { commandTree } = await import('./tree.ts')
+    const { commandTree } = await import('./output/tree.ts')
     session.io.out(`${JSON.stringify(commandTree(), null, 2)}\n`)
     return 0
   }

@@ -4,7 +4,7 @@ import type { Answer, Params } from '../rpc/operations.ts'
 import type { NewSpec } from '../vm/spec.ts'
 import type { OptionRow } from './command.ts'
 import { usage } from './failures.ts'
-import { parseDuration } from './human.ts'
+import { parseDuration } from './output/human.ts'
 import type { Session } from './session.ts'
 
 export const QUEUE_FLAGS: readonly OptionRow[] = [
@@ -57,7 +57,7 @@ export async function enqueue(
     project,
     ...more,
   }
-  const { signed } = await import('./signing-key.ts')
+  const { signed } = await import('./credentials/signing-key.ts')
   const dryRun = session.has('dryRun')
   const signature = dryRun ? undefined : await signed(session, 'queued', order)
   const answered = await session.ask('queue.add', { ...order, signature, dryRun })
@@ -112,7 +112,7 @@ export async function enqueueCreation(
     dryRun: undefined,
     spec: { ...spec, cloudInit: cloudInit && { ...cloudInit, userData: '' } },
   }
-  const { sealFor } = await import('./secrets.ts')
+  const { sealFor } = await import('./credentials/secrets.ts')
   const sealed =
     cloudInit &&
     (await sealFor(

@@ -6,7 +6,7 @@ import type { AddedHost, BalanceView } from '../rpc/operations/balance.ts'
 import type { JobView } from '../rpc/views.ts'
 import { showStarted } from './commands/job.ts'
 import { usage } from './failures.ts'
-import { follow, summary } from './job-wait.ts'
+import { follow, summary } from './waits/job.ts'
 import type { Session } from './session.ts'
 
 const HAS_STEPS = 20

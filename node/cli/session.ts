@@ -10,12 +10,12 @@ import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
 import type { Io, Values, Words } from './invocation.ts'
 import { Refused, usage } from './failures.ts'
-import { type Output, parseFormat, formatNames, render } from './formats.ts'
-import { withTypedSites } from './hints.ts'
-import { parseDuration } from './human.ts'
+import { type Output, parseFormat, formatNames, render } from './output/formats.ts'
+import { withTypedSites } from './output/hints.ts'
+import { parseDuration } from './output/human.ts'
 import { askOlder } from './older-peer.ts'
 import { locate } from './socket-path.ts'
-import { type Selection, select } from './selection.ts'
+import { type Selection, select } from './output/selection.ts'
 import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
 
@@ -192,7 +192,7 @@ export class Session implements Typed {
       answered = await client.ask(method, params, timeoutMs)
     }
     if (!answered.ok && answered.failure.code === 'SIGNATURE_NEEDED') {
-      const { askSigned } = await import('./signed-request.ts')
+      const { askSigned } = await import('./credentials/signed-request.ts')
       answered = await askSigned(this, client, request, answered).finally(() => clearTimeout(hint))
     }
     const outcome = answered.ok ? answered : ((await askOlder(client, request, answered.failure)) ?? answered)
@@ -213,7 +213,7 @@ export class Session implements Typed {
       this.#woken.get(failure.vm) !== failure.peer
     ) {
       this.#woken.set(failure.vm, failure.peer)
-      await (await import('./wake-wait.ts')).wakeFor(this, failure)
+      await (await import('./waits/wake.ts')).wakeFor(this, failure)
       if (this.text('timeout') === undefined) this.wakingMs += this.io.nowMs() - begun
       return this.ask(method, params, timeoutMs, ifSlow)
     }

@@ -6,7 +6,7 @@ import type { Answered } from '../endpoints/control/client.ts'
 import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
-import { failureWithTypedSites } from './hints.ts'
+import { failureWithTypedSites } from './output/hints.ts'
 import type { Session } from './session.ts'
 
 /** Fewer than a control socket accepts from one client, and not so many starts that a host has no CPU left. */

@@ -1,5 +1,5 @@
 /** What `godwit sim check` prints: a network in a few lines, so that a person sees whether it was understood. */
-import { humanBytes } from '../../node/cli/human.ts'
+import { humanBytes } from '../../node/cli/output/human.ts'
 import { counted, several } from './faults.ts'
 import type { MeshPlan, PlannedEvent, PlannedSite, SharedLine } from './mesh-plan.ts'
 import type { ReadPlan } from './read-plan.ts'

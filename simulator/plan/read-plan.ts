@@ -1,7 +1,7 @@
 /** Reads mesh.yaml and the tables that it names. A mistake is returned with its file, line and column. */
 import { basename, dirname, extname, resolve } from 'node:path'
 import { z } from 'zod'
-import { readBytes } from '../../node/cli/text-input.ts'
+import { readBytes } from '../../node/cli/input/text-input.ts'
 import { parseYaml } from '../../node/base/config/yaml.ts'
 import { decodeText } from '../../node/base/text.ts'
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'

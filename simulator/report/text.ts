@@ -1,6 +1,6 @@
 /** What `godwit sim run` prints: the measurements, the findings, and the checks that were skipped. */
 import { styleText } from 'node:util'
-import { table } from '../../node/cli/table.ts'
+import { table } from '../../node/cli/output/table.ts'
 import { clean } from '../../node/base/text.ts'
 import type { StudyResult } from '../study/result.ts'
 import { commandOf, networkOf, NEVER, runsOf, summaryOf, versionOf } from './answer.ts'

@@ -1,6 +1,6 @@
 /** Columns of `plan`, `rebalance` and the `policy` commands. */
 import type { BalanceView, PolicyView, ReplayView } from '../../rpc/operations/balance.ts'
-import { humanDuration } from '../human.ts'
+import { humanDuration } from '../output/human.ts'
 import { bytes, count, shownAs, type View, view } from './column.ts'
 
 const hours = shownAs((value: number) => (value === 0 ? '0' : humanDuration(value * 3_600_000)), {

@@ -1,5 +1,5 @@
 /** The form of a column, a function for each type of value, and columns that several kinds of answers have. */
-import { humanAge, humanBytes, humanShare, humanTime } from '../human.ts'
+import { humanAge, humanBytes, humanShare, humanTime } from '../output/human.ts'
 
 export type Cell = string | number | boolean | null
 export type Column<T = never> = {

@@ -10,7 +10,7 @@ import type {
   TransferView,
 } from '../../rpc/views.ts'
 import { describeClock } from '../../base/clock-difference.ts'
-import { humanAge, humanBytes, humanDuration } from '../human.ts'
+import { humanAge, humanBytes, humanDuration } from '../output/human.ts'
 import { type Column, count, list, mark, rtt, seen, shownAs, type View, view, WIDE, yesNo } from './column.ts'
 import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'

@@ -1,6 +1,6 @@
 /** Columns of the `image` commands. */
 import type { ImageView, KeptView, LocationView, PinView, PlanView, PruneItem } from '../../rpc/views.ts'
-import { humanBytes, humanShare } from '../human.ts'
+import { humanBytes, humanShare } from '../output/human.ts'
 import {
   bytes,
   count,

@@ -6,7 +6,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { budgetText } from '../../rpc/budget-text.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
 import type { Finding } from '../doctor/checks.ts'
-import { humanBytes, humanTime } from '../human.ts'
+import { humanBytes, humanTime } from '../output/human.ts'
 import {
   bytes,
   type Column,

@@ -5,8 +5,8 @@ import type { RecoveryResult, VmRecovery } from '../../rpc/operations/lost-site.
 import type { Answer } from '../../rpc/operations.ts'
 import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
-import { humanDuration } from '../human.ts'
-import { localTime } from '../times.ts'
+import { humanDuration } from '../output/human.ts'
+import { localTime } from '../input/times.ts'
 import { bytes, count, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
 
 const at = shownAs(localTime)('time', (v: PointView) => v.at)

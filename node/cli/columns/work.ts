@@ -2,8 +2,8 @@
 import type { JobView } from '../../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-steps.ts'
 import type { Entry } from '../files/entry.ts'
-import { humanDuration, humanRange, humanSeconds } from '../human.ts'
-import { amountOf, windowOf } from '../progress.ts'
+import { humanDuration, humanRange, humanSeconds } from '../output/human.ts'
+import { amountOf, windowOf } from '../output/progress.ts'
 import { bytes, count, rate, seen, time, type View, view, WIDE } from './column.ts'
 
 const job = view<JobView>('id', [

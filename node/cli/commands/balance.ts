@@ -1,6 +1,6 @@
 /** `plan`, `rebalance` and the `policy` commands. What they do is loaded when one of them runs. */
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 
 const SITE = {
   flags: '--site <site>',

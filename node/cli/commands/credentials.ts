@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../text-input.ts'
+import { readBytes, textOf } from '../input/text-input.ts'
 
 /** A token is a few hundred characters. */
 const TOKEN_BYTES_MAX = 8 * 1024

@@ -1,6 +1,6 @@
 /** Commands for the USB and PCI devices of hosts. */
 import type { Command } from '../command.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 const PARTIAL = 7
 

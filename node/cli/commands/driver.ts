@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import type { Verdict } from '../../drivers/program/check.ts'
 import type { Command } from '../command.ts'
-import { confirmed, YES } from '../confirmation.ts'
+import { confirmed, YES } from '../input/confirmation.ts'
 import { INTERRUPTED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { SETTING_FLAG, settingsOf } from './setting-flag.ts'

@@ -1,9 +1,9 @@
 /** `godwit events`: lists events, and follows them. */
 import type { EventView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { followEvents } from '../event-follow.ts'
+import { followEvents } from '../output/event-follow.ts'
 import { usage } from '../failures.ts'
-import { humanTime, parseDuration } from '../human.ts'
+import { humanTime, parseDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 
 const LEVELS = ['debug', 'info', 'warn', 'error'] as const

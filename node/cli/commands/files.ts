@@ -1,7 +1,7 @@
 /** Commands for files that describe VMs, networks, policies, projects and fleets. What they do is in node/cli/files/. */
 import { jsonText } from '../../base/text.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { DRY_RUN, YES } from '../confirmation.ts'
+import { DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
 const KINDS = ['vm', 'network', 'policy', 'project', 'fleet'] as const

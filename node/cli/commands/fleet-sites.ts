@@ -1,7 +1,7 @@
 /** Commands for a fleet at one site. Typed there, they work while it is cut off. */
 import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { FLEET, resumeRollout } from './rollouts.ts'
 

@@ -10,9 +10,9 @@ import {
   REGISTRY_SECRET_MAX,
 } from '../../../storage/images/container-source.ts'
 import { usage } from '../failures.ts'
-import { storedLogin } from '../registry-login.ts'
+import { storedLogin } from '../credentials/registry-login.ts'
 import type { Session } from '../session.ts'
-import { readBytes } from '../text-input.ts'
+import { readBytes } from '../input/text-input.ts'
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 const OF_REGISTRIES = ['authfile', 'ca', 'insecure', 'passwordFile', 'passwordStdin', 'username']

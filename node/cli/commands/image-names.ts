@@ -1,6 +1,6 @@
 /** `image rename` and `image rm`. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { IMAGE } from './arguments.ts'
 

@@ -1,13 +1,13 @@
 /** Commands that keep images on a peer, or delete unused ones. */
 import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { humanBytes } from '../human.ts'
+import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 const PEER = {
   flags: '--peer <peer>',

@@ -1,7 +1,7 @@
 /** `image pull` and `image locations`. */
-import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
+import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
 import { shownWithSites } from '../../base/text.ts'

@@ -4,12 +4,12 @@ import type { Answered } from '../../endpoints/control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { confirmed, YES } from '../confirmation.ts'
+import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
-import { follow, type FollowTerms, summary } from '../job-wait.ts'
+import { follow, type FollowTerms, summary } from '../waits/job.ts'
 import type { Session } from '../session.ts'
-import { watch } from '../watch.ts'
-import { tellChoice } from '../choice-text.ts'
+import { watch } from '../output/watch.ts'
+import { tellChoice } from '../output/choice-text.ts'
 
 const JOB = {
   name: 'job',

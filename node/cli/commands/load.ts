@@ -4,7 +4,7 @@ import type { LoadAt, LoadLine } from '../columns/load.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { durationOf, type Session } from '../session.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 export const LOAD_COMMANDS: readonly Command[] = [
   {

@@ -2,7 +2,7 @@
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
 import type { Session } from '../session.ts'

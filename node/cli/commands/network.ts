@@ -1,6 +1,6 @@
 /** Commands for networks that span sites: create, list, delete. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
 export const NETWORK = { name: 'network', summary: 'name or id', complete: 'network' } as const

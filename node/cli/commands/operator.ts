@@ -1,7 +1,7 @@
 /** Commands of operators at machines that run no peer. */
 import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'

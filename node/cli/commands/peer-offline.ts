@@ -1,7 +1,7 @@
 /** `peer replace`, on the data folder of a stopped peer. */
 import type { Replacement } from '../../cluster/data-folder/replace.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { must } from '../../../protocols/outcome.ts'
 

@@ -1,7 +1,7 @@
 /** `peer sleep` and `peer wake`. */
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
-import { follow } from '../job-wait.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
+import { follow } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { DETACH, finish, JOB_TIMEOUT, showStarted } from './job.ts'
 

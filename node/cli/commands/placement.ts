@@ -1,6 +1,6 @@
 /** `vm explain` and `peer label`. */
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { VM } from './arguments.ts'
 import { readSpec } from './vm-create.ts'

@@ -2,10 +2,10 @@
 import type { ProjectDetail } from '../../rpc/operations/projects.ts'
 import { isAbove } from '../columns/projects.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { momentOf } from '../times.ts'
+import { momentOf } from '../input/times.ts'
 
 const PROJECT = { name: 'project', summary: 'name of the project', complete: 'project' } as const
 const QUOTA = [

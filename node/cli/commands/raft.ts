@@ -3,13 +3,13 @@ import { resolve } from 'node:path'
 import { describeFailure, GodwitError, nextStep } from '../../../protocols/errors.ts'
 import type { HealthView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN, YES } from '../confirmation.ts'
+import { DRY_RUN, YES } from '../input/confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 const GROUP = {
   flags: '--group <group>',

@@ -1,7 +1,7 @@
 /** Commands that show and steer the rollouts of fleets. */
 import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 
 export const FLEET = { name: 'fleet', summary: 'name of the fleet' } as const
@@ -35,7 +35,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     timeout: '30s',
     async run(session) {
       const name = session.word('fleet')
-      const { awaitRollout } = await import('../rollout-wait.ts')
+      const { awaitRollout } = await import('../waits/rollout.ts')
       const exit = session.has('wait') ? await awaitRollout(session, name, await newestOf(session, name)) : 0
       await session.print('fleet-status', 'fleet.status', { name })
       return exit

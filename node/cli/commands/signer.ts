@@ -12,7 +12,7 @@ export const SIGNER_COMMANDS: readonly Command[] = [
     ],
     examples: [['signer create release.key', 'then add --sign-with release.key to commands']],
     async run(session) {
-      const { createKey } = await import('../signing-key.ts')
+      const { createKey } = await import('../credentials/signing-key.ts')
       const made = createKey(session.io, session.word('file'))
       if (session.isText) session.io.out(`${made.key}\n`)
       else await session.showItem('signer-key', made)

@@ -1,9 +1,9 @@
 /** `site prices`: the best start window by a site's hourly table, and that table from a spreadsheet. */
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../text-input.ts'
+import { readBytes, textOf } from '../input/text-input.ts'
 import { retryOnConflict } from '../spec-change.ts'
 
 export const SITE_PRICES: Command = {
@@ -41,7 +41,7 @@ async function prices(session: Session): Promise<number> {
   if (hours > 24) usage(`--hours ${hours}: write a number from 1 to 24`)
   if (file === undefined && session.text('unit') !== undefined) usage('--unit needs --file')
   if (file !== undefined) {
-    const { hourlyPrices } = await import('../price-table.ts')
+    const { hourlyPrices } = await import('../input/price-table.ts')
     const hourly = hourlyPrices(textOf(readBytes(session.io, file), file), file)
     if (session.has('dryRun')) {
       await session.showItem(

@@ -1,10 +1,10 @@
 /** Commands for sites: list, witness, overdraw, remove. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { parseDuration } from '../human.ts'
+import { parseDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 export const SITE_COMMANDS: readonly Command[] = [
   {

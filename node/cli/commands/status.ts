@@ -2,7 +2,7 @@
 import type { StatusView } from '../../rpc/views.ts'
 import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
-import { noProblemText, problemsText } from '../problems-text.ts'
+import { noProblemText, problemsText } from '../output/problems-text.ts'
 import type { Session } from '../session.ts'
 
 export const STATUS: Command = {

@@ -3,7 +3,7 @@ import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
-import { parseDuration } from '../human.ts'
+import { parseDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 

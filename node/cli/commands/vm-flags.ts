@@ -7,7 +7,7 @@ import { userDataFor } from '../../vm/user-data-format.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../text-input.ts'
+import { readBytes, textOf } from '../input/text-input.ts'
 import { type Nic, nicOf } from './nic-flag.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
 

@@ -1,7 +1,7 @@
 /** Commands that change a VM's spec. */
 import type { Command } from '../command.ts'
-import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'

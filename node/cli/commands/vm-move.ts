@@ -2,9 +2,9 @@
 import type { MoveForecast, VmView } from '../../rpc/views.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { HOW_TO_CHECK, isCheck } from '../../vm/check-text.ts'
-import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
+import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN, YES } from '../confirmation.ts'
+import { DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Moves } from '../../features/moves/plans/move-steps.ts'
 import { moveSeveral } from '../move-batch.ts'
@@ -14,7 +14,7 @@ import { parseHours } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './arguments.ts'
-import { tellChoice } from '../choice-text.ts'
+import { tellChoice } from '../output/choice-text.ts'
 
 export const vmMove: Command = {
   name: 'vm move',

@@ -1,6 +1,6 @@
 /** Commands that start, stop, pause and restart guests. */
 import type { Command } from '../command.ts'
-import { YES } from '../confirmation.ts'
+import { YES } from '../input/confirmation.ts'
 import { VMS } from './arguments.ts'
 import { QUEUE_FLAGS } from '../queue.ts'
 

@@ -2,7 +2,7 @@
 import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous, storedRpo } from '../../vm/protection.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
+import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { type Bind, retryOnConflict } from '../spec-change.ts'

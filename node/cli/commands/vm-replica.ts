@@ -1,9 +1,9 @@
 /** `vm replica`: the replicas that this peer holds. `vm protect` asks for them. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { momentOf } from '../times.ts'
+import { momentOf } from '../input/times.ts'
 import { VM } from './arguments.ts'
 
 export const REPLICA_COMMANDS: readonly Command[] = [

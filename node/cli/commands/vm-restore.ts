@@ -1,11 +1,11 @@
 /** Commands that list the recovery points of a VM, and make a VM of one. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../confirmation.ts'
+import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { localTime, momentOf } from '../times.ts'
-import { watch } from '../watch.ts'
+import { localTime, momentOf } from '../input/times.ts'
+import { watch } from '../output/watch.ts'
 import { VM } from './arguments.ts'
 import { finish, showStarted } from './job.ts'
 

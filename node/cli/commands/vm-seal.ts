@@ -1,6 +1,6 @@
 /** `vm seal`: gives a VM the values of its secrets for one more site, or again. */
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'
@@ -37,7 +37,7 @@ async function seal(session: Session): Promise<number> {
   const names = Object.keys(secrets)
   if (names.length === 0) usage('--secret is missing', 'godwit vm seal --help')
   const { spec, vm } = await session.get('vm.show', { name: session.word('vm') })
-  const { secretSealer } = await import('../secrets.ts')
+  const { secretSealer } = await import('../credentials/secrets.ts')
   const to = { site: session.text('for') ?? vm.site, project: spec.project }
   const envelope = await secretSealer(session)({ ...to, secrets, folder: session.io.cwd })
   await session.print('vm-sealed', 'vm.seal', {

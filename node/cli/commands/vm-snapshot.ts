@@ -2,7 +2,7 @@
 import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Command } from '../command.ts'
-import { confirmedForVms, YES } from '../confirmation.ts'
+import { confirmedForVms, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'

@@ -1,7 +1,7 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Command } from '../command.ts'
-import { confirmedForVms, DRY_RUN, YES } from '../confirmation.ts'
+import { confirmedForVms, DRY_RUN, YES } from '../input/confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'

@@ -1,11 +1,11 @@
 /** Commands for volumes. `--volume` attaches one (volume-flag.ts). */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, nameInQuestion, YES } from '../confirmation.ts'
+import { confirmed, DRY_RUN, nameInQuestion, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { withUnit } from './vm-disk-flags.ts'
-import { watch } from '../watch.ts'
+import { watch } from '../output/watch.ts'
 
 const VOLUME = { name: 'volume', summary: 'name of the volume; site/name for another site' } as const
 const PARTIAL = 7

@@ -6,7 +6,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
-import { secretSealer } from '../secrets.ts'
+import { secretSealer } from '../credentials/secrets.ts'
 import type { Session } from '../session.ts'
 import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
 import type { Entry } from './entry.ts'

@@ -8,7 +8,7 @@ import { type Path, readYaml, type YamlDocument } from '../../base/config/yaml.t
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
 import { usage } from '../failures.ts'
 import type { Io } from '../invocation.ts'
-import { BYTES_MAX, readBytes } from '../text-input.ts'
+import { BYTES_MAX, readBytes } from '../input/text-input.ts'
 
 /** `folder`: where its paths start, as the operator would type it. */
 export type Source = YamlDocument & { readonly folder: string }

@@ -13,7 +13,7 @@ import { columnKey, fleetKeys } from '../../features/fleets/rules/template.ts'
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
 import { withoutSystemCall } from '../failures.ts'
 import type { Io } from '../invocation.ts'
-import { readBytes } from '../text-input.ts'
+import { readBytes } from '../input/text-input.ts'
 import { checked, mistake, type Source } from './documents.ts'
 
 const names = z.array(z.string()).max(SITES_MAX)

@@ -16,7 +16,7 @@ import type { FleetImage, Revision, SiteRow } from '../../features/fleets/rules/
 import { type Draft, mistakeIn, planRevision } from '../../features/fleets/rules/waves.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet } from '../fleet-publish.ts'
-import { awaitRollout } from '../rollout-wait.ts'
+import { awaitRollout } from '../waits/rollout.ts'
 import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
 import { changesSince, driftOf } from './fleet-differences.ts'
@@ -33,7 +33,7 @@ import {
   unfinished,
   type World,
 } from './kind.ts'
-import { signed } from '../signing-key.ts'
+import { signed } from '../credentials/signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
 import { isLasting, isUnder } from '../../features/fleets/rules/local-changes.ts'
 

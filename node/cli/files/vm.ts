@@ -16,7 +16,7 @@ import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
 import { unlessOlder } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
-import { untilRunning } from '../start-wait.ts'
+import { untilRunning } from '../waits/start.ts'
 import { checked, mistake, type Source } from './documents.ts'
 import { fleetAt } from './fleet-differences.ts'
 import {

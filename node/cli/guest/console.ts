@@ -5,7 +5,7 @@
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
 import { clean } from '../../base/text.ts'
-import { humanBytes } from '../human.ts'
+import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { openTerminal, type Terminal } from './terminal.ts'
 import { askForTicket, lostPeer, mayReturn, PASSING, type Ticket, visit } from './visit.ts'

@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
 import { INTERRUPTED, usage } from '../failures.ts'
-import { humanBytes } from '../human.ts'
+import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, visit } from './visit.ts'
 import type { GuestControl } from '../../../protocols/guest/stream.ts'

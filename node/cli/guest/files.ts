@@ -7,7 +7,7 @@ import { fileFailure, writeWhole } from '../../../storage/files/durable.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { INTERRUPTED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { localTime } from '../times.ts'
+import { localTime } from '../input/times.ts'
 import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
 
 /** Of a list, which is held in memory to be sorted: a million files. */

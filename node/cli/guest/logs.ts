@@ -6,7 +6,7 @@ import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import { clean, jsonText } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { mayReturn, PASSING } from './visit.ts'
-import { ANSWER_MS, lookUntilInterrupted } from '../watch.ts'
+import { ANSWER_MS, lookUntilInterrupted } from '../output/watch.ts'
 
 const LOOK_MS = 500
 

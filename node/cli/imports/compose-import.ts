@@ -7,9 +7,9 @@ import { translateCompose } from '../../vm/imports/compose.ts'
 import { readEnvFile, type Variables } from '../../vm/imports/compose-text.ts'
 import { whyNoSubnet } from '../../drivers/network/subnets.ts'
 import { usage } from '../failures.ts'
-import { yamlText } from '../formats.ts'
+import { yamlText } from '../output/formats.ts'
 import type { Session } from '../session.ts'
-import { BYTES_MAX, readBytes, textOf } from '../text-input.ts'
+import { BYTES_MAX, readBytes, textOf } from '../input/text-input.ts'
 import { commentsFor, leftComments, withName } from './report.ts'
 
 export async function importCompose(session: Session): Promise<number> {

@@ -8,7 +8,7 @@ import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
 import { START_MS } from '../commands/job.ts'
 import { envelopeOf, Refused } from '../failures.ts'
-import { follow, LOOK_MS } from '../job-wait.ts'
+import { follow, LOOK_MS } from '../waits/job.ts'
 import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 

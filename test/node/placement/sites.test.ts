@@ -1,6 +1,6 @@
 /** The choice between sites, and tables of prices. */
 import test from 'ava'
-import { hourlyPrices } from '../../../node/cli/price-table.ts'
+import { hourlyPrices } from '../../../node/cli/input/price-table.ts'
 import { type Offer, ranked } from '../../../node/placement/sites/offers.ts'
 import { cheapestWindow, comingHours } from '../../../node/placement/sites/prices.ts'
 

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { EventView, GroupView, HealthView } from '../../../node/rpc/views.ts'
 import { eventText } from '../../../node/cli/columns/events.ts'
-import { type Output, render } from '../../../node/cli/formats.ts'
+import { type Output, render } from '../../../node/cli/output/formats.ts'
 import { envelope } from '../../../node/endpoints/control/envelope.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { Mesh } from '../mesh.ts'

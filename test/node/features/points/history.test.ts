@@ -1,6 +1,6 @@
 /** Points by a rule: when they are made, and when they are deleted. */
 import test from 'ava'
-import { momentOf } from '../../../../node/cli/times.ts'
+import { momentOf } from '../../../../node/cli/input/times.ts'
 import { expired } from '../../../../node/features/points/host/expiry.ts'
 import type { Holding } from '../../../../node/features/points/host/holdings.ts'
 import { parseKeep } from '../../../../node/vm/protection.ts'

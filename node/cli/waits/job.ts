@@ -2,14 +2,14 @@
  * Follows a job until it ends. The job does not depend on this command: Ctrl-C ends only the command, a second Ctrl-C cancels the
  * job, and after a restart of a peer the command continues (job-poller.ts).
  */
-import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { clean } from '../base/text.ts'
-import type { JobView } from '../rpc/views.ts'
-import { failureOfJob, INTERRUPTED } from './failures.ts'
-import { humanBytes, humanSeconds } from './human.ts'
-import { ANSWER_MS, JobPoller, type PollTerms } from './job-poller.ts'
-import { progress } from './progress.ts'
-import type { Session } from './session.ts'
+import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { clean } from '../../base/text.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { failureOfJob, INTERRUPTED } from '../failures.ts'
+import { humanBytes, humanSeconds } from '../output/human.ts'
+import { ANSWER_MS, JobPoller, type PollTerms } from '../job-poller.ts'
+import { progress } from '../output/progress.ts'
+import type { Session } from '../session.ts'
 
 export const LOOK_MS = 250
 /** Within this time, a second Ctrl-C cancels the job. */

@@ -1,9 +1,9 @@
 /** Wakes the host that a request needs, and waits until the request can be repeated. */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
-import { failureOfJob } from './failures.ts'
-import { JobPoller } from './job-poller.ts'
-import { LOOK_MS } from './job-wait.ts'
-import type { Session } from './session.ts'
+import { type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { failureOfJob } from '../failures.ts'
+import { JobPoller } from '../job-poller.ts'
+import { LOOK_MS } from './job.ts'
+import type { Session } from '../session.ts'
 
 const ASK_MS = 30_000
 /** The largest sleep.timeoutSeconds. The job fails by that of its host. */

@@ -1,16 +1,16 @@
 /** Finds the login for a registry that `docker login`, `podman login` or `skopeo login` has stored for the user who types the command. */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { dictionary, optional, record, type Shape, text } from '../../protocols/shape.ts'
+import { dictionary, optional, record, type Shape, text } from '../../../protocols/shape.ts'
 import {
   DEFAULT_REGISTRY,
   type Reference,
   type RegistryLogin,
-} from '../../storage/images/container-source.ts'
-import { runProgram } from '../base/program.ts'
-import { usage } from './failures.ts'
-import type { Session } from './session.ts'
-import { readBytes } from './text-input.ts'
+} from '../../../storage/images/container-source.ts'
+import { runProgram } from '../../base/program.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { readBytes } from '../input/text-input.ts'
 
 /** Far more than any login has. */
 const TEXT_MAX = 65_536

@@ -2,10 +2,10 @@
  * Waits for a VM to start or shut down for as long as `--timeout` says. A peer of any version gives up on one request after 60 or 90 s,
  * and goes on with the work, so the command asks again.
  */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
-import type { Answered } from '../endpoints/control/client.ts'
-import type { Session } from './session.ts'
-import type { Method } from '../rpc/operations.ts'
+import { type Failure, GodwitError } from '../../../protocols/errors.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
+import type { Session } from '../session.ts'
+import type { Method } from '../../rpc/operations.ts'
 
 type Timeout = Extract<Failure, { code: 'TIMEOUT' }>
 

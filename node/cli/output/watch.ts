@@ -1,15 +1,15 @@
 /**
  * `--watch`: redraws a list on a terminal; elsewhere prints each change as one line of JSON.
  */
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { Answered } from '../endpoints/control/client.ts'
-import { SCHEMA } from '../endpoints/control/envelope.ts'
-import { jsonText } from '../base/text.ts'
-import { identity, viewOf } from './columns/columns.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { Answered } from '../../endpoints/control/client.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
+import { jsonText } from '../../base/text.ts'
+import { identity, viewOf } from '../columns/columns.ts'
 import { select } from './selection.ts'
-import type { Session } from './session.ts'
-import type { Method } from '../rpc/operations.ts'
-import { INTERRUPTED } from './failures.ts'
+import type { Session } from '../session.ts'
+import type { Method } from '../../rpc/operations.ts'
+import { INTERRUPTED } from '../failures.ts'
 
 export const ANSWER_MS = 5_000
 

@@ -1,7 +1,7 @@
 /** `--bwlimit`: the highest rate of one job. */
-import { parseRate } from '../../protocols/rate/schedule.ts'
-import { usage } from './failures.ts'
-import type { Session } from './session.ts'
+import { parseRate } from '../../../protocols/rate/schedule.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
 
 export const bwlimitFlag = (summary: string) => ({ flags: '--bwlimit <rate>', summary }) as const
 

@@ -2,9 +2,9 @@
  * Keeps the site that the operator has typed in the commands that a message suggests. The peer that writes a hint names what its own
  * site has by the bare name, which at the operator's site would mean a namesake.
  */
-import { withSitesInCommands } from '../base/suggested-commands.ts'
-import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
-import type { Words } from './invocation.ts'
+import { withSitesInCommands } from '../../base/suggested-commands.ts'
+import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
+import type { Words } from '../invocation.ts'
 
 export const withTypedSites = (text: string, words: Words): string =>
   withSitesInCommands(text, (kind, name) => {

@@ -1,11 +1,11 @@
 /** Waits until a revision is stable, and all sites that can have taken it. */
-import { RULES } from '../../protocols/error-rules.ts'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { listed } from '../base/text.ts'
-import type { FleetSiteView } from '../rpc/operations/rollouts.ts'
-import { isPeerAway } from './job-poller.ts'
-import type { Session } from './session.ts'
-import { hasOutsider } from '../state/fleet-troubles.ts'
+import { RULES } from '../../../protocols/error-rules.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { listed } from '../../base/text.ts'
+import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
+import { isPeerAway } from '../job-poller.ts'
+import type { Session } from '../session.ts'
+import { hasOutsider } from '../../state/fleet-troubles.ts'
 
 /** Without --timeout. Each wave may wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000

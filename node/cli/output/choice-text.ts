@@ -1,7 +1,7 @@
 /** Says why a site was chosen for a VM. */
-import type { ChoiceView } from '../rpc/choice-view.ts'
+import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { humanSeconds } from './human.ts'
-import type { Session } from './session.ts'
+import type { Session } from '../session.ts'
 
 export function tellChoice(session: Session, choice: ChoiceView | undefined): void {
   for (const [at, { host, parts, score, seconds, site }] of choice?.offers.entries() ?? []) {

@@ -1,8 +1,8 @@
 /** Filters, sorts and pages the items of a list. */
-import { GodwitError } from '../../protocols/errors.ts'
-import type { Cell, Column, View } from './columns/column.ts'
-import { identity, viewOf } from './columns/columns.ts'
-import { usage } from './failures.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { Cell, Column, View } from '../columns/column.ts'
+import { identity, viewOf } from '../columns/columns.ts'
+import { usage } from '../failures.ts'
 
 export type Selection = {
   readonly filters: readonly string[]
@@ -82,7 +82,7 @@ const keysOf = (view: View): string => view.columns.map(({ key }) => key).join('
 
 /** The fields that items of a list can have. Loads all schemas, so it is asked only about a key that no item has. */
 async function fieldsOf(kind: string): Promise<string[]> {
-  const { OPERATIONS } = await import('../rpc/operations.ts')
+  const { OPERATIONS } = await import('../../rpc/operations.ts')
   return Object.values(OPERATIONS)
     .filter((operation) => operation.kind === kind)
     .flatMap(({ answer }) => Object.keys((answer as { element?: { shape?: object } }).element?.shape ?? {}))

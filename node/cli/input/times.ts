@@ -1,6 +1,6 @@
 /** Reads a moment as operators write it. */
-import { usage } from './failures.ts'
-import { parseDuration } from './human.ts'
+import { usage } from '../failures.ts'
+import { parseDuration } from '../output/human.ts'
 
 const DAY_MS = 86_400_000
 

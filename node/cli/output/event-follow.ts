@@ -2,13 +2,13 @@
  * `events -f`: prints earlier events, and then new ones until Ctrl-C: as lines of text, or of JSON like `--watch`. Continues after a restart
  * of the peer where it was in each journal, so events that come late are printed as well, and none comes twice.
  */
-import type { EventView } from '../rpc/views.ts'
-import { SCHEMA } from '../endpoints/control/envelope.ts'
-import { clean, jsonText } from '../base/text.ts'
-import { eventText } from './columns/events.ts'
+import type { EventView } from '../../rpc/views.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
+import { clean, jsonText } from '../../base/text.ts'
+import { eventText } from '../columns/events.ts'
 import { humanDuration } from './human.ts'
 import { select } from './selection.ts'
-import type { Session } from './session.ts'
+import type { Session } from '../session.ts'
 import { ANSWER_MS, lookUntilInterrupted } from './watch.ts'
 
 /** Between looks at other sites, whose events are not sent to this peer. */

@@ -1,9 +1,9 @@
 /** Problems in a terminal: the words of the status page, with the command to type. */
 import { styleText } from 'node:util'
-import type { ProblemView } from '../rpc/views.ts'
-import { shellWords } from '../endpoints/status/page/markup.ts'
-import { span } from '../endpoints/status/page/phrases.ts'
-import { clean, listed, shownWithSites } from '../base/text.ts'
+import type { ProblemView } from '../../rpc/views.ts'
+import { shellWords } from '../../endpoints/status/page/markup.ts'
+import { span } from '../../endpoints/status/page/phrases.ts'
+import { clean, listed, shownWithSites } from '../../base/text.ts'
 
 const TONES = { act: 'red', watch: 'yellow' } as const
 

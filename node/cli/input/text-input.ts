@@ -1,10 +1,10 @@
 /** Reads the text files that commands take. */
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { decodeText } from '../base/text.ts'
-import type { Io } from './invocation.ts'
-import { usage } from './failures.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { decodeText } from '../../base/text.ts'
+import type { Io } from '../invocation.ts'
+import { usage } from '../failures.ts'
 
 /** More than any command accepts; stops the reading of a disk image given by mistake. */
 export const BYTES_MAX = 1024 * 1024

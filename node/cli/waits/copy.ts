@@ -1,13 +1,13 @@
 /** Waits until a VM has the synchronous copy that its rule asks for, and is armed if its failover is automatic and it can be. */
-import { GodwitError } from '../../protocols/errors.ts'
-import type { VmView } from '../rpc/views.ts'
-import { adviceFor, describeCopy } from '../vm/copy-advice.ts'
-import { isSynchronous } from '../vm/protection.ts'
-import { type CopyMark, isHostSilent } from '../vm/vm-marks.ts'
-import type { OptionRow } from './command.ts'
-import { humanDuration } from './human.ts'
-import type { Session } from './session.ts'
-import { nameOfCreated } from './start-wait.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { adviceFor, describeCopy } from '../../vm/copy-advice.ts'
+import { isSynchronous } from '../../vm/protection.ts'
+import { type CopyMark, isHostSilent } from '../../vm/vm-marks.ts'
+import type { OptionRow } from '../command.ts'
+import { humanDuration } from '../output/human.ts'
+import type { Session } from '../session.ts'
+import { nameOfCreated } from './start.ts'
 
 export const FAILOVER_FLAG: OptionRow = {
   flags: '--failover <mode>',

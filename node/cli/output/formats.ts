@@ -1,11 +1,11 @@
 /** Prints an envelope in the format of `--output`. The packages for tables and YAML are loaded only when needed. */
 import { styleText } from 'node:util'
-import type { Envelope } from '../endpoints/control/envelope.ts'
-import { csvText } from '../base/csv.ts'
-import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../base/text.ts'
-import { FORMATS } from './invocation.ts'
-import type { Column } from './columns/column.ts'
-import { viewOf } from './columns/columns.ts'
+import type { Envelope } from '../../endpoints/control/envelope.ts'
+import { csvText } from '../../base/csv.ts'
+import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../../base/text.ts'
+import { FORMATS } from '../invocation.ts'
+import type { Column } from '../columns/column.ts'
+import { viewOf } from '../columns/columns.ts'
 import { columnsOf } from './selection.ts'
 import { table, type TableCell } from './table.ts'
 

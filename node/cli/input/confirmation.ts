@@ -1,7 +1,7 @@
 /** Confirms a command that cannot be undone: by a question on a terminal, by `--yes` in scripts. */
-import { usage } from './failures.ts'
-import { clean } from '../base/text.ts'
-import type { Session } from './session.ts'
+import { usage } from '../failures.ts'
+import { clean } from '../../base/text.ts'
+import type { Session } from '../session.ts'
 
 export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
 /** For a command that asks with `agreed`. */

@@ -3,17 +3,17 @@ import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { text as readText } from 'node:stream/consumers'
-import { GodwitError } from '../../protocols/errors.ts'
-import { SECRET_BYTES_MAX } from '../../protocols/limits.ts'
-import { runProgram } from '../base/program.ts'
-import type { Answer } from '../rpc/operations.ts'
-import { seal, type SecretValues, whyTooLong } from '../vm/envelope.ts'
-import { secretNamesIn, withSealed } from '../vm/sealed-user-data.ts'
-import { fillSecrets } from '../vm/secret-filling.ts'
-import type { SecretSource, SecretSources } from '../vm/secret-sources.ts'
-import { usage } from './failures.ts'
-import type { Session } from './session.ts'
-import { DEFAULT_PROJECT } from '../state/projects.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { SECRET_BYTES_MAX } from '../../../protocols/limits.ts'
+import { runProgram } from '../../base/program.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { seal, type SecretValues, whyTooLong } from '../../vm/envelope.ts'
+import { secretNamesIn, withSealed } from '../../vm/sealed-user-data.ts'
+import { fillSecrets } from '../../vm/secret-filling.ts'
+import type { SecretSource, SecretSources } from '../../vm/secret-sources.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { DEFAULT_PROJECT } from '../../state/projects.ts'
 
 type Recipient = { readonly site: string; readonly project?: string | undefined }
 
@@ -70,7 +70,7 @@ export async function sealFor(
     .filter((peer) => peer.site === site && !peer.unaccepted)
     .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
   if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })
-  const { sealingKeyOf } = await import('../../protocols/libp2p/sealing-keys.ts')
+  const { sealingKeyOf } = await import('../../../protocols/libp2p/sealing-keys.ts')
   return seal(
     values,
     { site, project },

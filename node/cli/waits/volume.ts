@@ -1,6 +1,6 @@
 /** A volume that has just left its holder is free once that host has stored it. A command that attaches it waits for that. */
-import { failureOf } from '../../protocols/errors.ts'
-import type { Session } from './session.ts'
+import { failureOf } from '../../../protocols/errors.ts'
+import type { Session } from '../session.ts'
 
 const AGAIN_MS = 500
 

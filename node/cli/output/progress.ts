@@ -2,13 +2,13 @@
  * Prints the progress of a job to stderr: a line that is redrawn on a terminal, else up to one line a second (JSON with `-o jsonl`).
  * Byte counts never decrease, even if answers arrive out of order.
  */
-import { SCHEMA } from '../endpoints/control/envelope.ts'
-import type { JobView } from '../rpc/views.ts'
-import { percentDone, shownOf, stepName } from '../endpoints/status/page/job-steps.ts'
-import { clean, jsonText } from '../base/text.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-steps.ts'
+import { clean, jsonText } from '../../base/text.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
-import type { Io } from './invocation.ts'
-import { many } from '../endpoints/status/page/phrases.ts'
+import type { Io } from '../invocation.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 const LINE_MS = 1_000
 

@@ -2,7 +2,7 @@
  * Prints a list as a table. On a terminal it fits the width: less important columns are left out (`narrow` in their rows), then long texts
  * are cut. Elsewhere, with `-o wide` and with --columns, everything is printed.
  */
-import type { Column } from './columns/column.ts'
+import type { Column } from '../columns/column.ts'
 
 /** `text` is what `shown` looks like without colours. */
 export type TableCell = { readonly text: string; readonly shown: string }

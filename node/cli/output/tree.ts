@@ -1,5 +1,5 @@
 /** `godwit help --json`: the table of commands as data. */
-import { SCHEMA } from '../endpoints/control/envelope.ts'
+import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import {
   type Command,
   EXIT_CODES,
@@ -7,8 +7,8 @@ import {
   type OptionRow,
   optionsOf,
   placeholder,
-} from './command.ts'
-import { COMMANDS } from './commands.ts'
+} from '../command.ts'
+import { COMMANDS } from '../commands.ts'
 
 /** Its fields keep their meaning within a schema version. */
 export function commandTree(): object {

@@ -3,11 +3,11 @@ import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'nod
 import { existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { resolve } from 'node:path'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { keyInLine, type Purpose, signedBytes, fingerprintOf } from '../../protocols/signatures.ts'
-import { usage } from './failures.ts'
-import type { Io, Values } from './invocation.ts'
-import { readBytes } from './text-input.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { keyInLine, type Purpose, signedBytes, fingerprintOf } from '../../../protocols/signatures.ts'
+import { usage } from '../failures.ts'
+import type { Io, Values } from '../invocation.ts'
+import { readBytes } from '../input/text-input.ts'
 
 type Typed = { readonly io: Pick<Io, 'cwd' | 'env'>; readonly values: Values }
 /** Without `secret`, ssh-agent has to sign. */

@@ -1,9 +1,9 @@
 /** Waits until a VM that was just created runs. Every failure says that the VM exists. */
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { VmView } from '../rpc/views.ts'
-import { isHostSilent } from '../vm/vm-marks.ts'
-import { AWAY_MS, isPeerAway } from './job-poller.ts'
-import type { Session } from './session.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { isHostSilent } from '../../vm/vm-marks.ts'
+import { AWAY_MS, isPeerAway } from '../job-poller.ts'
+import type { Session } from '../session.ts'
 
 /** One answer over a slow link. */
 const ANSWER_MS = 30_000

@@ -1,6 +1,6 @@
 /** Reads a table of hourly prices as spreadsheets save it: a row for each hour of a day or of a week. */
-import { parseTable, type Row } from '../base/typed-table.ts'
-import { usage } from './failures.ts'
+import { parseTable, type Row } from '../../base/typed-table.ts'
+import { usage } from '../failures.ts'
 
 const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
 /** 1,234 may be either. */

@@ -1,8 +1,8 @@
 /** Signs a request for each host that refuses it for want of a signature, and repeats it (node/api/signers/border.ts). */
 import { randomUUID } from 'node:crypto'
-import { failed, type Outcome } from '../../protocols/outcome.ts'
-import type { Answered, ControlClient } from '../endpoints/control/client.ts'
-import type { Challenge } from '../rpc/operations/signers.ts'
+import { failed, type Outcome } from '../../../protocols/outcome.ts'
+import type { Answered, ControlClient } from '../../endpoints/control/client.ts'
+import type { Challenge } from '../../rpc/operations/signers.ts'
 import { signed } from './signing-key.ts'
 
 type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
