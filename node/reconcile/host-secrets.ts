@@ -26,7 +26,7 @@ type Ports = {
 type Site = { readonly rpc: Pick<Rpc, 'call'>; hosts(): readonly PeerId[] }
 type Owner = { readonly name: string; readonly project?: string | undefined }
 /** `envelope`: one that this host opens alone. */
-type Opened = { readonly values: SecretValues; readonly envelope: string }
+export type Opened = { readonly values: SecretValues; readonly envelope: string }
 
 /** Within a LAN. The request that stores user data waits for it, and must not time out. */
 const SHARE_MS = 2_000

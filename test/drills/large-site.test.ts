@@ -1,9 +1,9 @@
 /** Planning holds the event loop for 50 ms at most, with 256 hosts and 4,000 VMs that have five rules each. */
 import test from 'ava'
 import { findRooms } from '../../node/features/monitoring/balance-status.ts'
-import { findBreachesCb } from '../../node/features/placement/rule-checks.ts'
+import { findBreaches } from '../../node/features/placement/rule-checks.ts'
 import type { SiteVm } from '../../node/state/site.ts'
-import { ok } from '../../protocols/outcome.ts'
+import { suspend } from '../../node/base/routine.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { asking, LargeSite, type Request, rulesOfVm } from '../node/placement/large-site.ts'
 
@@ -24,7 +24,7 @@ function groupMove(first: number, bytes: number): Request {
 
 const spec = { ...specNamed('new'), placement: { ...rulesOfVm(8), apart: [{ group: 'tier0-1' }] } }
 const REQUESTS: readonly (readonly [string, Request, refusal?: string])[] = [
-  ['the broken rules in status', (context, done) => findBreachesCb(context, (all) => done(ok(all)))],
+  ['the broken rules in status', findBreaches],
   ['vm show', asking('vm.show', { name: 'vm9' })],
   ['vm create', asking('vm.create', { spec, start: true, dryRun: true })],
   [
@@ -38,7 +38,7 @@ const REQUESTS: readonly (readonly [string, Request, refusal?: string])[] = [
   ['plan', asking('balance.plan', { without: ['h9'], added: [] })],
   ['vm explain', asking('vm.explain', { name: 'vm9' })],
   ['vm create, with load', asking('vm.create', { spec, start: true, dryRun: true })],
-  ['the room in status', (context, done) => findRooms(context, (all) => done(ok(all)))],
+  ['the room in status', (context) => suspend<unknown>((resume) => findRooms(context, resume))],
 ]
 
 for (const [title, request, refusal] of REQUESTS)

@@ -1,22 +1,24 @@
 /** Lists named devices. A site's log has their names and holders, and the samples of its hosts their faults. */
-import { ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { faultAmong } from '../../placement/devices.ts'
 import type { DeviceView } from '../../rpc/operations/devices.ts'
 import { holds, vmsAt } from '../../state/devices.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { askEachSite } from '../../toolkit/old/ask-site.ts'
+import { askEachSite } from '../../toolkit/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 
 export const DEVICE_HANDLERS = {
-  'device.list': (context, { done }) =>
-    askEachSite(context, ['device.here', {}], {}, (answers, silent) => {
-      const devices = answers.flatMap(({ answer, site }) => answer.map((each) => ({ ...each, site })))
-      done(ok({ devices, silent }))
-    }),
+  *'device.list'(context) {
+    const { answers, silent } = yield* askEachSite(context, 'device.here', {})
+    const devices = answers.flatMap(({ answer, site }) => answer.map((each) => ({ ...each, site })))
+    return { devices, silent }
+  },
 
-  'device.here': (context, { done }) => withCurrent(context, ['site'], () => done(ok(showDevices(context)))),
-} satisfies HandlersCb
+  *'device.here'(context) {
+    yield* tryToCatchUp(context, 'site')
+    return showDevices(context)
+  },
+} satisfies Handlers
 
 function showDevices({ agreement, config: { identity }, observation, ports }: Context): DeviceView[] {
   const { state } = agreement.site

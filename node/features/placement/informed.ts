@@ -1,12 +1,19 @@
 /** Adds to a snapshot what is not in the specs: recorded load, earlier moves, and the answer of the administrator's program. */
+import { type Routine, suspend } from '../../base/routine.ts'
 import { isMeasured, lengthOf, loadOf, type SiteLoad } from '../../observation/history/site-load.ts'
 import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
 import { clip } from '../../placement/policy/advice.ts'
 import { withPast } from '../../placement/policy/past-moves.ts'
-import { applying, inputOf, type Opinion, opinionIn } from '../../placement/policy/program.ts'
-import { inSlices } from '../../placement/slices.ts'
+import {
+  applying,
+  inputOf,
+  type Opinion,
+  opinionIn,
+  type ProgramResult,
+} from '../../placement/policy/program.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { suspend } from '../../base/routine.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
+import { runSearch } from './search.ts'
 
 /** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
 const VMS_AT_ONCE = 64
@@ -44,36 +51,33 @@ export function* withLoad(
 }
 
 /** Undefined without a program, and if it fails: the default applies then. The journal gets each new fault once. */
-export function askProgram(
+export function* askProgram(
   { balance, config, ports }: Context,
   snapshot: Snapshot,
-  done: (opinion?: Opinion) => void,
-): void {
-  if (ports.placementProgram === undefined) return done()
+): Routine<Opinion | undefined> {
+  const { placementProgram } = ports
+  if (placementProgram === undefined) return undefined
   const { peerName: peer, siteName } = config.identity
-  ports.placementProgram(inputOf(siteName, snapshot), (result) => {
-    const opinion = 'fault' in result ? result.fault : opinionIn(result.output)
-    const why = typeof opinion === 'string' ? clip(`placement.command of ${peer} has failed: ${opinion}`) : ''
-    if (why !== '' && why !== balance.fault) ports.events.record('placement-program-failed', { peer, why })
-    balance.fault = why
-    done(typeof opinion === 'string' ? undefined : opinion)
-  })
+  const result = yield* suspend<ProgramResult>((resume) =>
+    placementProgram(inputOf(siteName, snapshot), resume),
+  )
+  const opinion = 'fault' in result ? result.fault : opinionIn(result.output)
+  const why = typeof opinion === 'string' ? clip(`placement.command of ${peer} has failed: ${opinion}`) : ''
+  if (why !== '' && why !== balance.fault) ports.events.record('placement-program-failed', { peer, why })
+  balance.fault = why
+  return typeof opinion === 'string' ? undefined : opinion
 }
 
-export function informedCb(
+export function* informed(context: Context, snapshot: Snapshot, load?: SiteLoad): Routine<Snapshot> {
+  const loaded = yield* runSearch(withLoad(context, snapshot, load))
+  const opinion = yield* askProgram(context, loaded)
+  if (opinion === undefined) return loaded
+  return yield* runSearch(mapVms(loaded, applying(opinion, loaded.hosts)))
+}
+
+export const informedCb = (
   context: Context,
   snapshot: Snapshot,
   done: (snapshot: Snapshot) => void,
   load?: SiteLoad,
-): void {
-  const { clock } = context.ports
-  inSlices(clock, withLoad(context, snapshot, load), (loaded) =>
-    askProgram(context, loaded, (opinion) => {
-      if (opinion === undefined) done(loaded)
-      else inSlices(clock, mapVms(loaded, applying(opinion, loaded.hosts)), done)
-    }),
-  )
-}
-
-export const informed = (context: Context, snapshot: Snapshot, load?: SiteLoad) =>
-  suspend<Snapshot>((resume) => informedCb(context, snapshot, resume, load))
+): void => plainCallbackOf(informed)(context, snapshot, load, done)

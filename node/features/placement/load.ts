@@ -1,6 +1,6 @@
 /** Reads the recorded load from the hosts of this site, and from no other peer. A repeated read asks each for its two newest values. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { all } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import {
   addHost,
   addVm,
@@ -11,12 +11,13 @@ import {
   unreadFrom,
 } from '../../observation/history/site-load.ts'
 import { floorTo, HOST, TIERS } from '../../rpc/history-tiers.ts'
-import { inSlices } from '../../placement/slices.ts'
 import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
+import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
+import { runSearch } from './search.ts'
 
 /** After the end of a step, hosts have recorded it. */
 export const RECORDED_MS = 2_000
@@ -35,15 +36,14 @@ export const reachedHosts = (context: Context): PeerId[] =>
   hostsOfSite(context).filter((id) => canAsk(context, id))
 
 /** Undefined on a peer that keeps no history, as in the simulator. */
-export function readLoadCb(
+export function* readLoad(
   context: Context,
   stepMs: number,
   spanMs: number,
   known: SiteLoad | undefined,
-  done: (load: SiteLoad | undefined) => void,
-): void {
+): Routine<SiteLoad | undefined> {
   const { agreement, ports } = context
-  if (ports.loadHistory === undefined) return done(undefined)
+  if (ports.loadHistory === undefined) return undefined
   const { hosts, vms } = agreement.site.state
   const stretch = {
     endMs: floorTo(ports.clock.wallMs() - RECORDED_MS, stepMs),
@@ -51,45 +51,27 @@ export function readLoadCb(
     points: Math.ceil(spanMs / stepMs),
   }
   const placed = Map.groupBy(Object.values(vms), ({ host }) => host)
-  inSlices(
-    ports.clock,
-    carriedOver(known, stretch, (id) => id in vms || id in hosts),
-    (load) => {
-      const read = (host: PeerId, ended: () => void): void =>
-        readHost(
-          context,
-          load,
-          host,
-          unreadFrom(load, host),
-          Math.ceil(ANSWER_VALUES_MAX / (FORMER_VMS + (placed.get(host)?.length ?? 0))),
-          ended,
-        )
-      all(reachedHosts(context), read, () => done(load), HOSTS_AT_ONCE)
-    },
-  )
+  const load = yield* runSearch(carriedOver(known, stretch, (id) => id in vms || id in hosts))
+  const read = (host: PeerId): Routine => readHost(context, load, host, placed.get(host)?.length ?? 0)
+  yield* parallel(reachedHosts(context), read, HOSTS_AT_ONCE)
+  return load
 }
 
-function readHost(
-  context: Context,
-  load: SiteLoad,
-  host: PeerId,
-  from: number,
-  pointsMax: number,
-  done: () => void,
-): void {
-  const until = Math.min(load.points, from + pointsMax)
-  if (from >= until) return done()
-  const endMs = Math.max(0, timeAt(load, until) + aheadMs(context, host))
-  const question = { endMs, stepMs: load.stepMs, points: until - from, measures: LOAD_MEASURES }
-  context.rpc.call(host, 'history.read', question, (outcome) => {
-    if (!outcome.ok) return done()
+/** Adds the host's values to `load`, page by page, until it fails to answer. */
+function* readHost(context: Context, load: SiteLoad, host: PeerId, vmCount: number): Routine {
+  const pointsMax = Math.ceil(ANSWER_VALUES_MAX / (FORMER_VMS + vmCount))
+  for (let from = unreadFrom(load, host); from < load.points; from += pointsMax) {
+    const until = Math.min(load.points, from + pointsMax)
+    const endMs = Math.max(0, timeAt(load, until) + aheadMs(context, host))
+    const question = { endMs, stepMs: load.stepMs, points: until - from, measures: LOAD_MEASURES }
+    const outcome = yield* attempt(ask(context, host, 'history.read', question))
+    if (!outcome.ok) return
     addHost(load, host, from, until, outcome.value.series[HOST])
     for (const [id, series] of Object.entries(outcome.value.series)) {
       const vm = context.agreement.site.state.vms[id]
       if (vm?.id === id) addVm(load, id, agreedSpec(vm), from, series)
     }
-    readHost(context, load, host, until, pointsMax, done)
-  })
+  }
 }
 
 /** A host records by its own clock. In whole readings, rounded down so that the newest one exists. */
@@ -99,4 +81,4 @@ function aheadMs({ observation, ports }: Context, host: PeerId): number {
   return floorTo(seen.sample.wallMs + seen.ageMs - ports.clock.wallMs() + RECORDED_MS, TIERS[0].stepMs)
 }
 
-export const readLoad = suspending(readLoadCb)
+export const readLoadCb = plainCallbackOf(readLoad)

@@ -3,70 +3,54 @@
  * images that it lacks; if not, the next host is chosen. A host that does not answer, or has an older version, is
  * accepted.
  */
+import { missingOf, type Missing } from '../../../migration/availability/missing-chunks.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
-import { ok, type Outcome } from '../../../protocols/outcome.ts'
-import { missingOf } from '../../../migration/availability/missing-chunks.ts'
-import { oneByOne } from '../../base/tasks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
 import type { Placement } from '../../placement/place.ts'
 import type { Params } from '../../rpc/operations.ts'
-
-export type RoomParams = Params<'image.room'>
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 
 /** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
 const ANSWER_MS = 2_000
 
-export function placeVm(
+export function* placeWithinQuota(
   context: Pick<Context, 'rpc'>,
-  place: (hosts: readonly Host[], done: (placed: Placement) => void) => void,
-  hosts: readonly Host[],
-  params: RoomParams,
-  done: (placed: Placement) => void,
-): void {
-  place(hosts, (placed) => {
-    if (!placed.ok) return done(placed)
-    const answered = (outcome: Outcome<unknown>): void => {
-      if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(placed)
-      const why = describeFailure(outcome.failure)
-      const others = hosts.map((host) =>
-        host.id === placed.host ? { ...host, available: false, why } : host,
-      )
-      placeVm(context, place, others, params, done)
-    }
-    context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
-  })
+  place: (hosts: readonly Host[]) => Routine<Placement>,
+  candidates: readonly Host[],
+  params: Params<'image.room'>,
+): Routine<Placement> {
+  let hosts = candidates
+  for (;;) {
+    const placed = yield* place(hosts)
+    if (!placed.ok) return placed
+    const room = yield* attempt(ask(context, placed.host, 'image.room', params, { timeoutMs: ANSWER_MS }))
+    if (room.ok || room.failure.code !== 'QUOTA') return placed
+    const why = describeFailure(room.failure)
+    hosts = hosts.map((host) => (host.id === placed.host ? { ...host, available: false, why } : host))
+  }
 }
 
 export const PLACEMENT_QUOTA = {
-  /**
-   * Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough.
-   */
-  'image.room'({ retention, ports }, { params: { what, images }, done }) {
-    oneByOne<(typeof images)[number], number>(
-      images,
-      ({ image, dataBytes }, next) => missingBytes(ports, image, dataBytes, next),
-      (missing) => {
-        const bytes = missing.reduce((sum, each) => sum + each, 0) * FRAME_SHARE
-        retention.quota.canReserve(what, bytes, (outcome) => done(outcome.ok ? ok({ room: true }) : outcome))
-      },
-    )
+  /** Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough. */
+  *'image.room'({ retention, ports }, { params: { what, images } }) {
+    let bytes = 0
+    for (const { image, dataBytes } of images) {
+      const missing = yield* attempt(missingBytes(ports, image))
+      // Without its manifest, all data of the image counts as missing.
+      bytes += missing.ok ? missing.value : dataBytes
+    }
+    yield* waitFor((done) => retention.quota.canReserve(what, bytes * FRAME_SHARE, done))
+    return { room: true }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** Size of the chunks that are missing here; all of the image's data when its manifest is missing. */
-function missingBytes(
-  { chunks, manifests }: Pick<Context['ports'], 'chunks' | 'manifests'>,
-  image: ImageId,
-  dataBytes: number,
-  done: (bytes: number) => void,
-): void {
-  manifests.get(image, (manifest) => {
-    if (!manifest.ok) return done(dataBytes)
-    missingOf(manifest.value, chunks, (missing) =>
-      done(missing.ok ? missing.value.count * manifest.value.chunkBytes : dataBytes),
-    )
-  })
+function* missingBytes({ chunks, manifests }: Context['ports'], image: ImageId): Routine<number> {
+  const manifest = yield* waitFor<Manifest>((done) => manifests.get(image, done))
+  const missing = yield* waitFor<Missing>((done) => missingOf(manifest, chunks, done))
+  return missing.count * manifest.chunkBytes
 }

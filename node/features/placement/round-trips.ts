@@ -1,11 +1,12 @@
 /** The round trips that `rtt(SITE)` in a rule is compared with. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { peersOfSite, siteNamed } from '../../state/mesh.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { until } from '../../base/tasks.ts'
+import { poll, type Routine, spawn } from '../../base/routine.ts'
 import { rulesOf } from '../../placement/rules.ts'
-import type { Rules } from '../../vm/placement-rules.ts'
+import { peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
+import type { Rules } from '../../vm/placement-rules.ts'
 
 /** What a host of this site has measured, or else this peer: most hosts are connected to few other sites. */
 export function rttMsOf(context: Context, host: PeerId, siteName: string): number | undefined {
@@ -25,16 +26,17 @@ export function rttMsOf(context: Context, host: PeerId, siteName: string): numbe
 const MEASURE_MS = 1_500
 
 /** Connects to the sites that the rules name, if no round trip to them is known. */
-export function measureRoundTrips(context: Context, rules: Rules | undefined, done: () => void): void {
-  const { agreement, config, ports, rpc } = context
+export function* measureRoundTrips(context: Context, rules: Rules | undefined): Routine {
+  const { agreement, config } = context
   const { prefer, require } = rulesOf({ rules })
   const clauses = [...require, ...prefer.map(({ clause }) => clause)].filter(({ kind }) => kind === 'rtt')
   const isKnown = (site: string): boolean => rttMsOf(context, config.identity.peer, site) !== undefined
-  const asked = [...new Set(clauses.map(({ name }) => name))].filter((site) => {
+  const asked: string[] = []
+  for (const site of new Set(clauses.map(({ name }) => name))) {
     const [peer] = isKnown(site) ? [] : connectedOf(context, siteNamed(agreement.mesh.state, site)?.id ?? '')
-    if (peer !== undefined) rpc.call(peer, 'host.abilities', {}, () => {}, { timeoutMs: MEASURE_MS })
-    return peer !== undefined
-  })
-  if (asked.length === 0) return done()
-  until(ports.clock, MEASURE_MS, () => asked.every(isKnown), done)
+    if (peer === undefined) continue
+    yield* spawn(ask(context, peer, 'host.abilities', {}, { timeoutMs: MEASURE_MS }))
+    asked.push(site)
+  }
+  yield* poll(MEASURE_MS, () => asked.every(isKnown))
 }

@@ -2,21 +2,22 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Outcome, failed, ok } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { type Breach, findingBreaches, hasRules, whyHopeless } from '../../placement/breaches.ts'
 import { vmsAround } from '../../placement/group-index.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { finish } from '../../placement/planner/work.ts'
-import { inSlices } from '../../placement/slices.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { isBySite } from '../../state/ties.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
+import { runSearch } from './search.ts'
 
 /** Compares them with those of the site's other VMs. */
 export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
@@ -49,11 +50,11 @@ export const warningOf = ({ name, why }: Breach): string =>
 export const breachOf = (context: Context, vm: SiteVm): Breach | undefined =>
   hasRules(vm) ? finish(findingBreaches([vm], hostsWithoutLoad(context)))[0] : undefined
 
-/** Of all VMs of this site. */
-export function findBreachesCb(context: Context, done: (breaches: Breach[]) => void): void {
+/** Checks the rules of all VMs of this site. */
+export function* findBreaches(context: Context): Routine<Breach[]> {
   const vms = Object.values(context.agreement.site.state.vms).filter(hasRules)
-  if (vms.length === 0) done([])
-  else inSlices(context.ports.clock, findingBreaches(vms, hostsWithoutLoad(context)), done)
+  if (vms.length === 0) return []
+  return yield* runSearch(findingBreaches(vms, hostsWithoutLoad(context)))
 }
 
-export const findBreaches = suspending(findBreachesCb)
+export const findBreachesCb = plainCallbackOf(findBreaches)

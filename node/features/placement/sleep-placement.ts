@@ -1,57 +1,46 @@
 /** Asks the planner whether a host can be spared, and whether one that sleeps is needed. */
+import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, must } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
+import { type Circumstances, placeMember } from '../../placement/groups.ts'
 import { planning } from '../../placement/planner/plan.ts'
 import { DEFAULT_POLICY } from '../../placement/planner/policy.ts'
 import type { HostState, SnapshotHost } from '../../placement/planner/snapshot.ts'
 import { type Plan, reasonText } from '../../placement/planner/steps.ts'
-import { inSlices } from '../../placement/slices.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { snapshotting } from './site-snapshot.ts'
-import type { Failure } from '../../../protocols/errors.ts'
-import { type Circumstances, placeMember } from '../../placement/groups.ts'
 import { isResting, sleepStateOf, whyResting } from '../../state/sleep.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
 import { hostAsleep } from '../../toolkit/lookup.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
+import { plainCallbackOf, runForCallback } from '../../toolkit/old/bridge.ts'
 import { showSleepJobs } from '../sleep/records.ts'
 import { LOOK_MS } from '../sleep/signals.ts'
-import { waitFor, type Routine } from '../../base/routine.ts'
-import { suspending, runForCallback } from '../../toolkit/old/bridge.ts'
+import { runSearch } from './search.ts'
+import { snapshotting } from './site-snapshot.ts'
 
 /** The largest sleep.timeoutSeconds. A wake fails by that of its host. */
 const WAKE_MS = 3_600_000
 
 /** Why the VMs of a host do not fit on the others that are awake. */
-export function whyNoRoomCb(context: Context, host: PeerId, done: (why: string | undefined) => void): void {
-  const stateOf = ({ id, state }: SnapshotHost): HostState =>
-    id === host ? 'draining' : state === 'awake' ? state : 'closed'
-  planHosts(context, stateOf, ({ unmet: [first] }) => done(first && reasonText(first.reason)))
-}
-
-/** A host that sleeps, and that the VMs of these lost ones need. */
-export function findStandInCb(
-  context: Context,
-  lost: readonly PeerId[],
-  done: (host: PeerId | undefined) => void,
-): void {
-  planHosts(
-    context,
-    ({ id, state }) => (lost.includes(id) ? 'lost' : state),
-    ({ steps: [first] }) => done(first?.kind === 'wake' ? first.host : undefined),
-  )
-}
-
-function planHosts(
-  context: Context,
-  stateOf: (host: SnapshotHost) => HostState,
-  done: (plan: Plan) => void,
-): void {
-  const { clock } = context.ports
-  inSlices(clock, snapshotting(context), (snapshot) => {
-    const hosts = snapshot.hosts.map((host) => ({ ...host, state: stateOf(host) }))
-    inSlices(clock, planning({ ...snapshot, hosts }, { ...DEFAULT_POLICY, goals: ['hosts'] }), done)
+export function* whyNoRoom(context: Context, host: PeerId): Routine<string | undefined> {
+  const { unmet } = yield* planHosts(context, ({ id, state }) => {
+    if (id === host) return 'draining'
+    return state === 'awake' ? state : 'closed'
   })
+  return unmet[0] && reasonText(unmet[0].reason)
+}
+
+/** Finds a sleeping host that the VMs of the lost hosts need. */
+export function* findStandIn(context: Context, lost: readonly PeerId[]): Routine<PeerId | undefined> {
+  const { steps } = yield* planHosts(context, ({ id, state }) => (lost.includes(id) ? 'lost' : state))
+  return steps[0]?.kind === 'wake' ? steps[0].host : undefined
+}
+
+function* planHosts(context: Context, stateOf: (host: SnapshotHost) => HostState): Routine<Plan> {
+  const snapshot = yield* runSearch(snapshotting(context))
+  const hosts = snapshot.hosts.map((host) => ({ ...host, state: stateOf(host) }))
+  return yield* runSearch(planning({ ...snapshot, hosts }, { ...DEFAULT_POLICY, goals: ['hosts'] }))
 }
 
 /**
@@ -83,23 +72,23 @@ export function findSleeper(
   return placed.ok ? placed.host : undefined
 }
 
-/** For a request of a job, which has no command that would wake the host. */
-export function withWakeCb<T>(context: Context, ask: (done: Done<T>) => void, done: Done<T>): void {
-  ask((outcome) => {
-    if (outcome.ok || outcome.failure.code !== 'HOST_ASLEEP') return done(outcome)
-    const { peer, vm } = outcome.failure
-    context.rpc.callLocal('peer.wake', { name: peer, why: `${vm} needs it`, dryRun: false }, (begun) => {
-      if (!begun.ok) return done(begun)
-      const hasEnded = (): boolean =>
-        !showSleepJobs(context).some(({ id, state }) => id === begun.value.job && state === 'running')
-      until(context.ports.clock, WAKE_MS, hasEnded, () => ask(done), LOOK_MS)
-    })
-  })
+/** Wakes the host that `request` needs, and repeats it. A job has no command that would do so. */
+export function* withWake<T>(context: Context, request: () => Routine<T>): Routine<T> {
+  const outcome = yield* attempt(request())
+  if (outcome.ok || outcome.failure.code !== 'HOST_ASLEEP') return must(outcome)
+  const { peer, vm } = outcome.failure
+  const { job } = yield* askHere(context, 'peer.wake', { name: peer, why: `${vm} needs it`, dryRun: false })
+  const hasEnded = (): boolean =>
+    !showSleepJobs(context).some(({ id, state }) => id === job && state === 'running')
+  yield* poll(WAKE_MS, hasEnded, LOOK_MS)
+  return yield* request()
 }
 
-export const findStandIn = suspending(findStandInCb)
-
-export const whyNoRoom = suspending(whyNoRoomCb)
-
-export const withWake = <T>(context: Context, ask: () => Routine<T>) =>
-  waitFor<T>((done) => withWakeCb<T>(context, (end) => runForCallback(context, ask(), end), done))
+export const findStandInCb = plainCallbackOf(findStandIn)
+export const whyNoRoomCb = plainCallbackOf(whyNoRoom)
+export const withWakeCb = <T>(context: Context, request: (done: Done<T>) => void, done: Done<T>): void =>
+  runForCallback(
+    context,
+    withWake(context, () => waitFor(request)),
+    done,
+  )

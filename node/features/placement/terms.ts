@@ -1,20 +1,21 @@
 /** What the site's policy, its load and the administrator's program add to the placement of one VM: points and vetoes by host. */
 import type { Words } from '../../../protocols/phrases.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { weighing } from '../../placement/planner/plan.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { applying, type Opinion } from '../../placement/policy/program.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
-import { inSlices } from '../../placement/slices.ts'
-import { specOf } from '../../vm/stored-spec.ts'
 import { newcomer } from '../../placement/snapshots.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { snapshotting } from './site-snapshot.ts'
-import { hostsWithoutLoad } from './reachable-hosts.ts'
-import { askProgram, withLoad } from './informed.ts'
-import { hostsOfSite, readLoadCb } from './load.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { staysOnHost } from '../../vm/runtimes.ts'
-import { suspend } from '../../base/routine.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { askProgram, withLoad } from './informed.ts'
+import { hostsOfSite, readLoad } from './load.ts'
+import { hostsWithoutLoad } from './reachable-hosts.ts'
+import { runSearch } from './search.ts'
+import { snapshotting } from './site-snapshot.ts'
 
 export type SiteTerms = {
   readonly scores: Map<string, number>
@@ -27,23 +28,22 @@ export type SiteTerms = {
 const CANDIDATE_POINTS = 1e6
 
 /**
- * With the load that the leader's last round has read. `done` is called at once if there is nothing to add.
+ * By default it uses the load that the leader's last round has read. It does not wait if there is nothing to add.
  *
- * @param isNew It is refused where it would take the room for a failure. A VM that exists is not.
+ * @param isNew A new VM is refused where it would take the room for a failure. A VM that exists is not.
  */
-export function termsForCb(
+export function* termsFor(
   context: Context,
   request: PlaceRequest,
   candidates: readonly Host[],
   isNew: boolean,
-  done: (terms: SiteTerms) => void,
   load = context.balance.load,
-): void {
+): Routine<SiteTerms> {
   const { agreement, ports } = context
   const { planner } = policyOf(agreement.site.state)
   const keepsSpare = isNew && planner.keepsSpare && hostsOfSite(context).length > 1
   const terms: SiteTerms = { scores: new Map(), vetoes: new Map(), parts: new Map() }
-  if (load === undefined && !keepsSpare && ports.placementProgram === undefined) return done(terms)
+  if (load === undefined && !keepsSpare && ports.placementProgram === undefined) return terms
   const given = new Map(candidates.map((host) => [host.id, host]))
   const asked = newcomer(
     request,
@@ -66,10 +66,8 @@ export function termsForCb(
     const strict = keepsSpare ? yield* weighing(snapshot, planner, asked.id) : loose
     for (const [at, verdict] of loose.entries()) {
       const { host } = verdict
-      const [ofLoad, ofProgram] = [
-        verdict.refusal === undefined ? verdict.parts.load : 0,
-        scores?.get(host) ?? 0,
-      ]
+      const ofLoad = verdict.refusal === undefined ? verdict.parts.load : 0
+      const ofProgram = scores?.get(host) ?? 0
       const veto = refusals?.get(host) ?? (verdict.refusal === undefined ? strict[at]?.refusal : undefined)
       if (veto !== undefined) terms.vetoes.set(host, veto)
       terms.scores.set(host, ofLoad + ofProgram)
@@ -80,29 +78,23 @@ export function termsForCb(
     }
     return terms
   }
-  inSlices(ports.clock, including(), (snapshot) =>
-    askProgram(context, snapshot, (opinion) => inSlices(ports.clock, judging(snapshot, opinion), done)),
-  )
+  const snapshot = yield* runSearch(including())
+  const opinion = yield* askProgram(context, snapshot)
+  return yield* runSearch(judging(snapshot, opinion))
 }
 
 /** For `vm explain`, which any peer of the site answers. One that does not lead has to read the load first. */
-export function explainedTerms(
+export function* explainedTerms(
   context: Context,
   request: PlaceRequest,
   hosts: readonly Host[],
-  done: (terms: SiteTerms) => void,
-): void {
+): Routine<SiteTerms> {
   const { planner, stepMs } = policyOf(context.agreement.site.state)
-  const judge = (load = context.balance.load): void =>
-    termsForCb(context, request, hosts, request.id === undefined, done, load)
-  if (context.balance.load !== undefined || hostsOfSite(context).length < 2) judge()
-  else readLoadCb(context, stepMs, planner.windowMs, undefined, judge)
+  let { load } = context.balance
+  if (hostsOfSite(context).length > 1) load ??= yield* readLoad(context, stepMs, planner.windowMs, undefined)
+  return yield* termsFor(context, request, hosts, request.id === undefined, load)
 }
 
-export const termsFor = (
-  context: Context,
-  request: PlaceRequest,
-  candidates: readonly Host[],
-  isNew: boolean,
-  load = context.balance.load,
-) => suspend<SiteTerms>((resume) => termsForCb(context, request, candidates, isNew, resume, load))
+export const termsForCb = plainCallbackOf<[Context, PlaceRequest, readonly Host[], boolean], SiteTerms>(
+  termsFor,
+)

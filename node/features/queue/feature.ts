@@ -1,12 +1,14 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * `--queue`: a command for a site that is cut off waits in the mesh's log, and that site's leader carries it out when it is back.
+ * Start with orders.ts, then runner.ts.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
-import { QUEUE_ORDERS } from './orders.ts'
 import { LAST_SEEN } from './last-seen.ts'
+import { QUEUE_ORDERS } from './orders.ts'
 
 export const QUEUE_FEATURE = {
   handlers: {
-    ...fromCallbacks(QUEUE_ORDERS),
-    ...fromCallbacks(LAST_SEEN),
+    ...QUEUE_ORDERS,
+    ...LAST_SEEN,
   },
 } satisfies Feature

@@ -1,16 +1,17 @@
 /** Queued commands as operators see them: jobs that every peer reads from the mesh's log. */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { QUEUED_TEXT_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
-import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Fault, Queued } from '../../state/queue.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { namesJob } from '../moves/recorded-moves.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export const showQueued = (context: Context): JobView[] =>
   (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))
@@ -47,18 +48,17 @@ export const faultOf = (failure: Failure): Fault => ({
   error: describeFailure(failure).slice(0, QUEUED_TEXT_MAX).toWellFormed(),
 })
 
-/** Ends one that its site has not taken. */
-export function dropQueuedCb(context: Context, id: string, why: Failure, done: Done<JobView>): void {
+/** Ends a queued command that its site has not taken. */
+export function* dropQueued(context: Context, id: string, why: Failure): Routine<JobView> {
   const { agreement, ports } = context
   const queued = agreement.mesh.state.queue?.find((each) => each.id === id)
-  if (queued === undefined) return done(failed({ code: 'NOT_FOUND', what: 'job', name: id }))
+  if (queued === undefined) refuse({ code: 'NOT_FOUND', what: 'job', name: id })
   const end = { atMs: Math.round(ports.clock.wallMs()), fault: faultOf(why) }
-  agreement.proposeMesh({ kind: 'queue-drop', id, ...end }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const job = jobOf(context, { ...queued, end })
-    recordEnd(ports.events, job)
-    withCurrent(context, ['mesh'], () => done(ok(job)))
-  })
+  yield* proposeMesh(context, { kind: 'queue-drop', id, ...end })
+  const job = jobOf(context, { ...queued, end })
+  recordEnd(ports.events, job)
+  yield* tryToCatchUp(context, 'mesh')
+  return job
 }
 
-export const dropQueued = waitingFor(dropQueuedCb)
+export const dropQueuedCb = callbackOf(dropQueued)

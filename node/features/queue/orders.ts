@@ -1,37 +1,37 @@
 /** The content of a queued command: checked and put into the mesh's log at one site, read and carried out at another. */
 import type { z } from 'zod'
-import { namesSigners } from '../../state/signers.ts'
 import { parseJson } from '../../../protocols/ask/answers.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { QUEUED_LENGTH_MAX, QUEUED_MS_MAX, REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
-import { refusesUnsigned } from '../fleets/rules/signed.ts'
-import { answering } from '../../rpc/call.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Opened } from '../../reconcile/host-secrets.ts'
 import { OPERATIONS, type Params } from '../../rpc/operations.ts'
 import { QUEUE_OPERATIONS } from '../../rpc/operations/queue.ts'
 import { VMS } from '../../rpc/operations/vms.ts'
 import { DEFAULT_PROJECT, projectOf } from '../../state/projects.ts'
 import { isAsSeen, type Queued } from '../../state/queue.ts'
+import { namesSigners } from '../../state/signers.ts'
 import type { SiteVm } from '../../state/site.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
 import { refusesEntry } from '../../toolkit/closed-guests.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { checkConvertedCb } from '../images/converted.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { findSite } from '../../toolkit/old/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeMesh, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { refusesUnsigned } from '../fleets/rules/signed.ts'
+import { checkConverted } from '../images/converted.ts'
 import { changeAtLeader } from '../vms/changes.ts'
-import { createNewCb } from '../vms/creation.ts'
+import { createNew } from '../vms/creation.ts'
 import { jobOf } from './jobs.ts'
 
 type Order = Params<'queue.add'>
+type Creation = Params<'vm.create'>
 type Command = { [M in Order['method']]: { readonly method: M; readonly params: Params<M> } }[Order['method']]
 
 export const QUEUE_ORDERS = {
-  'queue.add'(context, { params, done }) {
+  *'queue.add'(context, { params }) {
     const { agreement, config, ports } = context
     const { dryRun, expiresMs, id, method, project, vm } = params
-    const off = agreement.mesh.lacks(FLEETS)
-    if (off !== undefined) refuse(off)
+    refuseIf(agreement.mesh.lacks(FLEETS))
     commandOf(params)
     if (expiresMs > ports.clock.wallMs() + QUEUED_MS_MAX)
       usage(`a command waits for ${QUEUED_MS_MAX / 86_400_000} days at most`)
@@ -49,25 +49,22 @@ export const QUEUE_ORDERS = {
       order,
     }
     const job = jobOf(context, { ...entry, isTaken: false })
-    if (dryRun) return done(ok(job))
+    if (dryRun) return job
     // The site would refuse it, days later.
     if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
       refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
-    const added: Done<unknown> = (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
-      // The operator's next command looks for it in this peer's copy.
-      withCurrent(context, ['mesh'], () => done(ok(job)))
-    }
     const claims = (params.images ?? []).map((each) => ({
       ...each,
       name: `${each.site}/${each.name.split('/').at(-1)}`,
     }))
-    checkConvertedCb(context, claims, (found) =>
-      found.ok ? agreement.proposeMesh({ kind: 'queue-add', ...entry }, added) : done(found),
-    )
+    yield* checkConverted(context, claims)
+    yield* proposeMesh(context, { kind: 'queue-add', ...entry })
+    ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
+    // The operator's next command looks for the job in this peer's log copy.
+    yield* tryToCatchUp(context, 'mesh')
+    return job
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** Any peer of the mesh may have written it. @throws GodwitError unless this site accepts it. */
 export function readOrder({ config }: Context, queued: Queued): Order {
@@ -82,53 +79,42 @@ export function readOrder({ config }: Context, queued: Queued): Order {
   return unsigned === undefined ? order : refuse(unsigned)
 }
 
-/** At the site's leader. `done` once the site's log has the change. @throws GodwitError */
-export function carryOut(context: Context, order: Order, done: Done<unknown>): void {
+/** Runs at the site's leader, and ends once the site's log has the change. */
+export function* carryOut(context: Context, order: Order): Routine<unknown> {
   const { agreement, ports } = context
   const { method, params } = commandOf(order)
-  const closed = refusesEntry(context, { from: '', isPassedOn: true, method, params })
-  if (closed !== undefined) refuse(closed)
+  refuseIf(refusesEntry(context, { from: '', isPassedOn: true, method, params }))
   const nowMs = Math.round(ports.clock.wallMs())
   if (nowMs >= order.expiresMs) refuse({ code: 'EXPIRED', site: order.site })
-  if (method === 'vm.create') return create(context, order, params, done)
+  if (method === 'vm.create') return yield* create(context, order, params)
   const vm = vmNamed(context, order.vm)
   if (vm === undefined || projectOf(vm) !== order.project || !isAsSeen(agreement.site.state, vm, order.seen))
-    return refuse({ code: 'VM_CHANGED', vm: order.vm })
+    refuse({ code: 'VM_CHANGED', vm: order.vm })
   const queued = { id: order.id, seen: order.seen }
-  if (method === 'vm.set') return changeAtLeader(context, vm.id, { method, params, done, hops: 0, queued })
-  if (method === 'vm.delete') return agreement.proposeSite({ kind: 'vm-delete', vm: vm.id, queued }, done)
-  const [wanted, kill] =
-    method === 'vm.stop' ? (['stopped', params.kill] as const) : (['running', false] as const)
-  agreement.proposeSite({ kind: 'vm-want', vm: vm.id, wanted, kill, askedMs: nowMs, queued }, done)
+  if (method === 'vm.set') return yield* changeAtLeader(context, vm.id, params, queued)
+  if (method === 'vm.delete') return yield* proposeSite(context, { kind: 'vm-delete', vm: vm.id, queued })
+  const wanted = method === 'vm.stop' ? 'stopped' : 'running'
+  const kill = method === 'vm.stop' && params.kill
+  return yield* proposeSite(context, { kind: 'vm-want', vm: vm.id, wanted, kill, askedMs: nowMs, queued })
 }
 
 export const vmNamed = ({ agreement }: Context, name: string): SiteVm | undefined =>
   Object.values(agreement.site.state.vms).find((vm) => vm.name === name)
 
-function create(
-  context: Context,
-  { id, images = [], sealed }: Order,
-  params: Params<'vm.create'>,
-  done: Done<unknown>,
-): void {
+function* create(context: Context, { id, images = [], sealed }: Order, params: Creation): Routine<unknown> {
   const foreign = images.filter(({ name }) => !Object.hasOwn(context.agreement.site.state.images, name))
-  const start = (whole: typeof params): void =>
-    createNewCb(context, { ...whole, queued: { id, seen: id } }, foreign, done)
-  if (sealed === undefined) return start(params)
+  const whole = sealed === undefined ? params : yield* withUserData(context, params, sealed)
+  return yield* createNew(context, { ...whole, queued: { id, seen: id } }, foreign)
+}
+
+function* withUserData({ secrets }: Context, params: Creation, envelope: string): Routine<Creation> {
   const { spec } = params
-  context.secrets.open(spec, [sealed], (opened) =>
-    answering(done, () => {
-      const userData =
-        (opened.ok ? opened.value.values.get('user-data') : undefined) ??
-        refuse({ code: 'PEER_UNREACHABLE', peer: 'a host that can open its user data', afterMs: 0 })
-      start(
-        checked(VMS['vm.create'].params, {
-          ...params,
-          spec: { ...spec, cloudInit: { ...spec.cloudInit, userData } },
-        }),
-      )
-    }),
-  )
+  const opened = yield* attempt(waitFor<Opened>((done) => secrets.open(spec, [envelope], done)))
+  const userData = opened.ok ? opened.value.values.get('user-data') : undefined
+  if (userData === undefined)
+    refuse({ code: 'PEER_UNREACHABLE', peer: 'a host that can open its user data', afterMs: 0 })
+  const cloudInit = { ...spec.cloudInit, userData }
+  return checked(VMS['vm.create'].params, { ...params, spec: { ...spec, cloudInit } })
 }
 
 /** @throws GodwitError USAGE for what cannot be queued. */

@@ -5,18 +5,17 @@
 import { RULES } from '../../../protocols/error-rules.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
-import type { Done } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, type Runner, routineOf } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
-import { Tasks } from '../../base/tasks.ts'
-import { recordEnd } from '../../toolkit/jobs/jobs.ts'
-import { answering } from '../../rpc/call.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import { showVm } from '../vms/list.ts'
-import { dropQueuedCb, faultOf, jobOf } from './jobs.ts'
+import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
 
 /** Between two looks at the logs while commands wait. A look sends and writes nothing. */
@@ -26,23 +25,23 @@ const RETRY_MS = 5_000
 
 export class QueueRunner {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #steps = new SingleFlight()
   /** The step that this peer is at, and since when. */
   #current = { step: '', sinceMs: 0 }
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('queue')
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   update(): void {
     if (this.#context.agreement.mesh.state.queue !== undefined)
-      this.#tasks.soon('look', LOOK_MS, () => this.#look())
+      this.#runner.soon('look', LOOK_MS, () => this.#look())
   }
 
   #look(): void {
@@ -60,7 +59,7 @@ export class QueueRunner {
     const late = watched.find((each) => each.expiresMs <= ports.clock.wallMs() && mayDrop(mesh.state, each))
     if (late !== undefined) {
       const why = { code: 'EXPIRED', site: mesh.state.sites[late.site]?.name ?? late.site } as const
-      this.#run('expiry', (done) => dropQueuedCb(this.#context, late.id, why, done))
+      this.#run('expiry', dropQueued(this.#context, late.id, why))
     }
     if (next !== undefined && site.level >= FLEETS) this.#advance(next)
   }
@@ -68,56 +67,45 @@ export class QueueRunner {
   #advance(queued: Queued): void {
     const { agreement } = this.#context
     const { id } = queued
-    if (!queued.isTaken)
-      return this.#run('next', (done) => agreement.proposeMesh({ kind: 'queue-take', id }, done))
+    if (!queued.isTaken) return this.#run('next', proposeMesh(this.#context, { kind: 'queue-take', id }))
     const verdict = verdictOn(agreement.site.state, id)
-    if (verdict === undefined)
-      // A new leader may not have applied the entries of the last one yet.
-      return this.#run('next', (done) =>
-        caughtUp(this.#context, 'site', (read) => (read.ok ? this.#decide(queued, done) : done(read))),
-      )
+    if (verdict === undefined) return this.#run('next', this.#decide(queued))
     // The next command waits for the guest: a stop and a start are a restart.
     const unmet = verdict.fault === undefined ? whyUnmet(this.#context, queued) : undefined
     if (unmet !== undefined && this.#hasTime(`effect ${id}`)) return
-    this.#run('next', (done) => this.#end(queued, unmet === undefined ? verdict.fault : faultOf(unmet), done))
+    this.#run('next', this.#end(queued, unmet === undefined ? verdict.fault : faultOf(unmet)))
   }
 
-  #decide(queued: Queued, done: Done<unknown>): void {
-    const { agreement } = this.#context
+  /** Carries the command out, or records why it has failed. */
+  *#decide(queued: Queued): Routine<unknown> {
+    const context = this.#context
+    const { agreement } = context
     const { id } = queued
-    const settle: Done<unknown> = (outcome) => {
-      if (verdictOn(agreement.site.state, id) !== undefined || agreement.site.role !== 'leader')
-        return done(outcome)
-      // After a power cut the hosts of a site return one by one.
-      if (!outcome.ok && mayPass(outcome.failure) && this.#hasTime(`verdict ${id}`)) return done(outcome)
-      agreement.proposeSite(
-        { kind: 'queue-settle', id, ...(!outcome.ok && { fault: faultOf(outcome.failure) }) },
-        done,
-      )
-    }
-    // What no signer has signed leaves nothing in the site's log.
-    const reject: Done<never> = (outcome) =>
-      outcome.ok || verdictOn(agreement.site.state, id) !== undefined
-        ? done(outcome)
-        : this.#end(queued, faultOf(outcome.failure), done)
-    answering(reject, () => {
-      const order = readOrder(this.#context, queued)
-      answering(settle, () => carryOut(this.#context, order, settle))
-    })
+    const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
+    // A new leader may not have applied the entries of the last one yet.
+    yield* catchUp(context, 'site')
+    const order = yield* attempt(routineOf(readOrder, context, queued))
+    // A command that no signer has signed leaves nothing in the site's log.
+    if (!order.ok && !hasVerdict()) return yield* this.#end(queued, faultOf(order.failure))
+    const outcome = yield* attempt(carryOut(context, must(order)))
+    if (hasVerdict() || agreement.site.role !== 'leader') return must(outcome)
+    // After a power cut the hosts of a site return one by one.
+    if (!outcome.ok && mayPass(outcome.failure) && this.#hasTime(`verdict ${id}`)) refuse(outcome.failure)
+    const fault = !outcome.ok && { fault: faultOf(outcome.failure) }
+    return yield* proposeSite(context, { kind: 'queue-settle', id, ...fault })
   }
 
-  #end(queued: Queued, fault: Fault | undefined, done: Done<unknown>): void {
-    const { agreement, ports } = this.#context
-    const end = { atMs: Math.round(ports.clock.wallMs()), ...(fault && { fault }) }
-    agreement.proposeMesh({ kind: 'queue-end', id: queued.id, ...end }, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      recordEnd(ports.events, jobOf(this.#context, { ...queued, end }))
-      caughtUp(this.#context, 'mesh', done)
-    })
+  *#end(queued: Queued, fault: Fault | undefined): Routine {
+    const { clock, events } = this.#context.ports
+    const end = { atMs: Math.round(clock.wallMs()), ...(fault && { fault }) }
+    yield* proposeMesh(this.#context, { kind: 'queue-end', id: queued.id, ...end })
+    recordEnd(events, jobOf(this.#context, { ...queued, end }))
+    yield* catchUp(this.#context, 'mesh')
   }
 
-  #run(name: string, step: (done: Done<unknown>) => void): void {
-    this.#steps.run(name, (ended) => step(({ ok }) => this.#tasks.after(ok ? 0 : RETRY_MS, ended)))
+  #run(name: string, step: Routine<unknown>): void {
+    const runner = this.#runner
+    this.#steps.run(name, (ended) => runner.run(step, ({ ok }) => runner.after(ok ? 0 : RETRY_MS, ended)))
   }
 
   #hasTime(step: string): boolean {

@@ -1,88 +1,79 @@
-/** What an operator sees and types inside a guest. The way in itself is node/drivers/guest-access/. */
-import { multiaddrHost } from '../../drivers/guest-access/host-address.ts'
-import { type Guest, guestAddresses } from '../../drivers/guest-access/addresses.ts'
+/** What an operator sees and types inside a guest. The channels to it are in node/drivers/guest-access/. */
+import { refuse } from '../../../protocols/outcome.ts'
+import { suspend, waitFor } from '../../base/routine.ts'
+import { type Guest, guestAddresses, type GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { unreachable } from '../../drivers/guest-access/forward.ts'
 import type { Visit } from '../../drivers/guest-access/guest-access.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import type { CallCb } from '../../rpc/call.ts'
+import { multiaddrHost } from '../../drivers/guest-access/host-address.ts'
+import type { LogPart } from '../../drivers/guest-port.ts'
+import type { Call } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteVm } from '../../state/site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
-import { nameOfPeer } from '../../toolkit/lookup.ts'
 
 const ANSWER_MS = 10_000
 
 export const GUEST_ACCESS = {
   /** The last lines, or with `after` what the guest has written since. */
-  'vm.logs'(context, call) {
+  *'vm.logs'(context, call) {
     const { after, lines: count } = call.params
     const { guests, logs } = context.ports.guestAccess
-    const show = ({ id, epoch }: SiteVm): void =>
-      logs.fetch(id, epoch, () =>
-        guests.log(id, after ?? '', (outcome) => {
-          if (!outcome.ok) return call.done(outcome)
-          const { text, ...part } = outcome.value
-          if (after !== undefined && after !== '') return call.done(ok({ lines: [], text, ...part }))
-          const lines = text.split(/\r?\n/)
-          if (after === undefined) {
-            if (lines.at(-1) === '') lines.pop()
-            return call.done(ok({ lines: lines.slice(-count) }))
-          }
-          // An unfinished line, which may be a question to the user, does not count.
-          call.done(ok({ lines: [], text: lines.slice(-count - 1).join('\n'), ...part }))
-        }),
-      )
-    atHost(context, call, show, ANSWER_MS)
+    const { id, epoch } = yield* atHost(context, call, ANSWER_MS)
+    yield* suspend((resume) => logs.fetch(id, epoch, resume))
+    const { text, ...part } = yield* waitFor<LogPart>((done) => guests.log(id, after ?? '', done))
+    if (after !== undefined && after !== '') return { lines: [], text, ...part }
+    const lines = text.split(/\r?\n/)
+    // An unfinished line, which may be a question to the user, does not count.
+    if (after === '') return { lines: [], text: lines.slice(-count - 1).join('\n'), ...part }
+    if (lines.at(-1) === '') lines.pop()
+    return { lines: lines.slice(-count) }
   },
 
   'vm.console'(context, call) {
     const { take: takes, watch } = call.params
-    admit(context, call, { kind: 'console', takes, mayType: !watch })
+    return admit(context, call, { kind: 'console', takes, mayType: !watch })
   },
 
   'vm.exec'(context, call) {
     const [path = '', ...args] = call.params.command
-    admit(context, call, { kind: 'exec', path, args })
+    return admit(context, call, { kind: 'exec', path, args })
   },
 
-  'vm.forward'(context, call) {
+  *'vm.forward'(context, call) {
     const { by, port } = call.params
-    const here = (vm: SiteVm): void => {
-      if (vm.wanted === 'stopped') refuse(unreachable(vm, port, 'off'))
-      const { id, name, spec } = guestOf(context, vm)
-      call.done(ok({ ...ticketFor(context, { id, name }, by, { kind: 'forward', spec, port }), id }))
-    }
-    atHost(context, call, here, ANSWER_MS)
+    const vm = yield* atHost(context, call, ANSWER_MS)
+    if (vm.wanted === 'stopped') refuse(unreachable(vm, port, 'off'))
+    const { id, name, spec } = guestOf(context, vm)
+    return { ...ticketFor(context, { id, name }, by, { kind: 'forward', spec, port }), id }
   },
 
-  'vm.addresses'(context, call) {
+  *'vm.addresses'(context, call) {
     const { config, ports } = context
-    const here = (vm: SiteVm): void => {
-      const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
-      guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (found) =>
-        call.done(ok({ ...found, atNextStart: atNextStart(context, vm) })),
-      )
-    }
-    atHost(context, call, here, ANSWER_MS)
+    const vm = yield* atHost(context, call, ANSWER_MS)
+    const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
+    const found = yield* suspend<GuestAddresses>((resume) =>
+      guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, resume),
+    )
+    return { ...found, atNextStart: atNextStart(context, vm) }
   },
 
   'vm.screen': (context, call) => admit(context, call, { kind: 'screen' }),
 
   /** The answer is the channel itself: the control socket joins it to the command that asked. */
-  'guest.connect': ({ ports }, { params, done }) =>
-    ports.guestAccess.connect(params.peer, params.ticket, done),
-} satisfies HandlersCb
+  'guest.connect': ({ ports }, { params }) =>
+    waitFor((done) => ports.guestAccess.connect(params.peer, params.ticket, done)),
+} satisfies Handlers
 
 type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
 
-/** At the guest's host: a ticket for the channel that follows. */
-function admit(context: Context, call: CallCb<{ name: string; by: string }>, purpose: Purpose): void {
-  const here = ({ id, name }: SiteVm): void =>
-    call.done(ok(ticketFor(context, { id, name }, call.params.by, purpose)))
-  atHost(context, call, here, ANSWER_MS)
+/** The guest's host issues a ticket for the channel that follows. */
+function* admit(context: Context, call: Call<{ name: string; by: string }>, purpose: Purpose) {
+  const { id, name } = yield* atHost(context, call, ANSWER_MS)
+  return ticketFor(context, { id, name }, call.params.by, purpose)
 }
 
 export function ticketFor(

@@ -9,14 +9,15 @@
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import { all, Tasks } from '../../base/tasks.ts'
-import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { attempt, type Branch, parallel, type Routine, spawn, within } from '../../base/routine.ts'
 import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { refreshReplicas } from '../../toolkit/fresh-load.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { showVms, vmViewer } from './list.ts'
-import { withFreshReplicas } from '../../toolkit/old/fresh-load.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
 const MORE_MS = 10_000
@@ -28,44 +29,43 @@ const HOSTS_WAIT_MS = 1_000
 const PAGE_LENGTH_MAX = 200 * 1024
 
 type Source = { readonly id: string; readonly of: 'host' | 'site'; readonly peer: PeerId }
-/** In progress, by source, with what waits for each. */
-const asking = new WeakMap<object, Map<string, (() => void)[]>>()
+/** The fetches in progress, by source. Lists that overlap share them. */
+const fetchesOf = memory(() => new Map<string, Branch<void>>())
 
 export const VM_LIST = {
-  'vm.list'(context, { params, done }) {
+  *'vm.list'(context, { params }) {
     // names-file.ts calls it every few seconds, without parameters.
-    if (!params.whole) return done(ok(showVms(context)))
-    withAllVmsCb(context, () => withFreshReplicas(context, () => done(ok(showVms(context)))))
+    if (!params.whole) return showVms(context)
+    yield* withAllVms(context)
+    yield* refreshReplicas(context)
+    return showVms(context)
   },
 
   /** For another peer: VMs of this host, or of this site, in the order of their ids. */
-  'vm.page'(context, { params: { of, after }, done }) {
-    const answer = (): void => {
-      const { agreement, config } = context
-      const listed = Object.values(agreement.site.state.vms)
-        .filter(({ id, host }) => id > after && (of === 'site' || host === config.identity.peer))
-        .toSorted((a, b) => (a.id < b.id ? -1 : 1))
-      const view = vmViewer(context)
-      const vms: ReportedVm[] = []
-      let length = 0
-      for (const vm of listed) {
-        const reported = reportedVm.parse(view(vm))
-        // Released peers refuse a page with a state that they do not know.
-        if (reported.state === 'asleep') reported.state = 'paused'
-        length += JSON.stringify(reported).length
-        if (length > PAGE_LENGTH_MAX) break
-        vms.push(reported)
-      }
-      done(ok({ vms, more: vms.length < listed.length }))
+  *'vm.page'(context, { params: { of, after } }) {
+    if (of === 'site') yield* within(HOSTS_WAIT_MS, refresh(context, cutHosts(context)))
+    const { agreement, config } = context
+    const listed = Object.values(agreement.site.state.vms)
+      .filter(({ id, host }) => id > after && (of === 'site' || host === config.identity.peer))
+      .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    const view = vmViewer(context)
+    const vms: ReportedVm[] = []
+    let length = 0
+    for (const vm of listed) {
+      const reported = reportedVm.parse(view(vm))
+      // Released peers refuse a page with a state that they do not know.
+      if (reported.state === 'asleep') reported.state = 'paused'
+      length += JSON.stringify(reported).length
+      if (length > PAGE_LENGTH_MAX) break
+      vms.push(reported)
     }
-    if (of === 'host') answer()
-    else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
+    return { vms, more: vms.length < listed.length }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** Calls `run` once `showVms` has the VMs that gossip leaves out; at once if there are none. */
-export function withAllVmsCb(context: Context, run: () => void): void {
-  withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, run)
+/** Ends once `showVms` has the VMs that gossip leaves out, or after WAIT_MS. */
+export function* withAllVms(context: Context): Routine {
+  yield* within(WAIT_MS, refresh(context, [...cutHosts(context), ...cutSites(context)]))
 }
 
 function cutHosts({ agreement, config, observation }: Context): Source[] {
@@ -87,45 +87,36 @@ function cutSites({ agreement, config, observation }: Context): Source[] {
   })
 }
 
-/** Calls `run` once the answers of all sources are here, or after `waitMs`. */
-function withSources(context: Context, sources: readonly Source[], waitMs: number, run: () => void): void {
-  const { observation, ports } = context
+/** Waits only for the sources whose last answer is too old to be shown. */
+function* refresh(context: Context, sources: readonly Source[]): Routine {
+  const { observation } = context
   const ageOf = ({ id }: Source): number => observation.moreVms(id)?.ageMs ?? Infinity
   const due = sources.filter((source) => ageOf(source) > MORE_MS).slice(0, PEERS_KEPT_MAX)
   const awaited = due.filter((source) => ageOf(source) > STALE_MS)
-  const tasks = new Tasks(ports.clock)
-  const finish = tasks.guard(() => {
-    tasks.stop()
-    run()
-  })
-  tasks.after(waitMs, finish)
-  for (const source of due) if (!awaited.includes(source)) ask(context, source, () => {})
-  all(awaited, (source, done) => ask(context, source, done), finish)
+  for (const source of due) if (!awaited.includes(source)) yield* spawn(fetchShared(context, source))
+  yield* parallel(awaited, (source) => attempt(fetchShared(context, source)))
 }
 
-function ask(context: Context, source: Source, done: () => void): void {
-  const running = asking.get(context.observation) ?? new Map<string, (() => void)[]>()
-  asking.set(context.observation, running)
-  const waiting = running.get(source.id)
-  if (waiting !== undefined) return void waiting.push(done)
-  running.set(source.id, [done])
-  const vms: ReportedVm[] = []
-  const end = (isWhole: boolean): void => {
-    // Without a whole answer, an earlier one is more than this one.
-    if (isWhole) context.observation.addMoreVms(source.id, vms)
-    const ended = running.get(source.id) ?? []
-    running.delete(source.id)
-    for (const each of ended) each()
+function* fetchShared(context: Context, source: Source): Routine {
+  const fetches = fetchesOf(context)
+  const fetch = fetches.get(source.id) ?? (yield* spawn(fetchPages(context, source)))
+  fetches.set(source.id, fetch)
+  try {
+    yield* fetch.join()
+  } finally {
+    if (fetches.get(source.id) === fetch) fetches.delete(source.id)
   }
-  const page = (after: string): void =>
-    context.rpc.call(source.peer, 'vm.page', { of: source.of, after }, (outcome) => {
-      if (!outcome.ok) return end(false)
-      vms.push(...outcome.value.vms)
-      const last = outcome.value.vms.at(-1)
-      if (!outcome.value.more || last === undefined || vms.length >= SITE_VMS_MAX) return end(true)
-      page(last.id)
-    })
-  page('')
 }
 
-export const withAllVms = suspending<[Context], void>(withAllVmsCb)
+/** If a page fails, the source's earlier answer stays, because that one is complete. */
+function* fetchPages(context: Context, { id, of, peer }: Source): Routine {
+  const vms: ReportedVm[] = []
+  while (vms.length < SITE_VMS_MAX) {
+    const page = yield* ask(context, peer, 'vm.page', { of, after: vms.at(-1)?.id ?? '' })
+    vms.push(...page.vms)
+    if (!page.more || page.vms.length === 0) break
+  }
+  context.observation.addMoreVms(id, vms)
+}
+
+export const withAllVmsCb = plainCallbackOf(withAllVms)

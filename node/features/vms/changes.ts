@@ -1,134 +1,138 @@
 /** Changes the spec of a VM that stays on its host. */
+import type { DiskState } from '../../../protocols/disk-state.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
-import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import type { Abilities } from '../../../protocols/telemetry/messages.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
-import type { SiteCommand } from '../../state/site-machine.ts'
-import type { SiteVm } from '../../state/site.ts'
-import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
-import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { basedOn } from '../../state/basis.ts'
-import { whyMisread } from '../../vm/protection.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atSite, refuse } from '../../toolkit/old/forwarding.ts'
-import { learnAbilitiesCb } from '../placement/host-abilities.ts'
-import { nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
-import { committedAtLeader } from '../../toolkit/old/lost-answers.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
-import { isHostLost, showVm } from './list.ts'
-import { siteRule } from '../points/host/points.ts'
-import { whyNoReplicas } from '../../state/replica-targets.ts'
-import { levelOfSpec } from '../../vm/spec-levels.ts'
-import type { DiskState } from '../../../protocols/disk-state.ts'
-import { answering } from '../../rpc/call.ts'
-import { overQuota } from '../../state/quotas.ts'
-import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
-import { digestOf } from '../../vm/spec-digest.ts'
-import type { VmSpec } from '../../vm/spec.ts'
-import { whyNotAutomatic } from './automatic-failover.ts'
-import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
-import { shownSpec } from './show.ts'
-import { checkNewRules } from '../placement/rule-checks.ts'
-import { completeAddressesCb, whyNoAddresses } from '../networks/addresses.ts'
-import type { Failure } from '../../../protocols/errors.ts'
-import { whyLocked } from '../fleets/rules/orders.ts'
+import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
 import type { Ticket } from '../../state/queue.ts'
-import { withDevicesOf } from '../../vm/hardware.ts'
-import { withMarks } from '../../vm/mountable.ts'
+import { overQuota } from '../../state/quotas.ts'
+import { whyNoReplicas } from '../../state/replica-targets.ts'
+import type { SiteCommand } from '../../state/site-machine.ts'
+import type { SiteVm } from '../../state/site.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { answerOf, atSite, committedAtLeader, withParams } from '../../toolkit/forwarding.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
+import { nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
+import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
+import { withDevicesOf } from '../../vm/hardware.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
+import { withMarks } from '../../vm/mountable.ts'
+import { whyMisread } from '../../vm/protection.ts'
+import { digestOf } from '../../vm/spec-digest.ts'
+import { levelOfSpec } from '../../vm/spec-levels.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { whyLocked } from '../fleets/rules/orders.ts'
+import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilities.ts'
+import { checkNewRules } from '../placement/rule-checks.ts'
+import { siteRule } from '../points/host/points.ts'
+import { whyNotAutomatic } from './automatic-failover.ts'
+import { freeVolumeIn, imageNamed, originsIn, commitWithTies } from './creation.ts'
+import { isHostLost, showVm } from './list.ts'
+import { shownSpec } from './show.ts'
 import { specWarnings } from './spec-warnings.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
-const changing = new WeakMap<Context['config'], Set<VmId>>()
-
-export const VM_CHANGES = {
-  'vm.set'(context, call) {
-    const hasDisks = Object.hasOwn(call.params.changes, 'disks')
-    atSite(context, call, (vm) => {
-      const { id } = vm
-      // Here too, because the leader may be the older peer.
-      const off = hasDisks || call.params.ifPluggable ? context.agreement.site.lacks(POINTS) : undefined
-      if (off !== undefined) return call.done(failed(off))
-      const done = onceApplied(context, vm, call)
-      committedAtLeader(context, { ...call, done, params: { ...call.params, name: id } }, () =>
-        changeAtLeader(context, id, call),
-      )
-    })
-  },
-
-  'vm.disks'({ ports, vms }, { params: { name, spec }, done }) {
-    const isSettled = vms.grantOf(name)?.spec === spec && vms.isAsGranted(name)
-    const disks = isSettled ? ports.drivers.disks.stateOf(name) : undefined
-    done(ok({ ...(disks && { disks }) }))
-  },
-} satisfies HandlersCb
-
-type Change = CallOfCb<'vm.set'> & { readonly queued?: Ticket }
-
-export function changeAtLeader(context: Context, id: VmId, call: Change): void {
-  const hasDisks = Object.hasOwn(call.params.changes, 'disks')
-  learnAbilitiesCb(context, (abilities) =>
-    learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
-      answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
-    ),
-  )
-}
+const changingOf = memory(() => new Set<VmId>())
 
 /** A follower hears of a commit with the leader's next message. One that takes longer has lost its leader. */
 const APPLY_MS = 1_000
+/** An operator waits for the host's answer. Without it a new disk gets a slot that was never used. */
+const DISKS_MS = 2_000
 
-/** Passes the leader's answer on once this peer has the new spec: the next command reads it here, and may build a change on it. */
-function onceApplied(
-  { agreement, ports }: Context,
-  { id, spec }: SiteVm,
-  { done, params }: CallOfCb<'vm.set'>,
-): CallOfCb<'vm.set'>['done'] {
-  return (outcome) => {
-    if (!outcome.ok || params.dryRun) return done(outcome)
-    if (outcome.value.atOnce.length + outcome.value.atNextStart.length === 0) return done(outcome)
-    const isApplied = (): true | undefined => agreement.site.state.vms[id]?.spec !== spec || undefined
-    until(ports.clock, APPLY_MS, isApplied, () => done(outcome))
-  }
-}
+type Change = Params<'vm.set'>
+type Changed = Answer<'vm.set'>
 
 /** What hosts have answered. `disks` holds for the spec that it names. */
 type Learnt = {
-  readonly abilities: ReadonlyMap<PeerId, Abilities | undefined>
+  readonly abilities: AbilitiesByHost
   readonly disks: { readonly spec: string; readonly state: DiskState | undefined } | undefined
 }
 
-/** An operator waits for it. Without the answer a new disk gets a slot that was never used. */
-const DISKS_MS = 2_000
+export const VM_CHANGES = {
+  *'vm.set'(context, call) {
+    const { agreement } = context
+    const { params } = call
+    const { id, spec } = yield* atSite(context, call)
+    // This peer checks the level too, because the leader may be the older peer.
+    if (Object.hasOwn(params.changes, 'disks') || params.ifPluggable) refuseIf(agreement.site.lacks(POINTS))
+    const byId = withParams(call, { name: id })
+    const forwarded = yield* answerOf<Changed | void>(committedAtLeader(context, byId))
+    if (forwarded === undefined) return yield* changeAtLeader(context, id, params)
+    // The next command reads the spec at this peer, and may build a change on it.
+    if (!params.dryRun && hasChanges(forwarded))
+      yield* poll(APPLY_MS, () => agreement.site.state.vms[id]?.spec !== spec)
+    return forwarded
+  },
 
-function learnDisks({ rpc }: Context, vm: SiteVm | undefined, done: (disks: Learnt['disks']) => void): void {
-  if (vm === undefined) return done(undefined)
-  const { host, id: name, spec } = vm
-  rpc.call(
-    host,
-    'vm.disks',
-    { name, spec },
-    (told) => done({ spec, state: told.ok ? told.value.disks : undefined }),
-    {
-      timeoutMs: DISKS_MS,
-    },
-  )
+  'vm.disks'({ ports, vms }, { params: { name, spec } }) {
+    const isSettled = vms.grantOf(name)?.spec === spec && vms.isAsGranted(name)
+    const disks = isSettled ? ports.drivers.disks.stateOf(name) : undefined
+    return { ...(disks && { disks }) }
+  },
+} satisfies Handlers
+
+const hasChanges = ({ atOnce, atNextStart }: Changed): boolean => atOnce.length + atNextStart.length > 0
+
+export function* changeAtLeader(
+  context: Context,
+  id: VmId,
+  params: Change,
+  queued?: Ticket,
+): Routine<Changed> {
+  const { agreement } = context
+  const current = (): SiteVm =>
+    agreement.site.state.vms[id] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name: id })
+  const abilities = yield* learnAbilities(context)
+  const disks = Object.hasOwn(params.changes, 'disks') ? yield* learnDisks(context, current()) : undefined
+  const learnt = { abilities, disks }
+  if (params.ifPluggable === true) yield* checkPluggable(context, current(), learnt, params)
+  for (;;) {
+    const vm = current()
+    const read = vm.spec
+    const { answer, command } = planChange(context, vm, learnt, params)
+    if (command === undefined) return answer
+    const condition = queued ? { queued } : basedOn(agreement.site, read)
+    const outcome = yield* attempt(proposeSpec(context, vm, command, { ...command, ...condition }))
+    if (outcome.ok) return answer
+    // A VM that it depends on was renamed meanwhile, or another leader has changed the spec.
+    const isOutdated =
+      ['NOT_FOUND', 'STALE'].includes(outcome.failure.code) && agreement.site.state.vms[id]?.spec !== read
+    if (!isOutdated) refuse(outcome.failure)
+  }
+}
+
+function* learnDisks(context: Context, { host, id: name, spec }: SiteVm): Routine<Learnt['disks']> {
+  const answer = yield* attempt(ask(context, host, 'vm.disks', { name, spec }, { timeoutMs: DISKS_MS }))
+  return { spec, state: answer.ok ? answer.value.disks : undefined }
+}
+
+/** Fails unless the VM's host can give the change to the running guest. */
+function* checkPluggable(context: Context, vm: SiteVm, learnt: Learnt, params: Change): Routine {
+  const spec = nextSpec(context, vm, learnt, params)
+  const keys = changedKeys(specOf(vm), spec).atNextStart
+  if (keys.length > 0)
+    yield* ask(context, vm.host, 'vm.pluggable', { name: vm.id, spec: writeSpec(spec), keys })
 }
 
 /** @throws GodwitError when the changes are refused. */
-function nextSpec(
-  context: Context,
-  vm: SiteVm,
-  { disks }: Learnt,
-  params: CallOfCb<'vm.set'>['params'],
-): VmSpec {
-  const [{ images }, volume] = [context.agreement.site.state, freeVolumeIn(context)]
-  const [before, shown] = [namedSpecOf(vm), shownSpec(images, vm)]
+function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Change): VmSpec {
+  const { images } = context.agreement.site.state
+  const volume = freeVolumeIn(context)
+  const before = namedSpecOf(vm)
+  const shown = shownSpec(images, vm)
   if (params.ifDigest !== undefined && params.ifDigest !== digestOf(shown))
     refuse({
       code: 'USAGE',
@@ -170,29 +174,14 @@ function nextSpec(
   return spec
 }
 
-/** Asks the VM's host first, if the change is to count now. */
-function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: Change): void {
-  const { done, params } = call
-  const vm = context.agreement.site.state.vms[id]
-  if (vm === undefined || params.ifPluggable !== true) return change(context, id, learnt, call)
-  const spec = nextSpec(context, vm, learnt, params)
-  const keys = changedKeys(specOf(vm), spec).atNextStart
-  if (keys.length === 0) return change(context, id, learnt, call)
-  context.rpc.call(vm.host, 'vm.pluggable', { name: id, spec: writeSpec(spec), keys }, (told) =>
-    told.ok ? answering(done, () => change(context, id, learnt, call)) : done(told),
-  )
-}
-
-function change(context: Context, id: VmId, learnt: Learnt, call: Change): void {
-  const { params, done } = call
+/** A dry run and a change without effect have no command. @throws GodwitError when the change is refused. */
+function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change) {
   const { agreement } = context
-  const vm = agreement.site.state.vms[id]
-  if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
+  const { id } = vm
   const before = namedSpecOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
   const text = writeSpec(spec)
-  const off = whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text)
-  if (off !== undefined) return done(failed(off))
+  refuseIf(whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
@@ -203,7 +192,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
     ...(hasNewRules ? must(checkNewRules(context, next)) : []),
     ...specWarnings(context, next),
   ]
-  const answer = ok({
+  const answer = {
     id,
     name: spec.name,
     state,
@@ -211,36 +200,27 @@ function change(context: Context, id: VmId, learnt: Learnt, call: Change): void 
     atNextStart,
     ...waits,
     ...(warnings.length > 0 && { warnings }),
-  })
-  if (atOnce.length + atNextStart.length === 0) return done(answer)
-  const unfit = hostRefuses(context, vm, text, learnt.abilities)
-  if (unfit !== undefined) return done(failed(unfit))
+  }
+  if (!hasChanges(answer)) return { answer }
+  refuseIf(hostRefuses(context, vm, text, learnt.abilities))
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
-  if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
+  if (missing !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: missing })
   const isRenamed = spec.name !== vm.name
-  const dependents = isRenamed ? renamedInDependents(agreement.site.state, vm, spec.name) : ok([])
-  if (!dependents.ok) return done(dependents)
-  if (params.dryRun) return done(whyNoAddresses(context, { ...vm, spec: text }) ?? answer)
+  const dependents = isRenamed ? must(renamedInDependents(agreement.site.state, vm, spec.name)) : []
+  if (params.dryRun) {
+    must(whyNoAddresses(context, { ...vm, spec: text }) ?? ok(undefined))
+    return { answer }
+  }
   // A site with an older peer refuses the field, and renames only a VM that none depends on.
-  const isAsked = dependents.value.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
+  const isAsked = dependents.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
   const command = {
     kind: 'vm-spec',
     vm: id,
     name: spec.name,
     spec: text,
     ...(isAsked && { dependents: true }),
-    ...(call.queued ? { queued: call.queued } : basedOn(agreement.site, vm.spec)),
   } as const
-  const read = vm.spec
-  proposeSpecCb(context, vm, command, command, (outcome) => {
-    // A VM that it depends on was renamed meanwhile, or another leader has changed the spec.
-    const isOutdated =
-      !outcome.ok &&
-      ['NOT_FOUND', 'STALE'].includes(outcome.failure.code) &&
-      agreement.site.state.vms[id]?.spec !== read
-    if (isOutdated) answering(done, () => change(context, id, learnt, call))
-    else done(outcome.ok ? answer : outcome)
-  })
+  return { answer, command }
 }
 
 export function siteRefuses(
@@ -279,27 +259,23 @@ export function hostRefuses(
 }
 
 /** Proposes a command that gives the VM the spec `next`, after the addresses and ties that it needs. */
-export function proposeSpecCb(
+export function* proposeSpec(
   context: Context,
   { addresses, id, name }: SiteVm,
   next: Pick<SiteVm, 'name' | 'spec'>,
   command: SiteCommand,
-  done: Done<unknown>,
-): void {
-  const { agreement, moves } = context
-  const vms = changing.get(context.config) ?? new Set()
-  changing.set(context.config, vms)
-  if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
-  vms.add(id)
-  const end = context.bugs.ensure((outcome) => {
-    vms.delete(id)
-    done(outcome)
-  })
-  const commit = (committed: Done<unknown>): void =>
-    completeAddressesCb(context, { id, addresses, spec: next.spec }, (issued) =>
-      issued.ok ? agreement.proposeSite(command, committed) : committed(issued),
-    )
-  moves.siteTies.join({ ...next, id }, commit, end)
+): Routine<unknown> {
+  const changing = changingOf(context)
+  if (changing.has(id)) refuse({ code: 'BUSY', vm: name, by: 'another vm set' })
+  changing.add(id)
+  try {
+    return yield* commitWithTies(context, { ...next, id }, function* () {
+      yield* completeAddresses(context, { id, addresses, spec: next.spec })
+      return yield* proposeSite(context, command)
+    })
+  } finally {
+    changing.delete(id)
+  }
 }
 
-export const proposeSpec = waitingFor(proposeSpecCb)
+export const proposeSpecCb = callbackOf(proposeSpec)

@@ -1,52 +1,53 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
+import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import { whyMisread } from '../../vm/protection.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { placeVm } from '../placement/placement-quota.ts'
-import { requestOf } from '../../placement/hosts.ts'
-import type { SiteImage } from '../../state/site.ts'
-import { withMachine } from '../../placement/new-machine.ts'
+import { type Done, type Outcome, must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
-import type { Placement } from '../../placement/place.ts'
-import { chooseCb, forgetChoice } from '../placement/choice.ts'
-import { refusesRules } from '../placement/rule-checks.ts'
+import { BLANK } from '../../../storage/images/blank.ts'
+import { type Routine, suspend } from '../../base/routine.ts'
+import type { Host } from '../../placement/filters.ts'
 import { tiedAt } from '../../placement/groups.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import { withMachine } from '../../placement/new-machine.ts'
+import { withholds } from '../../reconcile/user-data-extraction.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { homeOf, isRemoved } from '../../state/mesh.ts'
+import type { Ticket } from '../../state/queue.ts'
+import { overQuota } from '../../state/quotas.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
+import { nameTaken } from '../../state/site-commands/checks.ts'
+import type { SiteImage, SiteVm } from '../../state/site.ts'
+import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { committedAtLeader } from '../../toolkit/forwarding.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
+import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
+import { runForCallback } from '../../toolkit/old/bridge.ts'
+import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
+import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
+import { whyMisread } from '../../vm/protection.ts'
+import { splitSealed } from '../../vm/sealed-user-data.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
-import { termsForCb } from '../placement/terms.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
-import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
-import { whyNotAutomatic } from './automatic-failover.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { latestLayout, learnHostsCb } from '../placement/host-abilities.ts'
-import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { twinId } from '../../vm/twins.ts'
-import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
-import { committedAtLeader } from '../../toolkit/old/lost-answers.ts'
-import type { CallOfCb, Params } from '../../rpc/operations.ts'
-import { BLANK } from '../../../storage/images/blank.ts'
-import { withholds } from '../../reconcile/user-data-extraction.ts'
-import type { Host } from '../../placement/filters.ts'
-import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
-import { siteRule } from '../points/host/points.ts'
-import { overQuota } from '../../state/quotas.ts'
-import { createAway, siteAsked } from './create-away.ts'
-import { findSleeper } from '../placement/sleep-placement.ts'
-import { withAddressesCb, whyNoAddresses } from '../networks/addresses.ts'
-import { FLEETS } from '../../../protocols/features.ts'
-import { splitSealed } from '../../vm/sealed-user-data.ts'
-import type { Ticket } from '../../state/queue.ts'
 import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
-import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
-import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
-import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
+import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
 import { allVersions } from '../images/store/versions.ts'
-import { nameTaken } from '../../state/site-commands/checks.ts'
+import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { choose, forgetChoice } from '../placement/choice.ts'
+import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { placeWithinQuota } from '../placement/placement-quota.ts'
+import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
+import { refusesRules } from '../placement/rule-checks.ts'
+import { findSleeper } from '../placement/sleep-placement.ts'
+import { termsFor } from '../placement/terms.ts'
+import { siteRule } from '../points/host/points.ts'
+import { whyNotAutomatic } from './automatic-failover.ts'
+import { createElsewhere, siteAsked } from './create-away.ts'
 import { specWarnings } from './spec-warnings.ts'
-import { waitFor } from '../../base/routine.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -55,9 +56,9 @@ type Order = {
   readonly disks: readonly Pick<SiteImage, 'bytes' | 'dataBytes' | 'image'>[]
   readonly origin?: Origin
   /** The VM goes to another host only if it does not fit this one. */
-  readonly preferred?: PeerId
+  readonly preferred?: PeerId | undefined
   /** The VM goes to no other host. */
-  readonly required?: PeerId
+  readonly required?: PeerId | undefined
   /** Of a fork: the VM whose place it takes in groups by site. The mesh may have lost its majority with that VM's site. */
   readonly replaces?: VmId | undefined
   readonly twinOf?: VmId | undefined
@@ -66,57 +67,54 @@ type Order = {
   readonly queued?: Ticket | undefined
 }
 
+type Created = Answer<'vm.create'>
+type NewVm = Pick<SiteVm, 'disks' | 'id' | 'name' | 'spec'>
+
 export const VM_CREATION = {
-  'vm.create'(context, call) {
+  *'vm.create'(context, call) {
     const misread = whyMisread(call.params.spec.protect)
-    if (misread !== undefined) return call.done(failed({ code: 'USAGE', why: misread }))
+    if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
     const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
     // At another site the name would mean a new volume.
     const isBound =
       away === 'auto' &&
       call.params.spec.disks.some(({ volume = '' }) => isTaken(context.agreement.site.state, volume))
-    if (away !== undefined && !isBound) return createAway(context, away, call)
+    if (away !== undefined && !isBound) return yield* createElsewhere(context, away, call.params)
     // An older leader does not know the option.
     const { site: _, ...params } = call.params
-    committedAtLeader(context, { ...call, params }, () => createNewCb(context, params, [], call.done))
+    yield* committedAtLeader(context, { ...call, params })
+    return yield* createNew(context, params, [])
   },
 
-  'vm.create-here'(context, call) {
-    committedAtLeader(context, call, () => {
-      const own = Object.values(context.agreement.site.state.images)
-      const foreign = call.params.images.filter(({ name }) => !own.some((each) => each.name === name))
-      const downloads = foreign
-        .filter(({ image }) => !own.some((each) => each.image === image))
-        .map(({ dataBytes, name, site }) => ({ name, site, dataBytes }))
-      createNewCb(context, call.params, foreign, (outcome) =>
-        call.done(outcome.ok ? ok({ ...outcome.value, downloads }) : outcome),
-      )
-    })
+  *'vm.create-here'(context, call) {
+    yield* committedAtLeader(context, call)
+    const own = Object.values(context.agreement.site.state.images)
+    const foreign = call.params.images.filter(({ name }) => !own.some((each) => each.name === name))
+    const downloads = foreign
+      .filter(({ image }) => !own.some((each) => each.image === image))
+      .map(({ dataBytes, name, site }) => ({ name, site, dataBytes }))
+    const created = yield* createNew(context, call.params, foreign)
+    return { ...created, downloads }
   },
 
-  'vm.create-from'(context, call) {
+  *'vm.create-from'(context, call) {
     const { disks, host, origin, replaces, spec, start, twinOf } = call.params
-    committedAtLeader(context, call, () => {
-      const [unknown] = unsupportedIn({ spec })
-      if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
-      const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
-      create(
-        context,
-        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, replaces, start, twinOf },
-        call.done,
-      )
-    })
+    yield* committedAtLeader(context, call)
+    const [unknown] = unsupportedIn({ spec })
+    if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
+    const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
+    const order = { disks: images, origin, preferred: host, replaces, start, twinOf }
+    return yield* create(context, { ...order, spec: () => specOf({ spec }) })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** @param foreign Images of other sites, by the names that the spec has for them. */
-export function createNewCb(
+export function* createNew(
   context: Context,
   { dryRun, extendsRule, host, queued, spec: written, start }: Params<'vm.create'> & Pick<Order, 'queued'>,
   foreign: readonly SiteImage[],
-  done: CallOfCb<'vm.create'>['done'],
   id?: VmId,
-): void {
+): Routine<Created> {
   const { state } = context.agreement.site
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
   const bare = withoutDiskHistory({ ...written, ...rule })
@@ -126,116 +124,109 @@ export function createNewCb(
   const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
   const origins = { ...originsIn(state.images, foreign), volume }
   const spec = must(withMarks(withKernel(withImageKeys(plain, origins)), origins))
-  const required = host === undefined ? {} : { required: hostOfSite(context, host) }
+  const required = host === undefined ? undefined : hostOfSite(context, host)
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
-  const refused =
-    (spec.disks.some((disk) => disk.volume) ? nameTaken(state, id ?? '', spec.name) : undefined) ??
-    whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }) ??
-    whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ??
-    whyNotAutomatic(state, spec)
-  if (refused !== undefined) refuse(refused)
+  if (spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
+  refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
+  refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
+  refuseIf(whyNotAutomatic(state, spec))
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
   const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
-  create(
-    context,
-    { id, dryRun, queued, start, ...(preferred && { preferred }), ...required, spec: complete, disks },
-    done,
-  )
+  return yield* create(context, { id, dryRun, queued, start, preferred, required, spec: complete, disks })
 }
 
-function create(context: Context, order: Order, done: CallOfCb<'vm.create'>['done']): void {
-  const { agreement, config, ports } = context
-  const { disks, origin, preferred, replaces, start } = order
-  learnHostsCb(context, order.spec([]).placement, (abilities) => {
-    const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
-    const spec = order.spec(reachable)
-    // An older host would give the guest the references in place of the values.
-    const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
-    const off =
-      agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)) ?? refusesRules(context, spec)
-    if (off !== undefined) return done(failed(off))
-    const free = start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
-    const userData = withholds(agreement) ? userDataIn(spec) : undefined
-    const text = writeSpec(userData === undefined ? spec : withoutUserData(spec))
-    const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
-    const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
-    const fresh = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
-    const vm = order.twinOf === undefined ? fresh : twinId(fresh, order.twinOf)
-    const { level, state } = agreement.site
-    const over = overQuota(state, { id: vm, name: spec.name, spec: text, disks }, level)
-    if (over !== undefined && replaces === undefined) return done(failed(over))
-    const { state: mesh } = agreement.mesh
-    const following = replaces === undefined ? [] : tiedAt(mesh, homeOf(mesh, replaces).site)
-    const request = {
-      ...requestOf({ name: spec.name, spec: text, disks: sized }),
-      id: replaces ?? vm,
-      following,
-      isHostNamed: order.required !== undefined,
-    }
-    const given = {
-      preferred: preferred === undefined ? [] : [preferred],
-      isFailover: replaces !== undefined,
-    }
-    const find = (found: (placed: Placement) => void): void =>
-      termsForCb(context, request, free, replaces === undefined, (terms) => {
-        const place = (hosts: readonly Host[], chosen: typeof found): void =>
-          chooseCb(context, request, hosts, { ...terms, ...given }, chosen)
-        placeVm(context, place, free, { what: `vm ${spec.name}`, images }, found)
-      })
-    find((placed) => {
-      const asleep = placed.ok ? undefined : findSleeper(context, request, free, given)
-      if (asleep !== undefined) {
-        const foreseen = {
-          id: vm,
-          name: spec.name,
-          host: nameOfPeer(context, asleep),
-          epoch: '1.1',
-          wakes: true,
-        }
-        return done(order.dryRun === true ? ok(foreseen) : failed(hostAsleep(context, asleep, spec.name)))
-      }
-      if (!placed.ok)
-        return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
-      const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
-      const warnings = specWarnings(context, { ...record, host: placed.host })
-      const placement = {
-        id: vm,
-        name: spec.name,
-        host: nameOfPeer(context, placed.host),
-        epoch: '1.1',
-        ...(warnings.length > 0 && { warnings }),
-      }
-      const end: Done<unknown> = (outcome) => {
-        forgetChoice(context, request.id)
-        done(outcome.ok ? ok(placement) : outcome)
-      }
-      if (order.dryRun === true) return end(whyNoAddresses(context, { id: vm, spec: text }) ?? ok(undefined))
-      const entry = {
-        kind: 'vm-create',
-        vm,
-        ...record,
-        disks: sized,
-        host: placed.host,
-        ...(order.queued && { queued: order.queued }),
-        ...(origin && { origin }),
-        ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
-      } as const
-      const commit = (committed: Done<unknown>): void =>
-        withAddressesCb(
-          context,
-          { id: vm, spec: text },
-          (addresses, next) => agreement.proposeSite({ ...entry, ...(addresses && { addresses }) }, next),
-          committed,
-        )
-      const propose = (): void =>
-        replaces === undefined ? context.moves.siteTies.join({ ...record, id: vm }, commit, end) : commit(end)
-      if (userData === undefined) return propose()
-      context.rpc.call(placed.host, 'user-data.keep', { name: vm, userData }, (kept) =>
-        kept.ok ? propose() : end(kept),
-      )
-    })
-  })
+function* create(context: Context, order: Order): Routine<Created> {
+  const { agreement } = context
+  const { dryRun, replaces } = order
+  const abilities = yield* learnHosts(context, order.spec([]).placement)
+  const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
+  const spec = order.spec(reachable)
+  // An older host would give the guest the references in place of the values.
+  const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
+  refuseIf(agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)))
+  refuseIf(refusesRules(context, spec))
+  const hosts = order.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
+  const userData = withholds(agreement) ? userDataIn(spec) : undefined
+  const vm = newVm(context, order, userData === undefined ? spec : withoutUserData(spec))
+  const { id, name } = vm
+  const { level, state } = agreement.site
+  if (replaces === undefined) refuseIf(overQuota(state, vm, level))
+
+  const { host, isAsleep } = yield* chooseHost(context, order, vm, hosts)
+  const created = { id, name, host: nameOfPeer(context, host), epoch: '1.1' }
+  if (isAsleep) return dryRun ? { ...created, wakes: true } : refuse(hostAsleep(context, host, name))
+  const entry = {
+    kind: 'vm-create',
+    vm: id,
+    name,
+    spec: vm.spec,
+    wanted: order.start ? 'running' : 'stopped',
+    disks: vm.disks,
+    host,
+    ...(order.queued && { queued: order.queued }),
+    ...(order.origin && { origin: order.origin }),
+    ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
+  } as const
+  const warnings = specWarnings(context, entry)
+  const answer = { ...created, ...(warnings.length > 0 && { warnings }) }
+  const commit = (): Routine<unknown> =>
+    withAddresses(context, vm, (addresses) =>
+      proposeSite(context, { ...entry, ...(addresses && { addresses }) }),
+    )
+  try {
+    if (dryRun) return must(whyNoAddresses(context, vm) ?? ok(answer))
+    if (userData !== undefined) yield* ask(context, host, 'user-data.keep', { name: id, userData })
+    if (replaces === undefined) yield* commitWithTies(context, vm, commit)
+    else yield* commit()
+    return answer
+  } finally {
+    forgetChoice(context, replaces ?? id)
+  }
+}
+
+function newVm({ config, ports }: Context, order: Order, spec: VmSpec): NewVm {
+  const id = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+  return {
+    id: order.twinOf === undefined ? id : twinId(id, order.twinOf),
+    name: spec.name,
+    spec: writeSpec(spec),
+    disks: order.disks.map(({ image, bytes }) => ({ image, bytes })),
+  }
+}
+
+/** A sleeping host is chosen only if no other host takes the VM. */
+function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts: readonly Host[]) {
+  const { preferred, replaces } = order
+  const mesh = context.agreement.mesh.state
+  const isFailover = replaces !== undefined
+  const request = {
+    ...requestOf(vm),
+    id: replaces ?? id,
+    following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
+    isHostNamed: order.required !== undefined,
+  }
+  const given = { preferred: preferred === undefined ? [] : [preferred], isFailover }
+  const images = order.disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
+  const terms = yield* termsFor(context, request, hosts, !isFailover)
+  const place = (among: readonly Host[]) => choose(context, request, among, { ...terms, ...given })
+  const placed = yield* placeWithinQuota(context, place, hosts, { what: `vm ${vm.name}`, images })
+  if (placed.ok) return { host: placed.host, isAsleep: false }
+  const host = findSleeper(context, request, hosts, given)
+  if (host === undefined) refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64) })
+  return { host, isAsleep: true }
+}
+
+/** Runs `commit` once the mesh's log has accepted the VM's new ties by site, if it has any. */
+export function* commitWithTies(
+  { moves }: Context,
+  vm: Pick<SiteVm, 'id' | 'name' | 'spec'>,
+  commit: () => Routine<unknown>,
+): Routine<unknown> {
+  const outcome = yield* suspend<Outcome<unknown>>((resume, runner) =>
+    moves.siteTies.join(vm, (done) => runner.run(commit(), done), resume),
+  )
+  return must(outcome)
 }
 
 function hostOfSite(context: Context, typed: string): PeerId {
@@ -310,9 +301,10 @@ export function checkedDisks(
   return disks
 }
 
-export const createNew = (
+export const createNewCb = (
   context: Context,
-  order: Parameters<typeof createNewCb>[1],
+  order: Parameters<typeof createNew>[1],
   foreign: readonly SiteImage[],
+  done: Done<Created>,
   id?: VmId,
-) => waitFor((done: CallOfCb<'vm.create'>['done']) => createNewCb(context, order, foreign, done, id))
+): void => runForCallback(context, createNew(context, order, foreign, id), done)

@@ -1,53 +1,57 @@
 /** `vm delete`: the site's log marks the VM, its host deletes guest and disks, and the log forgets it. The answer waits for that. */
-import { failed, ok } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { poll } from '../../base/routine.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atSite, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
+import { recordNamed, volumesOf } from '../../state/volumes.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import { namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
-import { isHostLost, showVm } from './list.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Failure } from '../../../protocols/errors.ts'
-import { standbyOf } from '../../state/pair-status.ts'
-import { recordNamed, volumesOf } from '../../state/volumes.ts'
 import { strandedAt } from '../hosts/inventory.ts'
-import { cancelForLostSourceCb } from '../moves/lost-source.ts'
+import { cancelForLostSource } from '../moves/lost-source.ts'
+import { isHostLost, showVm } from './list.ts'
 
 const POLL_MS = 100
 
 export const VM_DELETION = {
-  'vm.delete': (context, call) => atSite(context, call, (vm) => propose(context, vm, call)),
-} satisfies HandlersCb
+  *'vm.delete'(context, call) {
+    const { agreement } = context
+    let vm = yield* atSite(context, call)
+    // With --force, a host that is lost during the wait leads to a second round.
+    while (!(call.params.force && needsForce(context, vm))) {
+      const { id, name } = vm
+      refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
+      yield* proposeSite(context, { kind: 'vm-delete', vm: id })
+      const isOver = yield* poll(SETTLE_MS, () => isGoneOrLost(context, id), POLL_MS)
+      const left = agreement.site.state.vms[id]
+      if (left === undefined) return { id, name, waitsFor: '' }
+      if (!isOver) refuse(timeoutOf(name, showVm(context, left)))
+      if (!call.params.force) return { id, name, ...namingPeers(context, { waitsFor: left.host }) }
+      vm = left
+    }
+    const { id, name } = vm
+    yield* cancelForLostSource(context, vm)
+    yield* proposeSite(context, { kind: 'vm-delete', vm: id, force: true })
+    return { id, name, waitsFor: '' }
+  },
+} satisfies Handlers
 
-function propose(context: Context, vm: SiteVm, call: CallOfCb<'vm.delete'>): void {
-  const { id, name, host } = vm
-  // A reachable host deletes the VM itself, and then nothing of it is left.
+/** A reachable host deletes the VM itself, and then nothing of it is left. */
+function needsForce(context: Context, vm: SiteVm): boolean {
   const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
-  const lacksVolumes = volumesOf(vm).length > 0 && showVm(context, vm).lacksDisks !== undefined
-  const force = call.params.force && (isHostLost(context, host) || isRuntimeLost || lacksVolumes)
-  if (lacksVolumes && !force) {
-    const why = `the disks of ${name} are missing on its host, so its volumes cannot be stored`
-    return call.done(failed({ code: 'USAGE', why, next: 'restore it first, or add --force to give them up' }))
-  }
-  if (force) return deleteByForce(context, vm, call)
-  const refused = whyStranded(context, vm)
-  if (refused !== undefined) return call.done(failed(refused))
-  context.agreement.proposeSite({ kind: 'vm-delete', vm: id }, (outcome) => {
-    if (!outcome.ok) return call.done(outcome)
-    untilGone(context, vm, call)
-  })
+  return isHostLost(context, vm.host) || isRuntimeLost || whyVolumesLost(context, vm) !== undefined
 }
 
-function deleteByForce(context: Context, vm: SiteVm, { done }: CallOfCb<'vm.delete'>): void {
-  const { id, name } = vm
-  cancelForLostSourceCb(context, vm, (freed) => {
-    if (!freed.ok) return done(freed)
-    context.agreement.proposeSite({ kind: 'vm-delete', vm: id, force: true }, (outcome) =>
-      done(outcome.ok ? ok({ id, name, waitsFor: '' }) : outcome),
-    )
-  })
+function whyVolumesLost(context: Context, vm: SiteVm): Failure | undefined {
+  if (volumesOf(vm).length === 0 || showVm(context, vm).lacksDisks === undefined) return undefined
+  const why = `the disks of ${vm.name} are missing on its host, so its volumes cannot be stored`
+  return { code: 'USAGE', why, next: 'restore it first, or add --force to give them up' }
 }
 
 /** A VM that is marked for deletion no longer fails over, and its volumes are to outlive it. */
@@ -60,18 +64,12 @@ function whyStranded(context: Context, vm: SiteVm): Failure | undefined {
   return { code: 'VOLUME_STRANDED', volume: held.volume, vm: name, standby: uniqueNameOf(context, standby) }
 }
 
-function untilGone(context: Context, { id, name }: SiteVm, call: CallOfCb<'vm.delete'>): void {
-  const { site } = context.agreement
-  const hasEnded = (): boolean =>
-    site.state.vms[id] === undefined || isHostLost(context, site.state.vms[id].host)
-  const answer = (isOver: boolean): void => {
-    const vm = site.state.vms[id]
-    if (vm === undefined) return call.done(ok({ id, name, waitsFor: '' }))
-    if (isOver && call.params.force) return propose(context, vm, call)
-    if (isOver) return call.done(ok({ id, name, ...namingPeers(context, { waitsFor: vm.host }) }))
-    const view = showVm(context, vm)
-    const next = `godwit vm show ${view.site}/${name}; the deletion is recorded, and its host goes on with it${view.why && `: ${view.why}`}`
-    call.done(failed({ code: 'TIMEOUT', what: `the deletion of ${name}`, afterMs: SETTLE_MS, next }))
-  }
-  until(context.ports.clock, SETTLE_MS, hasEnded, answer, POLL_MS)
+function isGoneOrLost(context: Context, id: VmId): boolean {
+  const vm = context.agreement.site.state.vms[id]
+  return vm === undefined || isHostLost(context, vm.host)
+}
+
+function timeoutOf(name: string, { site, why }: VmView): Failure {
+  const next = `godwit vm show ${site}/${name}; the deletion is recorded, and its host goes on with it${why && `: ${why}`}`
+  return { code: 'TIMEOUT', what: `the deletion of ${name}`, afterMs: SETTLE_MS, next }
 }

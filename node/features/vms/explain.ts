@@ -1,77 +1,67 @@
 /** `vm explain`: each host of a VM's site as a place for it. Any peer of the site answers, so it works without a leader. */
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { ok, refuseIf } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { compare } from '../../base/collections.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
 import { requestOf, supposing } from '../../placement/hosts.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import { verdictsOn } from '../../placement/place.ts'
 import { pointsAt } from '../../placement/rules.ts'
 import type { HostVerdict } from '../../rpc/operations/placement.ts'
-import { explainedTerms, type SiteTerms } from '../placement/terms.ts'
-import { withoutDiskHistory } from '../../vm/disk-slots.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atSite, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
+import { passToSite } from '../../toolkit/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { findVm } from '../../toolkit/lookup.ts'
-import { passToSite } from '../../toolkit/old/ask-site.ts'
-import { checkedDisks } from './creation.ts'
-import { latestLayout, learnHostsCb } from '../placement/host-abilities.ts'
+import { withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { staysOnHost } from '../../vm/runtimes.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
 import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
-import { staysOnHost } from '../../vm/runtimes.ts'
+import { explainedTerms } from '../placement/terms.ts'
+import { checkedDisks } from './creation.ts'
 
 export const EXPLANATIONS = {
-  'vm.explain'(context, call) {
+  *'vm.explain'(context, call) {
     const found = call.found ? ok(call.found) : findVm(context, call.params.name)
     // Not through its host, which may be the one older peer of that site.
     if (found.ok && found.value.siteId !== context.config.identity.site) {
       const { id: name, site, siteId } = found.value
-      return passToSite(
-        context,
-        { id: siteId, name: site },
-        { ...call, params: { name } },
-        { timeoutMs: SETTLE_MS },
-      )
+      const byId = { ...call, params: { name } }
+      return yield* passToSite(context, { id: siteId, name: site }, byId, { timeoutMs: SETTLE_MS })
     }
-    atSite(context, call, (vm) =>
-      learnHostsCb(context, specOf(vm).placement, (abilities) => {
-        // Its own host is judged without it, like the others.
-        const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
-        const isPinned = staysOnHost(specOf(vm))
-        const open = hosts.map((host) =>
-          isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
-        )
-        explainedTerms(context, requestOf(vm), open, (terms) =>
-          call.done(ok(explain(context, vm, open, terms))),
-        )
-      }),
+    const vm = yield* atSite(context, call)
+    const abilities = yield* learnHosts(context, specOf(vm).placement)
+    // Its own host is judged without it, like the others.
+    const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
+    const isPinned = staysOnHost(specOf(vm))
+    const open = hosts.map((host) =>
+      isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
     )
+    return yield* explain(context, vm, open)
   },
 
-  'spec.explain'(context, { params, done }) {
+  *'spec.explain'(context, { params }) {
     const { cloudInit: _, ...written } = withoutDiskHistory(params.spec)
-    const [disks, refused] = [checkedDisks(context, written), refusesRules(context, written)]
-    if (refused !== undefined) return done(failed(refused))
-    learnHostsCb(context, written.placement, (abilities) => {
-      const hosts = reachableHosts(context, abilities)
-      const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
-      const vm = { name: written.name, spec, disks }
-      explainedTerms(context, requestOf(vm), hosts, (terms) => done(ok(explain(context, vm, hosts, terms))))
-    })
+    const disks = checkedDisks(context, written)
+    refuseIf(refusesRules(context, written))
+    const hosts = reachableHosts(context, yield* learnHosts(context, written.placement))
+    const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
+    return yield* explain(context, { name: written.name, spec, disks }, hosts)
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 const tenths = (points: number): number => Math.round(points * 10) / 10 + 0
 
 /** The best host first. Of equal ones a VM keeps its own. */
-function explain(
+function* explain(
   context: Context,
   vm: Parameters<typeof requestOf>[0] & { host?: string },
   hosts: readonly Host[],
-  terms: SiteTerms,
-): HostVerdict[] {
+): Routine<HostVerdict[]> {
   const request = requestOf(vm)
+  const terms = yield* explainedTerms(context, request, hosts)
   const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(({ host, verdict }) => ({
     host,
     verdict,

@@ -1,71 +1,60 @@
 /** `vm set --now`: the VM's host says beforehand whether its guest can get a change while it runs, and gives it to the guest afterwards. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import { answering } from '../../rpc/call.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine, sleep, waitFor } from '../../base/routine.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { diskIn, GAP } from '../../vm/disk-slots.ts'
 import { type Plugs, plugsFor } from '../../vm/plugging.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** For the grant to follow the log, and for a recovery point in progress. Less than a forwarded request waits. */
 const BUSY_MS = 60_000
 const AGAIN_MS = 250
 
 export const VM_PLUG = {
-  'vm.pluggable'(context, { done, params: { keys, name, spec } }) {
+  'vm.pluggable'(context, { params: { keys, name, spec } }) {
     plugsOf(context, name, spec, keys)
-    done(ok(undefined))
   },
 
-  'vm.plug': (context, call) =>
-    atHost(context, call, ({ id, name }) => {
-      const { agreement, ports, vms } = context
-      const endMs = ports.clock.nowMs() + BUSY_MS
-      const attempt = (): void => answering(answered, () => plug(context, id, call.params.keys, answered))
-      const answered: typeof call.done = (outcome) => {
-        const isBusy = !outcome.ok && outcome.failure.code === 'BUSY' && ports.clock.nowMs() < endMs
-        if (isBusy) ports.clock.after(AGAIN_MS, attempt)
-        else call.done(outcome)
-      }
-      const isGranted = (): boolean => vms.grantOf(id)?.spec === agreement.site.state.vms[id]?.spec
-      caughtUp(context, 'site', () =>
-        until(
-          ports.clock,
-          BUSY_MS,
-          () => isGranted() || undefined,
-          (is) => (is ? attempt() : call.done(failed({ code: 'BUSY', vm: name, by: 'its next grant' }))),
-        ),
-      )
-    }),
-} satisfies HandlersCb
+  *'vm.plug'(context, call) {
+    const { agreement, ports, vms } = context
+    const { id, name } = yield* atHost(context, call)
+    const endMs = ports.clock.nowMs() + BUSY_MS
+    yield* tryToCatchUp(context, 'site')
+    const isGranted = yield* poll(BUSY_MS, () => vms.grantOf(id)?.spec === agreement.site.state.vms[id]?.spec)
+    if (!isGranted) refuse({ code: 'BUSY', vm: name, by: 'its next grant' })
+    for (;;) {
+      const outcome = yield* attempt(plug(context, id, call.params.keys))
+      if (outcome.ok || outcome.failure.code !== 'BUSY' || ports.clock.nowMs() >= endMs) return must(outcome)
+      yield* sleep(AGAIN_MS)
+    }
+  },
+} satisfies Handlers
 
-function plug(context: Context, vm: VmId, keys: readonly string[], done: Done<{ keys: string[] }>): void {
+function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ keys: string[] }> {
   const { retention, vms } = context
   const spec = vms.grantOf(vm)?.spec ?? refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
   const first = plugsOf(context, vm, spec, keys)
-  if (first === undefined || first.keys.length === 0) return done(ok({ keys: [] }))
+  if (first === undefined || first.keys.length === 0) return { keys: [] }
   const images = first.changes.flatMap(({ image, slot }) =>
     image === undefined ? [] : (diskIn(first.spec, slot)?.source ?? GAP),
   )
   const uses = imagesOf(images).map((image) => retention.use(image))
-  const end: Done<unknown> = (outcome) => {
-    for (const use of uses) use.release()
-    done(outcome.ok ? ok({ keys: [...first.keys] }) : outcome)
-  }
-  const pulled: Done<unknown> = (outcome) =>
-    answering(end, () => {
-      // A download takes time, in which the guest may have started again or begun to move.
-      const plugs = outcome.ok ? plugsOf(context, vm, spec, keys) : undefined
-      if (plugs === undefined) return end(outcome)
+  try {
+    if (images.length > 0) yield* waitFor((done) => context.pull({ images }, () => {}, done))
+    // A download takes time, in which the guest may have started again or begun to move.
+    const plugs = plugsOf(context, vm, spec, keys)
+    if (plugs !== undefined) {
       if (vms.grantOf(vm)?.spec !== spec) refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set' })
-      vms.power.plug(vm, plugs, end)
-    })
-  if (images.length === 0) pulled(ok(undefined))
-  else context.pull({ images }, () => {}, pulled)
+      yield* waitFor((done) => vms.power.plug(vm, plugs, done))
+    }
+    return { keys: [...first.keys] }
+  } finally {
+    for (const use of uses) use.release()
+  }
 }
 
 /** Undefined for a guest that is off. @throws GodwitError with the reason why it cannot get the change now. */

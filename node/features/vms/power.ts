@@ -5,23 +5,25 @@
  *
  * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import type { SiteVm } from '../../state/site.ts'
-import { atHost, refuse, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
-import { reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { answering } from '../../rpc/call.ts'
-import { isSameMachine } from '../../vm/twins.ts'
-import { checkNoTwinRuns } from '../../toolkit/old/resolver.ts'
-import { isHostLost, showVm, wantedNow } from './list.ts'
-import { recordWanted, unlessWaiting } from './without-majority.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, sleep, waitFor } from '../../base/routine.ts'
+import type { Call } from '../../rpc/call.ts'
 import type { VmView } from '../../rpc/views.ts'
-import { isHostSilent } from '../../vm/vm-marks.ts'
+import type { SiteVm } from '../../state/site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { answerOf, answerWith, atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { isSameMachine } from '../../vm/twins.ts'
+import { isHostSilent } from '../../vm/vm-marks.ts'
+import { isHostLost, showVm, wantedNow } from './list.ts'
+import { recordWanted, waitUntilReleased } from './without-majority.ts'
+
+type Wanted = SiteVm['wanted']
 
 const POLL_MS = 200
 /** For a host that is not connected to this peer, and whose reports may still come through others. */
@@ -30,128 +32,100 @@ const RELAYED_MS = 15_000
 const UNKNOWN_MS = 10_000
 
 export const VM_POWER = {
-  'vm.start'(context, call) {
-    atHost(context, confirming(call, 'running'), (vm) => {
-      const { force } = call.params
-      const start = (): void => setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
-      if (force) claim(context, vm)
-      unlessWaiting(context, vm, force, call.done, () =>
-        force ? start() : unlessTwinRuns(context, vm, call.done, start),
-      )
-    })
+  *'vm.start'(context, call) {
+    const { force } = call.params
+    const vm = yield* confirmedAtHost(context, call, 'running')
+    if (force) claim(context, vm)
+    yield* waitUntilReleased(context, vm, force)
+    if (!force) yield* checkTwins(context, vm)
+    return yield* setWanted(context, vm, 'running')
   },
 
-  'vm.stop'(context, call) {
-    const { kill } = call.params
-    atHost(context, confirming(call, 'stopped'), (vm) =>
-      setWanted(context, vm, { wanted: 'stopped', kill }, call.done),
-    )
+  *'vm.stop'(context, call) {
+    const vm = yield* confirmedAtHost(context, call, 'stopped')
+    return yield* setWanted(context, vm, 'stopped', call.params.kill)
   },
 
   /** A VM that is off is started. */
-  'vm.restart'(context, call) {
-    const { kill } = call.params
-    atFreeVm(context, call, (vm) => {
-      if (wantedNow(context, vm) === 'stopped')
-        return unlessTwinRuns(context, vm, call.done, () =>
-          setWanted(context, vm, { wanted: 'running', kill: false }, call.done),
-        )
-      const done = besideMove(context, vm, call.done)
-      const endMs = context.ports.clock.nowMs() + SETTLE_MS
-      context.vms.resetFailures(vm.id)
-      context.vms.power.restart(vm.id, kill, (outcome) => {
-        if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, done)
-        const isTimeout = outcome.failure.code === 'TIMEOUT'
-        done(
-          isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome,
-        )
-      })
-    })
+  *'vm.restart'(context, call) {
+    const vm = yield* atHost(context, call)
+    yield* waitUntilReleased(context, vm)
+    if (wantedNow(context, vm) !== 'stopped') return yield* restart(context, vm, call.params.kill)
+    yield* checkTwins(context, vm)
+    return yield* setWanted(context, vm, 'running')
   },
 
-  /** A paused guest goes on as well: it would not boot otherwise. */
-  'vm.reset'(context, call) {
-    const { power } = context.vms
-    onGuest(context, call, 'reset', (vm, done) =>
-      power.reset(vm, (outcome) => {
-        if (!outcome.ok) return done(outcome)
-        context.health.forget(vm)
-        power.resume(vm, done)
-      }),
-    )
-  },
+  /** A paused guest is also resumed: it would not boot otherwise. */
+  'vm.reset': (context, call) =>
+    onGuest(context, call, 'reset', function* (vm) {
+      yield* waitFor((done) => context.vms.power.reset(vm, done))
+      context.health.forget(vm)
+      yield* waitFor((done) => context.vms.power.resume(vm, done))
+    }),
 
   'vm.pause': (context, call) =>
-    onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done)),
+    onGuest(context, call, 'paused', (vm) => waitFor((done) => context.vms.power.pause(vm, done))),
   'vm.resume': (context, call) =>
-    onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done)),
-} satisfies HandlersCb
+    onGuest(context, call, 'resumed', (vm) => waitFor((done) => context.vms.power.resume(vm, done))),
+} satisfies Handlers
+
+/** Like `atHost`, but checks the forwarded answer: an older peer reports success as soon as it has recorded the command. */
+function* confirmedAtHost(context: Context, call: Call<{ name: string }>, wanted: Wanted): Routine<SiteVm> {
+  const vmOrAnswer = yield* answerOf<SiteVm | VmView>(atHost(context, call))
+  if (!('state' in vmOrAnswer)) return vmOrAnswer
+  const { host, hostState, name, site, state } = vmOrAnswer
+  if (!isHostSilent(hostState) && (state === wanted || state === 'moving')) answerWith(vmOrAnswer)
+  refuse({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted })
+}
 
 /** The sites are asked only if one has reported a twin, so that other starts wait for none of them. */
-function unlessTwinRuns(context: Context, vm: SiteVm, done: Done<never>, start: () => void): void {
+function* checkTwins(context: Context, vm: SiteVm): Routine {
   const hasTwin = reportedVms(context).some(({ id }) => id !== vm.id && isSameMachine(id, vm.id))
-  if (!hasTwin || wantedNow(context, vm) === 'running') return start()
-  checkNoTwinRuns(context, vm, (alone) => (alone.ok ? answering(done, start) : done(alone)))
+  if (hasTwin && wantedNow(context, vm) !== 'running') yield* checkNoTwinRuns(context, vm)
 }
 
-/** An older peer answers with success as soon as it has recorded the command. */
-function confirming<C extends CallOfCb<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
-  const done: Done<VmView> = (outcome) => {
-    if (!outcome.ok) return call.done(outcome)
-    const { host, hostState, name, site, state } = outcome.value
-    const isReached = !isHostSilent(hostState) && (state === wanted || state === 'moving')
-    call.done(
-      isReached
-        ? outcome
-        : failed({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted }),
-    )
+function* restart(context: Context, vm: SiteVm, kill: boolean): Routine<VmView> {
+  const { ports, vms } = context
+  const endMs = ports.clock.nowMs() + SETTLE_MS
+  const releaseMove = holdMove(context, vm)
+  try {
+    vms.resetFailures(vm.id)
+    const outcome = yield* attempt(waitFor((done) => vms.power.restart(vm.id, kill, done)))
+    if (outcome.ok) return yield* untilReached(context, vm, { wanted: 'running', endMs })
+    if (outcome.failure.code !== 'TIMEOUT') refuse(outcome.failure)
+    return refuse({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` })
+  } finally {
+    releaseMove?.()
   }
-  return { ...call, done }
 }
 
-/** At the VM's host, unless the VM is armed and waits. */
-function atFreeVm(
+function* onGuest(
   context: Context,
-  call: CallOfCb<'vm.pause' | 'vm.reset' | 'vm.restart' | 'vm.resume'>,
-  here: (vm: SiteVm) => void,
-): void {
-  atHost(context, call, (vm) => unlessWaiting(context, vm, false, call.done, () => here(vm)))
-}
-
-function onGuest(
-  context: Context,
-  call: CallOfCb<'vm.pause' | 'vm.resume' | 'vm.reset'>,
+  call: Call<{ name: string }>,
   wanted: 'paused' | 'resumed' | 'reset',
-  run: (vm: VmId, done: Done<void>) => void,
-): void {
-  atFreeVm(context, call, (vm) => {
-    const done = besideMove(context, vm, call.done)
-    run(vm.id, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const view = showVm(context, vm)
-      // A guest that is shutting down has gone on, too.
-      const isReached = wanted === 'paused' ? view.state === 'paused' : context.vms.runs(vm.id)
-      if (isReached) return done(ok(view))
-      const state = view.why === '' ? view.state : `${view.state} (${view.why})`
-      done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted }))
-    })
-  })
+  act: (vm: VmId) => Routine,
+): Routine<VmView> {
+  const vm = yield* atHost(context, call)
+  yield* waitUntilReleased(context, vm)
+  const releaseMove = holdMove(context, vm)
+  try {
+    yield* act(vm.id)
+    const view = showVm(context, vm)
+    // A guest that is shutting down counts as resumed.
+    const isReached = wanted === 'paused' ? view.state === 'paused' : context.vms.runs(vm.id)
+    if (isReached) return view
+    const state = view.why === '' ? view.state : `${view.state} (${view.why})`
+    return refuse({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted })
+  } finally {
+    releaseMove?.()
+  }
 }
 
-/** Holds the VM's move back until the command has its answer. @throws GodwitError BUSY if the move does more than wait. */
-function besideMove(
-  { moves }: Context,
-  vm: SiteVm,
-  done: Done<VmView>,
-  wanted?: SiteVm['wanted'],
-): Done<VmView> {
-  const m = moves.activeMove(vm.id)
-  if (m === undefined) return done
-  const release = moves.admit(m, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${m}` })
-  return (outcome) => {
-    release()
-    done(outcome)
-  }
+/** Holds the VM's move back, if it has one, until the result is called. @throws GodwitError BUSY if the move does more than wait. */
+function holdMove({ moves }: Context, vm: SiteVm, wanted?: Wanted): (() => void) | undefined {
+  const move = moves.activeMove(vm.id)
+  if (move === undefined) return undefined
+  return moves.admit(move, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
 }
 
 /** On a host whose data folder was replaced: the operator confirms that the VM runs on no other host. */
@@ -161,74 +135,67 @@ function claim({ config, unconfirmedGrants, vms }: Context, vm: SiteVm): void {
   vms.claim(vm)
 }
 
-function setWanted(
-  context: Context,
-  vm: SiteVm,
-  { wanted, kill }: { wanted: 'running' | 'stopped'; kill: boolean },
-  answer: Done<VmView>,
-): void {
+function* setWanted(context: Context, vm: SiteVm, wanted: Wanted, kill = false): Routine<VmView> {
   const { moves, ports, powerCommands, vms } = context
   const move = moves.activeMove(vm.id)
   const cancelling = moves.cancelling(vm.id)
   // The destination may have taken the VM, and its site cannot be told.
   if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
     refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
-  const ended = cancelling === undefined ? besideMove(context, vm, answer, wanted) : answer
+  const releaseMove = cancelling === undefined ? holdMove(context, vm, wanted) : undefined
   const own = { command: wanted === 'running' ? 'vm start' : 'vm stop' }
   powerCommands.set(vm.id, own)
-  const done: Done<VmView> = context.bugs.ensure((outcome) => {
-    if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
-    ended(outcome)
-  })
-  recordWanted(context, vm, { wanted, kill, ...(move && { cancelling: move }) }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
+  try {
+    yield* recordWanted(context, vm, { wanted, kill, ...(move && { cancelling: move }) })
     vms.resetFailures(vm.id)
     const endMs = ports.clock.nowMs() + SETTLE_MS
-    const watch = (): void =>
-      untilReached(context, vm, { wanted, endMs, isCancelling: cancelling !== undefined }, done)
-    if (wanted === 'stopped') return watch()
-    vms.power.resume(vm.id, (resumed) => (resumed.ok ? watch() : done(resumed)))
-  })
+    if (wanted === 'running') yield* waitFor((done) => vms.power.resume(vm.id, done))
+    return yield* untilReached(context, vm, { wanted, endMs, isCancelling: cancelling !== undefined })
+  } finally {
+    if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
+    releaseMove?.()
+  }
 }
 
-type Goal = { readonly wanted: SiteVm['wanted']; readonly isCancelling?: boolean; readonly endMs: number }
+type Goal = { readonly wanted: Wanted; readonly isCancelling?: boolean; readonly endMs: number }
 
-function untilReached(context: Context, vm: SiteVm, goal: Goal, done: Done<VmView>): void {
+function* untilReached(context: Context, vm: SiteVm, goal: Goal): Routine<VmView> {
   const { endMs, isCancelling = false, wanted } = goal
   const { agreement, config, ports, vms } = context
   const isHost = vm.host === config.identity.peer
   // The leader may answer before its entry is applied here: until then this peer's copy shows the state before the command.
   let isApplied = false
   const startedMs = ports.clock.nowMs()
-  const look = (): Outcome<VmView> | undefined => {
+  for (;;) {
     const current = agreement.site.state.vms[vm.id]
-    isApplied ||= current === undefined || wantedNow(context, current) === wanted
-    if (current === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
+    if (current === undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
+    isApplied ||= wantedNow(context, current) === wanted
     const view = showVm(context, current)
     // While its move is being cancelled, a guest that is off is shown as moving.
     const isOff = isCancelling && wanted === 'stopped' && view.state === 'moving' && !vms.runs(vm.id)
     const waitedMs = ports.clock.nowMs() - startedMs
     const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
-    if (isReported && (view.state === wanted || isOff)) return ok(view)
+    if (isReported && (view.state === wanted || isOff)) return view
     const by = `a later vm ${wanted === 'running' ? 'stop' : 'start'}`
-    if (isApplied && view.wanted !== wanted) return failed({ code: 'BUSY', vm: vm.name, by })
+    if (isApplied && view.wanted !== wanted) refuse({ code: 'BUSY', vm: vm.name, by })
     const isPaused = view.state === 'paused' && wanted === 'running'
     if (isReported && (view.state === 'failed' || isPaused))
-      return failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
+      refuse({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
     if (isHost && view.state === 'unknown' && waitedMs > UNKNOWN_MS && isOfProgram(specOf(vm))) {
       const why = `${view.why}; the command is recorded, and \`godwit vm show ${vm.name}\` shows when it is done`
-      return failed({ code: 'HYPERVISOR', vm: vm.name, why })
+      refuse({ code: 'HYPERVISOR', vm: vm.name, why })
     }
     if (!isHost && (isHostLost(context, vm.host) || (waitedMs > RELAYED_MS && view.ageMs > RELAYED_MS))) {
       const host = uniqueNameOf(context, vm.host)
-      return failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })
+      refuse({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })
     }
-    return undefined
+    if (ports.clock.nowMs() >= endMs) refuse(timeoutOf(vm, wanted))
+    yield* sleep(POLL_MS)
   }
-  const [what, next] =
-    wanted === 'stopped'
-      ? [`the shutdown of ${vm.name}`, `godwit vm stop ${vm.name} --kill`]
-      : [`the start of ${vm.name}`, `godwit vm logs ${vm.name}`]
-  const late = failed({ code: 'TIMEOUT', what, afterMs: SETTLE_MS, next })
-  until(ports.clock, endMs - startedMs, look, (outcome) => done(outcome ?? late), POLL_MS)
+}
+
+function timeoutOf({ name }: SiteVm, wanted: Wanted): Failure {
+  const what = wanted === 'stopped' ? `the shutdown of ${name}` : `the start of ${name}`
+  const next = wanted === 'stopped' ? `godwit vm stop ${name} --kill` : `godwit vm logs ${name}`
+  return { code: 'TIMEOUT', what, afterMs: SETTLE_MS, next }
 }

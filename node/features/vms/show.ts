@@ -1,45 +1,41 @@
 /** What operators ask about one VM. */
-import { ok } from '../../../protocols/outcome.ts'
-import { arrivingVms } from '../../toolkit/arriving-vms.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { VmRecord } from '../../../protocols/vm-record.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { VmView } from '../../rpc/views.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
+import { arrivingVms } from '../../toolkit/arriving-vms.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atSite } from '../../toolkit/forwarding.ts'
+import { find, reportedVms } from '../../toolkit/lookup.ts'
+import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { namedSpecOf, specOf } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
-import { atSite } from '../../toolkit/old/forwarding.ts'
-import { find, reportedVms } from '../../toolkit/lookup.ts'
-import type { VmView } from '../../rpc/views.ts'
-import { showArriving, showVm } from './list.ts'
-import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
-import { breachOf } from '../placement/rule-checks.ts'
 import { networksIn } from '../networks/addresses.ts'
-import type { VmRecord } from '../../../protocols/vm-record.ts'
-import type { Answer } from '../../rpc/operations.ts'
+import { breachOf } from '../placement/rule-checks.ts'
+import { showArriving, showVm } from './list.ts'
 import { findUnmadeDisk } from './unmade-disk.ts'
 
 export const VM_DETAIL = {
-  'vm.show'(context, call) {
+  *'vm.show'(context, call) {
     const arriving = findArriving(context, call.params.name)
-    if (arriving !== undefined) return call.done(ok(arriving))
-    atSite(context, call, (vm) => {
-      const spec = shownSpec(context.agreement.site.state.images, vm)
-      const view = showVm(context, vm)
-      const unmadeDisk = findUnmadeDisk(context, vm, view)
-      const breach = breachOf(context, vm)
-      call.done(
-        ok({
-          vm: view,
-          spec,
-          protect: context.points.ruleOf(vm),
-          diskSizesMiB: diskSizesOf(vm),
-          ...networksOf(vm),
-          ...(unmadeDisk && { unmadeDisk }),
-          ...(breach && { brokenRule: breach.why }),
-        }),
-      )
-    })
+    if (arriving !== undefined) return arriving
+    const vm = yield* atSite(context, call)
+    const spec = shownSpec(context.agreement.site.state.images, vm)
+    const view = showVm(context, vm)
+    const unmadeDisk = findUnmadeDisk(context, vm, view)
+    const breach = breachOf(context, vm)
+    return {
+      vm: view,
+      spec,
+      protect: context.points.ruleOf(vm),
+      diskSizesMiB: diskSizesOf(vm),
+      ...networksOf(vm),
+      ...(unmadeDisk && { unmadeDisk }),
+      ...(breach && { brokenRule: breach.why }),
+    }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 function networksOf(vm: VmRecord): Pick<Answer<'vm.show'>, 'networks'> {
   const held = (vm.addresses ?? []).filter(({ name }) => networksIn(vm).includes(name))

@@ -1,31 +1,31 @@
 /** What only the host of a VM has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), its UEFI variables and its TPM. */
 import { hash } from 'node:crypto'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import type { SiteVm } from '../../state/site.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { userDataIn } from '../../vm/withheld-user-data.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/old/forwarding.ts'
 
 export const USER_DATA = {
-  'vm.user-data': (context, call) => atHost(context, call, (vm) => readUserData(context, vm, call.done)),
-  'user-data.keep': ({ ports }, { params, done }) => ports.userData.put(params.name, params.userData, done),
-  'vm.variables': ({ ports }, { params, done }) =>
-    ports.drivers.disks.variables(params.name, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const variables = Buffer.from(outcome.value ?? [])
-      done(ok({ variables: hash('sha256', variables) === params.unless ? '' : variables.toString('base64') }))
-    }),
-} satisfies HandlersCb
+  *'vm.user-data'(context, call) {
+    const vm = yield* atHost(context, call)
+    const userData = userDataIn(specOf(vm)) ?? (yield* storedUserData(context, vm.id))
+    if (userData === undefined) refuse({ code: 'NOT_FOUND', what: 'user data of vm', name: vm.name })
+    return { userData }
+  },
 
-function readUserData({ ports }: Context, vm: SiteVm, done: Done<{ userData: string }>): void {
-  const inSpec = userDataIn(specOf(vm))
-  if (inSpec !== undefined) return done(ok({ userData: inSpec }))
-  ports.userData.get(vm.id, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const { value: userData } = outcome
-    if (userData === undefined)
-      return done(failed({ code: 'NOT_FOUND', what: 'user data of vm', name: vm.name }))
-    done(ok({ userData }))
-  })
-}
+  *'user-data.keep'({ ports }, { params }) {
+    yield* waitFor((done) => ports.userData.put(params.name, params.userData, done))
+  },
+
+  *'vm.variables'({ ports }, { params: { name, unless } }) {
+    const stored = yield* waitFor<Uint8Array | undefined>((done) => ports.drivers.disks.variables(name, done))
+    const variables = Buffer.from(stored ?? [])
+    return { variables: hash('sha256', variables) === unless ? '' : variables.toString('base64') }
+  },
+} satisfies Handlers
+
+export const storedUserData = ({ ports }: Context, vm: VmId): Routine<string | undefined> =>
+  waitFor((done) => ports.userData.get(vm, done))

@@ -5,12 +5,12 @@
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { PAIRS } from '../../../protocols/features.ts'
-import { type Done, failed } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
 import { type Wish, wishTime } from '../../reconcile/wishes.ts'
-import { answering } from '../../rpc/call.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 
 /** Failures of a proposal that no leader has answered. */
@@ -23,57 +23,45 @@ const UNANSWERED = new Set<Code>([
 ])
 /** With a majority a VM is disarmed sooner, also across an election. */
 const DISARM_MS = 3_000
-/** Lifting a fence and dropping a copy take less. */
+/** Lifting a fence and dropping a standby copy take less. */
 const THAW_MS = 10_000
 
 type Want = Pick<Wish, 'kill' | 'wanted'>
 
 /** Commits the wanted state. If no leader answers, the VM's own host keeps it as a wish. */
-export function recordWanted(
+export function* recordWanted(
   context: Context,
   vm: SiteVm,
   want: Want & { readonly cancelling?: string },
-  done: Done<unknown>,
-): void {
+): Routine {
   // An earlier wish that is still to be reported would compete with this command by the clocks of two hosts.
   if (context.vms.grantOf(vm.id)?.wish !== undefined && mayWish(context, vm))
-    return wish(context, vm, want, done)
+    return yield* wish(context, vm, want)
   const { agreement, ports } = context
   const asked = agreement.site.level >= PAIRS && { askedMs: Math.round(ports.clock.wallMs()) }
-  agreement.proposeSite({ kind: 'vm-want', vm: vm.id, ...want, ...asked }, (outcome) => {
-    if (outcome.ok || !UNANSWERED.has(outcome.failure.code)) return done(outcome)
-    if (mayWish(context, vm)) return wish(context, vm, want, done)
-    done(context.pairs.host.isWaiting(vm.id) ? failed(waits(context, vm)) : outcome)
-  })
+  const outcome = yield* attempt(proposeSite(context, { kind: 'vm-want', vm: vm.id, ...want, ...asked }))
+  if (outcome.ok) return
+  if (!UNANSWERED.has(outcome.failure.code)) refuse(outcome.failure)
+  if (mayWish(context, vm)) return yield* wish(context, vm, want)
+  refuse(context.pairs.host.isWaiting(vm.id) ? waits(context, vm) : outcome.failure)
 }
 
-/** Runs `next` unless the VM is armed and waits for its site. With `force` the operator ends that wait, which is unsafe. */
-export function unlessWaiting(
-  context: Context,
-  vm: SiteVm,
-  force: boolean,
-  done: Done<never>,
-  next: () => void,
-): void {
-  const { clock, drivers } = context.ports
+/** Fails if the VM is armed and keeps waiting for its site. With `force` the operator ends that wait, which is unsafe. */
+export function* waitUntilReleased(context: Context, vm: SiteVm, force = false): Routine {
   const { host } = context.pairs
-  if (!host.isWaiting(vm.id)) return next()
-  const isThawed = (): boolean => {
-    const link = drivers.pairing.links.of(vm.id)
+  if (!host.isWaiting(vm.id)) return
+  const isReleased = yield* poll(DISARM_MS, () => !host.isWaiting(vm.id))
+  if (!isReleased) {
+    if (!force) refuse(waits(context, vm))
+    yield* waitFor((done) => host.force(vm.id, done))
+  }
+  const isThawed = yield* poll(THAW_MS, () => {
+    const link = context.ports.drivers.pairing.links.of(vm.id)
     const isFrozen = link?.isFenced === true || context.vms.isFrozen(vm.id)
     return !isFrozen && link?.state !== 'broken'
-  }
-  const late = { code: 'TIMEOUT', what: `the thaw of ${vm.name}`, afterMs: THAW_MS } as const
-  const released = (): void =>
-    until(clock, THAW_MS, isThawed, (is) =>
-      is ? answering(done, next) : done(failed({ ...late, next: `godwit vm show ${vm.name}` })),
-    )
-  const isReleased = (): boolean => !host.isWaiting(vm.id)
-  until(clock, DISARM_MS, isReleased, (is) => {
-    if (is) released()
-    else if (force) host.force(vm.id, (forced) => (forced.ok ? released() : done(forced)))
-    else done(failed(waits(context, vm)))
   })
+  const next = `godwit vm show ${vm.name}`
+  if (!isThawed) refuse({ code: 'TIMEOUT', what: `the thaw of ${vm.name}`, afterMs: THAW_MS, next })
 }
 
 /** Only under the newest grant, and while no move, promise or lease may give the VM to another host. */
@@ -94,17 +82,11 @@ function mayWish(
   )
 }
 
-function wish(
-  { agreement, ports, vms }: Context,
-  vm: SiteVm,
-  { kill, wanted }: Want,
-  done: Done<void>,
-): void {
+function* wish({ agreement, ports, vms }: Context, vm: SiteVm, { kill, wanted }: Want): Routine {
   const grant = vms.grantOf(vm.id)
-  if (grant === undefined)
-    return done(failed({ code: 'NOT_GRANTED', vm: vm.name, why: 'this host holds no grant' }))
+  if (grant === undefined) refuse({ code: 'NOT_GRANTED', vm: vm.name, why: 'this host holds no grant' })
   const atMs = wishTime(ports.clock.wallMs(), grant, agreement.site.state.vms[vm.id] ?? vm)
-  vms.wish(grant, { wanted, kill, atMs }, done)
+  yield* waitFor((done) => vms.wish(grant, { wanted, kill, atMs }, done))
 }
 
 function waits(context: Context, { id, name }: SiteVm): Failure {

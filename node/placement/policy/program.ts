@@ -9,10 +9,8 @@ export const PROGRAM_MS = 1_000
 export const PROGRAM_BYTES_MAX = 256 * 1024
 
 /** Port. `done` is called once: with the program's standard output, or with how it has failed. */
-export type PlacementProgram = (
-  input: string,
-  done: (result: { output: string } | { fault: string }) => void,
-) => void
+export type PlacementProgram = (input: string, done: (result: ProgramResult) => void) => void
+export type ProgramResult = { output: string } | { fault: string }
 
 /** By names. Without `vm` it holds for all VMs. */
 const place = { host: z.string(), vm: z.string().optional() }

@@ -1,7 +1,6 @@
 /** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
 import test from 'ava'
-import { scopedContext } from '../../../node/toolkit/scoped-context.ts'
-import { proposeSpecCb } from '../../../node/features/vms/changes.ts'
+import { proposeSpec } from '../../../node/features/vms/changes.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { formed } from '../features/monitoring/shops.ts'
@@ -84,10 +83,12 @@ test("a request changes no spec while one of the peer's own loops does", (t) => 
   const vm = Object.values(node.context.agreement.site.state.vms)[0]!
   const command = { kind: 'vm-spec', vm: vm.id, name: vm.name, spec: vm.spec } as const
   const ends: string[] = []
-  for (const context of [node.context, scopedContext(node.context)])
-    proposeSpecCb(context, vm, command, command, (outcome) =>
-      ends.push(outcome.ok ? 'ok' : outcome.failure.code),
-    )
+  for (const what of ['a loop', 'a request'])
+    node.context.bugs
+      .runner(what)
+      .run(proposeSpec(node.context, vm, command, command), (outcome) =>
+        ends.push(outcome.ok ? 'ok' : outcome.failure.code),
+      )
   pass(5_000)
   t.deepEqual(ends, ['BUSY', 'ok'])
 })

@@ -1,4 +1,5 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
+import { type Routine, routineOf, Runner } from '../../../node/base/routine.ts'
 import type { Context } from '../../../node/toolkit/context.ts'
 import { HANDLERS } from '../../../node/features/features.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
@@ -38,12 +39,13 @@ function cpuMs(): number {
   return (system + user) / 1_000
 }
 
-export type Request = (context: Context, done: Done<unknown>) => void
+export type Request = (context: Context) => Routine<unknown>
+type Handler = (context: Context, call: object) => unknown
 
 export const asking =
   (method: RequestName, params: object): Request =>
-  (context, done) =>
-    (HANDLERS[method] as (context: Context, call: object) => void)(context, { method, params, hops: 0, done })
+  (context) =>
+    routineOf(HANDLERS[method] as Handler, context, { method, params, hops: 0 })
 
 export class LargeSite {
   readonly #mesh = new Mesh([{ name: 'aa', peers: 1 }])
@@ -97,6 +99,7 @@ export class LargeSite {
       ...real,
       // No answer is kept for the next request.
       shared: overlaid(real.shared, {
+        answer: (_key: string, _ms: number, find: () => Routine<unknown>) => find(),
         get: (_key: string, _ms: number, find: (done: unknown) => void, done: unknown) => find(done),
       }),
       balance: { ...real.balance },
@@ -118,7 +121,7 @@ export class LargeSite {
     const { world } = this.#mesh
     const answers: Outcome<unknown>[] = []
     const done: Done<unknown> = (outcome) => void answers.push(outcome)
-    world.after(0, () => request(this.#context, done))
+    world.after(0, () => new Runner(this.#context.ports.clock).run(request(this.#context), done))
     let [lastMs, longestMs] = [cpuMs(), 0]
     while (answers[0] === undefined)
       world.run(world.nowMs + 10, () => {
