@@ -67,13 +67,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
   'godwit wait vm/web --for healthy --timeout 10m': withServer,
-  'godwit vm protect web --replica hill --rpo 30s': {
-    async before() {
-      // Those of the README's VM, which has been deleted since.
-      await pageMesh.run('mast', 'godwit vm replica list -o name | xargs -rn1 godwit vm replica delete --yes')
-      await pageMesh.bring('quay')
-    },
-  },
+  'godwit vm protect web --replica hill --rpo 30s': webHere,
   'godwit vm protect web --rpo 0 --failover automatic': webHere,
   'godwit vm replica delete web --dry-run': {
     at: 'mast',

@@ -15,7 +15,11 @@ export type PageCommand = {
 }
 
 /** These pages found the mesh that the others use. */
-export const FOUNDING_PAGES = ['README.md']
+export const FOUNDING_PAGES = [
+  'docs/start/first-vm.md',
+  'docs/start/second-site.md',
+  'docs/start/pull-a-plug.md',
+]
 
 /** Guides that change the mesh for the pages after them. Lost hosts and recoveries come last. */
 const ORDERED_GUIDES = [
@@ -41,6 +45,7 @@ const ORDERED_GUIDES = [
   'sleep',
   'quorum',
   'backup',
+  'data-folder',
   'signers',
 ].map((name) => `docs/guides/${name}.md`)
 

@@ -1,6 +1,6 @@
 /**
- * The mesh in which the commands of the pages run: the one that the README founds (`quay` at site harbour, `mast` at hill)
- * and `heron`, a second host of harbour. Real peers and guests on loopback. A shell runs each command as the page shows it:
+ * The mesh in which the commands of the pages run: the one that docs/start/ founds, with `quay` and `heron` at site harbour
+ * and `mast` at hill. Real peers and guests on loopback. A shell runs each command as the page shows it:
  * `godwit` talks to the peer of one host, and `ssh root@HOST` runs a command at another host of this mesh.
  */
 import { execFile } from 'node:child_process'

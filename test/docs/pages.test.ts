@@ -8,7 +8,7 @@ import { argumentsOn, PAGES } from './page-commands.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
-const pages = ['README.md', ...globSync('docs/**/*.md', { cwd: root }).sort()]
+const pages = globSync(['*.md', 'docs/**/*.md'], { cwd: root }).sort()
 
 /** As GitHub makes them. */
 const anchorsOf = (text: string): string[] =>

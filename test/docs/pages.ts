@@ -18,7 +18,7 @@ import { problemsPage } from './problems-page.ts'
 import { protocolsPage } from './protocols-page.ts'
 import { eventsPage } from './events-page.ts'
 import { constantsOf, inline } from './source.ts'
-import { simulatorPage } from './simulator-page.ts'
+import { networkFilePage } from './network-file-page.ts'
 import { specPage } from './spec-page.ts'
 import { RULES as SCOPE_RULES } from '../../node/api/scopes/table.ts'
 
@@ -26,7 +26,7 @@ const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
 export const PAGES: Readonly<Record<string, () => string>> = {
-  'docs/guides/access.md': accessPage,
+  'docs/reference/permissions.md': permissionsPage,
   'docs/reference/cli.md': cliPage,
   'docs/reference/config.md': configPage,
   'docs/reference/errors.md': errorsPage,
@@ -34,12 +34,12 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/reference/files.md': filesPage,
   'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
-  'docs/guides/install.md': installPage,
+  'docs/reference/doctor.md': doctorPage,
   'docs/reference/policy.md': policyPage,
   'docs/reference/problems.md': problemsPage,
   'docs/internals/protocols.md': protocolsPage,
-  'docs/guides/simulator.md': () => simulatorPage(read('docs/guides/simulator.md')),
-  'docs/internals/storage.md': storagePage,
+  'docs/reference/network-file.md': networkFilePage,
+  'docs/internals/store-keys.md': storeKeysPage,
   'docs/reference/vm-spec.md': specPage,
   'docs/internals/decisions/README.md': decisionsPage,
 }
@@ -182,25 +182,31 @@ ${CONFIG_EXAMPLE}\`\`\`
 `
 }
 
-/** The checks of `godwit doctor`, inside a page that is otherwise written by hand. */
-function installPage(): string {
+function doctorPage(): string {
   const rows = CHECKS.map(({ looksAt, name }) => `| \`${name}\` | ${inline(looksAt)} |`)
-  const table = ['| check | what it looks at |', '|---|---|', ...rows].join('\n')
-  return read('docs/guides/install.md').replace(
-    /^\| check \| what it looks at \|\n(?:\|.*\n)+/m,
-    () => `${table}\n`,
-  )
+  return `${printed('node/cli/doctor/checks.ts')}
+# The checks of godwit doctor
+
+| check | what it looks at |
+|---|---|
+${rows.join('\n')}
+`
 }
 
-/** The table of keys inside a page that is otherwise written by hand. */
-function storagePage(): string {
+function storeKeysPage(): string {
   const rows = Object.values(KEYSPACE).map(({ prefix, what }) => `| \`${prefix}\` | ${inline(what)} |`)
-  const table = ['| prefix | what |', '|---|---|', ...rows].join('\n')
-  return read('docs/internals/storage.md').replace(/^\| prefix \| what \|\n(?:\|.*\n)+/m, () => `${table}\n`)
+  return `${printed('storage/keyspace.ts')}
+# Keys of the store
+
+Numbers in keys have 16 digits, so key order is number order.
+
+| prefix | what |
+|---|---|
+${rows.join('\n')}
+`
 }
 
-/** The tables of what works from another machine, and those of roles, likewise. */
-function accessPage(): string {
+function permissionsPage(): string {
   const why = (Object.keys(OPERATIONS) as Method[]).map(
     (method) => [method, closedToViewers(method)] as const,
   )
@@ -210,10 +216,6 @@ function accessPage(): string {
   const closed = why.flatMap(([method, because]) =>
     because === undefined || OPERATIONS[method].changes ? [] : [`| \`${method}\` | ${inline(because)} |`],
   )
-  const table = (head: string, rows: readonly string[]) => (text: string) =>
-    text.replace(new RegExp(`^\\| ${head} \\|.*\\n(?:\\|.*\\n)+`, 'm'), (old) =>
-      [...old.split('\n').slice(0, 2), ...rows, ''].join('\n'),
-    )
   const files = COMMANDS.filter(({ worksOn }) => worksOn === undefined).flatMap(
     ({ name, arguments: words = [], options = [] }) =>
       [...words.map((row) => ({ ...row, flags: row.name })), ...options].flatMap(({ file, flags }) =>
@@ -223,19 +225,46 @@ function accessPage(): string {
   const local = COMMANDS.flatMap(({ name, worksOn }) =>
     worksOn === undefined ? [] : [`| \`godwit ${name}\` | ${worksOn} |`],
   )
-  return [
-    table('file of the laptop', files),
-    table('command for the host', local),
-    table(
-      'the scope must include',
-      [...Map.groupBy(SCOPE_RULES, ({ about }) => about)].map(
-        ([about, rules]) =>
-          `| ${about} | ${rules.flatMap(({ methods }) => methods.map((method) => `\`${method}\``)).join(', ')} |`,
-      ),
-    ),
-    table('for viewers', open),
-    table('for operators only', closed),
-  ].reduce((text, fill) => fill(text), read('docs/guides/access.md'))
+  const scopes = [...Map.groupBy(SCOPE_RULES, ({ about }) => about)].map(
+    ([about, rules]) =>
+      `| ${about} | ${rules.flatMap(({ methods }) => methods.map((method) => `\`${method}\``)).join(', ')} |`,
+  )
+  return `${printed('the tables of roles, scopes and commands')}
+# Permissions
+
+[Access](../guides/access.md) explains roles and scopes.
+
+## What a viewer may ask
+
+Commands are made of these operations. All that change something are for operators only, and so are those of the second table.
+\`vm move --dry-run\` is \`vm.forecast\`; with \`--check\` it is \`vm.rehearse\`.
+
+| for viewers | \`-o json\` kind |
+|---|---|
+${open.join('\n')}
+
+| for operators only | because |
+|---|---|
+${closed.join('\n')}
+
+## What a scope allows
+
+| the scope must include | operations |
+|---|---|
+${scopes.join('\n')}
+
+## From another machine
+
+| file of the laptop | is |
+|---|---|
+${files.join('\n')}
+
+These commands have to be typed on the host itself:
+
+| command | because it works on |
+|---|---|
+${local.join('\n')}
+`
 }
 
 /** Decisions in the order of their numbers, each by its own title. */
@@ -249,7 +278,7 @@ function decisionsPage(): string {
   return `${printed('the titles of these pages')}
 # Decisions
 
-Each page has a question, the decision that holds today, its reasons, and the alternatives that were rejected. Numbers may be
+Each page has a decision that holds today, its reasons, and the alternatives that were rejected. Numbers may be
 missing.
 
 | | |

@@ -1,4 +1,4 @@
-/** The table of keys in docs/guides/simulator.md, which is otherwise written by hand, from the form of network files. */
+/** docs/reference/network-file.md from the schema of the simulator's network files. */
 import { meshFile } from '../../simulator/plan/mesh-file.ts'
 import { inline } from './source.ts'
 
@@ -12,12 +12,20 @@ type Key = {
   readonly required?: readonly string[]
 }
 
-const HEAD = '| key | what it is | written as | without it |'
-
-export function simulatorPage(text: string): string {
+export function networkFilePage(): string {
   const rows = rowsOf(meshFile.toJSONSchema({ io: 'input' }) as Key, '')
-  const table = [HEAD, '|---|---|---|---|', ...rows, ''].join('\n')
-  return text.replace(/^\| key \| what it is \| written as \|.*\n(?:\|.*\n)+/m, () => table)
+  return `<!-- Printed from simulator/plan/mesh-file.ts by \`npm run docs\`. Change it there. -->
+
+# The simulator's network file
+
+[The guide](../guides/simulator.md) has examples. A file has at most 256 sites and 1,024 peers.
+
+Quantities have a unit: \`20 Mbit/s\`, \`24 ms\`, \`0.2 %\`, \`2 GiB\`, \`1 h 30 min\`. A number alone is in Mbit/s, ms or MiB, and seconds for events.
+
+| key | what it is | written as | without it |
+|---|---|---|---|
+${rows.join('\n')}
+`
 }
 
 function rowsOf({ properties = {}, required = [] }: Key, prefix: string): string[] {
