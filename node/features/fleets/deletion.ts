@@ -1,22 +1,20 @@
 /** `fleet delete`: frees the name of a fleet that has no VMs any more. Each site then drops its own record (site-fleets.ts). */
-import { failed, ok } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { poll, type Routine } from '../../base/routine.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { newestNumber } from '../../state/mesh-fleets.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
 
 /** For the sites to drop their records, so that a new fleet of that name does not inherit them. */
 const FORGET_MS = 15_000
 
-/** @throws GodwitError NOT_FOUND */
-export function deleteFleet(
+export function* deleteFleet(
   context: Context,
-  { params: { dryRun, name }, done }: CallOfCb<'fleet.delete'>,
-): void {
-  const { agreement, ports } = context
+  { dryRun, name }: Params<'fleet.delete'>,
+): Routine<Answer<'fleet.delete'>> {
   const fleet = findFleet(context, name)
   const { isComplete, sites } = survey(context, fleet)
   // Without its table, any site may be one of the fleet.
@@ -25,18 +23,18 @@ export function deleteFleet(
     : [...heardOf(context, name)].map(([site, heard]) => ({ ...heard, name: site, row: undefined }))
   for (const site of all) {
     const why = whyInUse(site)
-    if (why !== undefined) return done(failed({ code: 'FLEET_IN_USE', fleet: name, site: site.name, why }))
+    if (why !== undefined) refuse({ code: 'FLEET_IN_USE', fleet: name, site: site.name, why })
   }
   const { sites: _, ...view } = showFleet(context, fleet)
-  if (dryRun) return done(ok(view))
-  agreement.proposeMesh({ kind: 'fleet-delete', name, newest: newestNumber(fleet) }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const isForgotten = (): boolean =>
-      heardOf(context, name)
-        .values()
-        .every(({ contact, report }) => contact !== 'reachable' || report === undefined)
-    withCurrent(context, ['mesh'], () => until(ports.clock, FORGET_MS, isForgotten, () => done(ok(view))))
-  })
+  if (dryRun) return view
+  yield* proposeMesh(context, { kind: 'fleet-delete', name, newest: newestNumber(fleet) })
+  yield* tryToCatchUp(context, 'mesh')
+  const isForgotten = (): boolean =>
+    heardOf(context, name)
+      .values()
+      .every(({ contact, report }) => contact !== 'reachable' || report === undefined)
+  yield* poll(FORGET_MS, isForgotten)
+  return view
 }
 
 function whyInUse({

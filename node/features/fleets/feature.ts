@@ -1,16 +1,18 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * A fleet runs the same VMs at many sites, and updates them in waves. publish.ts commits a revision, rollout-leader.ts opens its waves,
+ * and site-fleet.ts applies it at each site. Their decisions are the pure functions in rules/.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
+import { FLEET_HOST_WORK } from './host-work.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
 import { ROLLOUT_HANDLERS } from './rollouts.ts'
-import { FLEET_HOST_WORK } from './host-work.ts'
 import { FLEET_ORDERS } from './site-orders.ts'
 
 export const FLEETS_FEATURE = {
   handlers: {
-    ...fromCallbacks(FLEET_PUBLISHING),
-    ...fromCallbacks(ROLLOUT_HANDLERS),
-    ...fromCallbacks(FLEET_HOST_WORK),
-    ...fromCallbacks(FLEET_ORDERS),
+    ...FLEET_PUBLISHING,
+    ...ROLLOUT_HANDLERS,
+    ...FLEET_HOST_WORK,
+    ...FLEET_ORDERS,
   },
 } satisfies Feature

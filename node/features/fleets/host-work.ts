@@ -1,15 +1,25 @@
 /** What a host does for the fleets of its site when the leader asks: it downloads images, makes a recovery point, and tries checks. */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
+import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import { nameOfCheck } from '../../vm/check-text.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
+import { type Branch, poll, type Routine, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
-type Work = { readonly subject: string; outcome?: Outcome<DiskState>; endedMs?: number; end?: () => void }
+/** A download or a capture. It outlasts the request that starts it, and the leader asks again until it has ended. */
+type Work = {
+  readonly subject: string
+  branch?: Branch<DiskState>
+  endedMs?: number
+  download?: { cancel(): void }
+  uses?: { release(): void }[]
+}
 
 /** A question waits so long for the end of its work. */
 const WAIT_MS = 2_000
@@ -20,118 +30,107 @@ const POINT_FRESH_MS = 60_000
 /** An update waits so long for another recovery point of its VM, before that counts as a failed attempt. */
 const TURN_MS = 60_000
 
-const works = new WeakMap<Context, Map<string, Work>>()
+const worksOf = memory(() => new Map<string, Work>())
 
 export const FLEET_HOST_WORK = {
   /** The images stay until the fleet asks for others. */
-  'fleet.fetch'(context, { params: { holders, images, isNext, name }, done }) {
+  *'fleet.fetch'(context, { params: { holders, images, isNext, name } }) {
     const subject = imagesOf(images).join()
-    const isBegun = works.get(context)?.get(`${name} true`)?.subject === subject
-    const start = (ended: Done<DiskState>): (() => void) => {
-      const uses = imagesOf(images).map((image) => context.retention.use(image))
-      const pull = context.pull(
-        { images, holders },
-        () => {},
-        (outcome) => ended(outcome.ok ? ok(images) : outcome),
-      )
-      return () => {
-        pull.cancel()
-        for (const use of uses) use.release()
-      }
-    }
-    follow(context, { key: `${name} ${isNext || isBegun}`, subject, freshMs: Infinity }, start, (outcome) =>
-      done(outcome.ok ? ok({ isDone: outcome.value !== undefined }) : outcome),
-    )
+    const isBegun = worksOf(context).get(`${name} true`)?.subject === subject
+    const key = `${name} ${isNext || isBegun}`
+    const fetched = yield* follow(context, { key, subject, freshMs: Infinity }, function* (work) {
+      work.uses = imagesOf(images).map((image) => context.retention.use(image))
+      yield* waitFor((done) => (work.download = context.pull({ images, holders }, () => {}, done)))
+      return images
+    })
+    return { isDone: fetched !== undefined }
   },
 
-  'fleet.point'(context, { params: { name: vm }, done }) {
-    const { points, vms } = context
+  *'fleet.point'(context, { params: { name: vm } }) {
+    const { ports, vms } = context
     const grant = vms.grantOf(vm)
     if (vms.machineOf(vm)?.paused === 'operator')
-      return done(
-        failed({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' }),
-      )
-    const subject = JSON.stringify([grant?.epoch, grant?.spec, context.ports.drivers.disks.renewalOf(vm)])
-    const isFree = (): boolean => !points.capturer.isCapturing(vm)
-    const start = (ended: Done<DiskState>): undefined => {
-      until(context.ports.clock, TURN_MS, isFree, () =>
-        points.capturer.capture(vm, { cause: 'update', keepMs: POINT_KEEP_MS }, (made) =>
-          ended(made.ok ? ok(made.value.disks) : made),
-        ),
-      )
-    }
-    follow(context, { key: vm, subject, freshMs: POINT_FRESH_MS }, start, (outcome) =>
-      done(outcome.ok ? ok({ ...(outcome.value && { disks: [...outcome.value] }) }) : outcome),
-    )
+      refuse({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' })
+    const subject = JSON.stringify([grant?.epoch, grant?.spec, ports.drivers.disks.renewalOf(vm)])
+    const terms = { key: vm, subject, freshMs: POINT_FRESH_MS }
+    const disks = yield* follow(context, terms, () => capture(context, vm))
+    return { ...(disks && { disks: [...disks] }) }
   },
 
-  'fleet.check'({ points, ports, vms }, { params: { name: id, renewal, ...params }, done }) {
-    const [grant, view, machine] = [vms.grantOf(id), vms.view(id), vms.machineOf(id)]
-    if (grant === undefined || view === undefined) return done(ok({}))
+  /** In the answer, `why` is empty if the VM passes, and absent if it cannot be judged yet. */
+  *'fleet.check'({ points, ports, vms }, { params: { name: id, renewal, ...params } }) {
+    const grant = vms.grantOf(id)
+    const view = vms.view(id)
+    if (grant === undefined || view === undefined) return {}
     const saved = points.holdings.of(id).find(({ point }) => point.id === renewal)?.point.disks
     const isRenewed = renewal === undefined || ports.drivers.disks.renewalOf(id) === renewal
     const unfetched = vms.unfetchedRenewal(id)
-    const facts = {
+    const answer = (why?: string) => ({
       ...(unfetched && { unfetched }),
       ...(saved && { saved }),
       ...(renewal && isRenewed && { renewed: renewal }),
-    }
-    const answer = (why?: string): void =>
-      done(ok({ ...facts, ...(why !== undefined && { why: why.slice(0, 300) }) }))
+      ...(why !== undefined && { why: why.slice(0, 300) }),
+    })
     if (view.state === 'failed') return answer(view.why || 'it does not start')
     if (!isRenewed && unfetched === renewal) return answer('its host cannot download its system disks')
-    if (!isRenewed || machine?.paused === 'operator') return answer()
+    if (!isRenewed || vms.machineOf(id)?.paused === 'operator') return answer()
     if (view.state === 'paused') return answer(view.why || 'it is paused')
     if (view.state !== 'running')
       return answer(grant.wanted === 'stopped' ? 'its guest has shut itself down' : undefined)
     const spec = specOf({ spec: vms.startedSpec(id) ?? grant.spec })
     const checks = [...new Set([...params.checks, ...(specOf(grant).health?.checks ?? [])])]
-    const [access, guest] = [
-      { clock: ports.clock, guests: ports.guestAccess.guests },
-      { id, name: grant.name, spec },
-    ]
+    const access = { clock: ports.clock, guests: ports.guestAccess.guests }
+    const guest = { id, name: grant.name, spec }
     // Its agent starts with the container's command. Else the time to bake could pass during the boot.
-    if (checks.length === 0 && isSmallVm(spec))
-      return tryAgent(access, guest, (answers) => answer(answers ? '' : 'its command has not started'))
-    tryChecks(access, guest, checks, (results) => {
-      const at = results.findIndex((why) => why !== '')
-      answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
-    })
+    if (checks.length === 0 && isSmallVm(spec)) {
+      const hasStarted = yield* suspend<boolean>((resume) => tryAgent(access, guest, resume))
+      return answer(hasStarted ? '' : 'its command has not started')
+    }
+    const results = yield* suspend<string[]>((resume) => tryChecks(access, guest, checks, resume))
+    const at = results.findIndex((why) => why !== '')
+    return answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** Starts the work unless it is in progress or done. `done` with nothing while it goes on. */
-function follow(
+function* capture({ points: { capturer } }: Context, vm: VmId): Routine<DiskState> {
+  yield* poll(TURN_MS, () => !capturer.isCapturing(vm))
+  const order = { cause: 'update', keepMs: POINT_KEEP_MS } as const
+  const point = yield* waitFor<Point>((done) => capturer.capture(vm, order, done))
+  return point.disks
+}
+
+/** Starts the work unless it is in progress or done. Returns undefined while it is in progress. */
+function* follow(
   context: Context,
   { freshMs, key, subject }: { key: string; subject: string; freshMs: number },
-  start: (ended: Done<DiskState>) => (() => void) | undefined,
-  done: Done<DiskState | undefined>,
-): void {
+  perform: (work: Work) => Routine<DiskState>,
+): Routine<DiskState | undefined> {
   const { clock } = context.ports
-  const all = works.get(context) ?? new Map<string, Work>()
-  works.set(context, all)
-  const forget = (each = ''): void => {
-    all.get(each)?.end?.()
-    all.delete(each)
-  }
-  const known = all.get(key)
+  const works = worksOf(context)
+  const known = works.get(key)
   const isSame = known?.subject === subject && clock.nowMs() - (known.endedMs ?? Infinity) < freshMs
   const work: Work = isSame ? known : { subject }
-  if (!isSame) {
-    forget(key)
-    if (all.size >= FLEETS_MAX * FLEET_COUNT_MAX) forget(all.keys().next().value)
-    all.set(key, work)
-    work.end =
-      start(context.bugs.ensure((outcome) => Object.assign(work, { outcome, endedMs: clock.nowMs() }))) ??
-      (() => {})
+  function* run(): Routine<DiskState> {
+    try {
+      return yield* perform(work)
+    } finally {
+      work.endedMs = clock.nowMs()
+    }
   }
-  until(
-    clock,
-    WAIT_MS,
-    () => work.outcome,
-    (outcome) => {
-      if (outcome?.ok === false && all.get(key) === work) forget(key)
-      done(outcome ?? ok(undefined))
-    },
-  )
+  if (!isSame) {
+    forget(works, key)
+    if (works.size >= FLEETS_MAX * FLEET_COUNT_MAX) forget(works, works.keys().next().value)
+    works.set(key, work)
+    work.branch = yield* spawn(run())
+  }
+  const outcome = yield* poll(WAIT_MS, () => work.branch?.outcome)
+  if (outcome?.ok === false && works.get(key) === work) forget(works, key)
+  return outcome && must(outcome)
+}
+
+function forget(works: Map<string, Work>, key = ''): void {
+  const { download, uses = [] } = works.get(key) ?? {}
+  download?.cancel()
+  for (const use of uses) use.release()
+  works.delete(key)
 }

@@ -1,42 +1,41 @@
 /**
  * Publishes a revision. The command repeats its last request until the log has the revision, so this peer keeps no job for it.
  *
- *   upload parts ─▶ join them ─▶ this peer fetches the images ─▶ keepers at two more sites do ─▶ commit
+ *   upload parts ─▶ join them ─▶ this peer fetches the images ─▶ peers at two more sites do ─▶ commit
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { KEEPERS, KEEPERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { all, inOrder, until } from '../../base/tasks.ts'
-import type { FleetImage, Revision } from './rules/revision.ts'
-import { storeBytesCb } from '../points/host/attachments.ts'
-import type { Answer, CallOfCb } from '../../rpc/operations.ts'
+import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { meteredSites } from '../../state/mesh-index.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { checkConvertedCb } from '../images/converted.ts'
-import { holdersOf } from '../images/pull.ts'
-import { searchImageCb } from '../images/search.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import { checkConverted } from '../images/converted.ts'
+import { holdersOf } from '../images/pull.ts'
+import { searchImage } from '../images/search.ts'
+import { storeBytes } from '../points/host/attachments.ts'
+import type { Revision } from './rules/revision.ts'
 import { heardOf } from './survey.ts'
 
-type Kept = Done<Answer<'fleet.keep'>>
+type Kept = Answer<'fleet.keep'>
 
-/** A keeper answers when it has everything, or after this. */
+/** A peer answers `fleet.keep` when it has all images, or after this time. */
 const PROGRESS_MS = 1_000
-/** With a dial, over a link that the download fills. */
-const KEEPER_MS = 10_000
+/** The timeout of `fleet.keep` allows for a dial over a link that the download fills. */
+const KEEP_MS = 10_000
 const BUSY: Failure = { code: 'RATE_LIMITED', what: 'new revisions', retryAfterMs: 300_000 }
 
 export const FLEET_PUBLISHING = {
-  'fleet.upload'(context, { params: { after, part }, done }) {
-    const { ports, revisions } = context
+  *'fleet.upload'({ ports, revisions }, { params: { after, part } }) {
     const last = Buffer.from(part, 'base64')
     if (after.reduce((sum, { bytes }) => sum + bytes, last.length) > REVISION_BYTES_MAX)
       refuse({
@@ -47,81 +46,62 @@ export const FLEET_PUBLISHING = {
     // Any other image would become readable as a part of the revision.
     if (!after.every((file) => revisions.isLeased(file)))
       refuse({ code: 'USAGE', why: 'an earlier part of the upload has expired', next: 'repeat the command' })
-    inOrder(
-      after,
-      (file, next: Done<Uint8Array>) => revisions.bytes({ file, keepers: [] }, next),
-      (parts) => {
-        if (!parts.ok) return done(parts)
-        storeBytesCb(ports, Buffer.concat([...parts.value, last]), (stored) => {
-          if (!stored.ok) return done(stored)
-          done(stored.value && revisions.lease(stored.value) ? ok(stored.value) : failed(BUSY))
-        })
-      },
-    )
+    const parts: Uint8Array[] = []
+    for (const file of after) parts.push(yield* revisions.bytes({ file, keepers: [] }))
+    const stored = yield* storeBytes(ports, Buffer.concat([...parts, last]))
+    return stored && revisions.lease(stored) ? stored : refuse(BUSY)
   },
 
-  'fleet.publish'(context, call) {
-    const { file, name, project } = call.params
-    context.revisions.read({ file, keepers: [] }, (read) => {
-      if (!read.ok) return call.done(read)
-      const { revision } = read.value
-      if (
-        revision.fleet !== name ||
-        revision.project !== project ||
-        revision.mesh !== context.config.identity.mesh
-      )
-        return call.done(
-          failed({
-            code: 'USAGE',
-            why: `that is no revision of fleet ${name} in project ${project} of this mesh`,
-          }),
-        )
-      withCurrent(context, ['mesh'], () =>
-        checkImages(context, revision, (checked) =>
-          checked.ok ? publish(context, call, revision) : call.done(checked),
-        ),
-      )
-    })
+  *'fleet.publish'(context, { params }) {
+    const { config, revisions } = context
+    const { file, name, project } = params
+    const { revision } = yield* revisions.load({ file, keepers: [] })
+    if (revision.fleet !== name || revision.project !== project || revision.mesh !== config.identity.mesh)
+      refuse({
+        code: 'USAGE',
+        why: `that is no revision of fleet ${name} in project ${project} of this mesh`,
+      })
+    yield* tryToCatchUp(context, 'mesh')
+    yield* checkImages(context, revision)
+    return yield* publish(context, params, revision)
   },
 
-  'fleet.keep': (context, { params: { file, from }, done }) => keep(context, file, [from], false, done),
-} satisfies HandlersCb
+  'fleet.keep': (context, { params: { file, from } }) => keep(context, file, [from], false),
+} satisfies Handlers
 
 /** A fleet keeps the images of its revisions, also when no catalog has them any more. */
-function checkImages(context: Context, { fleet, images }: Revision, done: Done<unknown>): void {
+function* checkImages(context: Context, { fleet, images }: Revision): Routine {
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
-  const check = ([name, claim]: [string, FleetImage], next: Done<unknown>): void => {
-    const ask = (): void => checkConvertedCb(context, [{ ...claim, name }], next)
+  for (const [name, claim] of Object.entries(images)) {
     const listed = claim.container && earlier.findLast((each) => each.images.includes(claim.image))
-    if (listed === undefined) return ask()
-    context.revisions.read(listed, (read) => {
-      const before = read.ok ? Object.values(read.value.revision.images) : []
-      if (before.some(({ container, image }) => container && image === claim.image)) next(ok(undefined))
-      else ask()
-    })
+    const read = listed && (yield* attempt(context.revisions.load(listed)))
+    const before = read?.ok ? Object.values(read.value.revision.images) : []
+    if (!before.some(({ container, image }) => container && image === claim.image))
+      yield* checkConverted(context, [{ ...claim, name }])
   }
-  inOrder(Object.entries(images), check, done)
 }
 
-function publish(context: Context, { params, done }: CallOfCb<'fleet.publish'>, revision: Revision): void {
-  const { agreement, config, ports, rpc } = context
-  const { file, name, newest, project, stable, without } = params
-  const [{ number, restores, waves }, self, { state }] = [revision, config.identity.peer, agreement.mesh]
+function* publish(
+  context: Context,
+  { file, name, newest, project, stable, without }: Params<'fleet.publish'>,
+  revision: Revision,
+): Routine<Answer<'fleet.publish'>> {
+  const { agreement, config, ports } = context
+  const { number, restores, waves } = revision
+  const { state } = agreement.mesh
+  const self = config.identity.peer
   const images = Object.values(revision.images)
   const others = keepersFor(context, revision, without)
   const keepers = [self, ...others]
   const totalBytes = keepers.length * images.reduce((sum, { bytes }) => sum + bytes, file.bytes)
-  const answer = (more: Partial<Answer<'fleet.publish'>>): void =>
-    done(
-      ok({
-        isPublished: false,
-        keepers: keepers.map((peer) => uniqueNameOf(context, peer)),
-        doneBytes: 0,
-        totalBytes,
-        refusals: [],
-        ...more,
-      }),
-    )
+  const answer = (more: Partial<Answer<'fleet.publish'>>): Answer<'fleet.publish'> => ({
+    isPublished: false,
+    keepers: keepers.map((peer) => uniqueNameOf(context, peer)),
+    doneBytes: 0,
+    totalBytes,
+    refusals: [],
+    ...more,
+  })
   if (fleetNamed(state, name)?.revisions.some((each) => each.file.image === file.image))
     return answer({ isPublished: true })
   const listed = {
@@ -134,42 +114,17 @@ function publish(context: Context, { params, done }: CallOfCb<'fleet.publish'>, 
     ...(restores !== undefined && { restores }),
   }
   const command: MeshCommand = { kind: 'fleet-publish', name, project, newest, stable, revision: listed }
-  const off = agreement.mesh.lacks(FLEETS)
-  const tried = off === undefined ? applyMesh({ ...state }, command) : failed(off)
-  if (!tried.ok) return done(tried)
-  const commit = (): void =>
-    agreement.proposeMesh(command, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      ports.events.record('revision-published', { fleet: name, revision: number, waves })
-      withCurrent(context, ['mesh'], () => answer({ isPublished: true, doneBytes: totalBytes }))
-    })
-  const ask = (peer: PeerId, kept: Kept): void =>
-    rpc.call(peer, 'fleet.keep', { file, from: self }, kept, { timeoutMs: KEEPER_MS })
-  keepHere(context, file, revision, (own) => {
-    if (!own.ok) return done(own)
-    if (!own.value.isKept) return answer({ doneBytes: own.value.doneBytes })
-    all(others, ask, (answers) => {
-      if (answers.every((each) => each.ok && each.value.isKept)) return commit()
-      answer({
-        doneBytes: answers.reduce(
-          (sum, each) => sum + (each.ok ? each.value.doneBytes : 0),
-          own.value.doneBytes,
-        ),
-        refusals: others.flatMap((id, at) => {
-          const each = answers[at]
-          return each?.ok === false
-            ? [
-                {
-                  id,
-                  peer: uniqueNameOf(context, id),
-                  why: describeFailure(agreement.explained(each.failure)),
-                },
-              ]
-            : []
-        }),
-      })
-    })
-  })
+  refuseIf(agreement.mesh.lacks(FLEETS))
+  must(applyMesh({ ...state }, command))
+
+  const own = yield* keepHere(context, file, revision)
+  if (!own.isKept) return answer({ doneBytes: own.doneBytes })
+  const { doneBytes, isKept, refusals } = yield* keepAt(context, file, others)
+  if (!isKept) return answer({ doneBytes: own.doneBytes + doneBytes, refusals })
+  yield* proposeMesh(context, command)
+  ports.events.record('revision-published', { fleet: name, revision: number, waves })
+  yield* tryToCatchUp(context, 'mesh')
+  return answer({ isPublished: true, doneBytes: totalBytes })
 }
 
 /** One peer each of other sites: unmetered ones first, and then those that need the images soonest. */
@@ -190,39 +145,42 @@ function keepersFor(context: Context, { fleet, sites }: Revision, without: reado
     .slice(0, Math.min(KEEPERS - 1, KEEPERS_TRIED_MAX - without.length))
 }
 
-/** The images come from the sites whose catalogs name them, or from the keepers of earlier revisions. */
-function keepHere(context: Context, file: DiskImage, { fleet, images }: Revision, done: Kept): void {
-  if (context.revisions.lease(file)?.download !== undefined) return keep(context, file, [], true, done)
+/** The images come from the sites whose catalogs name them, or from the peers that keep earlier revisions. */
+function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
+  if (context.revisions.lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
-  const find = ([name, { image }]: [string, DiskImage], found: (peers: PeerId[]) => void): void => {
-    const keepers = earlier.findLast((each) => each.images.includes(image))?.keepers ?? []
+  const holders = yield* parallel(Object.entries(images), function* ([name, { image }]) {
+    const { keepers = [] } = earlier.findLast((each) => each.images.includes(image)) ?? {}
     const site = name.slice(0, name.indexOf('/') + 1)
-    searchImageCb(context, `${site}${image}`, (named) =>
-      found([...(named.ok ? holdersOf(context, named.value.site) : []), ...keepers]),
-    )
-  }
-  all(Object.entries(images), find, (peers) => keep(context, file, [...new Set(peers.flat())], true, done))
+    const named = yield* attempt(searchImage(context, `${site}${image}`))
+    return [...(named.ok ? holdersOf(context, named.value.site) : []), ...keepers]
+  })
+  return yield* keep(context, file, [...new Set(holders.flat())], true)
 }
 
-function keep(
-  { ports, revisions }: Context,
-  file: DiskImage,
-  from: readonly PeerId[],
-  isOwn: boolean,
-  done: Kept,
-): void {
-  const lease = revisions.lease(file)
-  if (lease === undefined) return done(failed(BUSY))
+/** Has other peers fetch the revision from this one, and adds up their progress. */
+function* keepAt(context: Context, file: DiskImage, peers: readonly PeerId[]) {
+  const { agreement, config } = context
+  const params = { file, from: config.identity.peer }
+  const replies = yield* parallel(peers, function* (id) {
+    return { id, kept: yield* attempt(ask(context, id, 'fleet.keep', params, { timeoutMs: KEEP_MS })) }
+  })
+  return {
+    isKept: replies.every(({ kept }) => kept.ok && kept.value.isKept),
+    doneBytes: replies.reduce((sum, { kept }) => sum + (kept.ok ? kept.value.doneBytes : 0), 0),
+    refusals: replies.flatMap(({ id, kept }) => {
+      if (kept.ok) return []
+      return { id, peer: uniqueNameOf(context, id), why: describeFailure(agreement.explained(kept.failure)) }
+    }),
+  }
+}
+
+function* keep({ revisions }: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {
+  const lease = revisions.lease(file) ?? refuse(BUSY)
   revisions.keep(lease, { file, keepers: from }, isOwn)
-  until(
-    ports.clock,
-    PROGRESS_MS,
-    () => lease.end,
-    (end) => {
-      if (end?.ok !== false) return done(ok({ isKept: end !== undefined, doneBytes: lease.doneBytes }))
-      delete lease.end
-      delete lease.download
-      done(end)
-    },
-  )
+  const end = yield* poll(PROGRESS_MS, () => lease.end)
+  if (end?.ok !== false) return { isKept: end !== undefined, doneBytes: lease.doneBytes }
+  delete lease.end
+  delete lease.download
+  refuse(end.failure)
 }

@@ -1,28 +1,31 @@
 /**
  * The revisions of fleets on this peer: fetched when they are first needed, checked, and kept while the mesh's log lists them.
  *
- * A revision's *keepers* also keep its images. They fetch them before the log has it, so until then a lease holds them.
+ * The peers in a revision's `keepers` also keep its images. They fetch them before the log has it, so until then a lease holds them.
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { Tasks } from '../../base/tasks.ts'
+import { type Done, must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import type { NodeConfig } from '../../base/config/node-config.ts'
+import type { Bugs } from '../../base/events/bugs.ts'
+import { attempt, Branch, type Routine, Runner, waitFor } from '../../base/routine.ts'
+import type { Agreement } from '../../cluster/agreement/agreement.ts'
+import type { Observation } from '../../observation/observation.ts'
+import type { Ports } from '../../ports.ts'
+import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
+import type { Pull } from '../images/store/downloads.ts'
+import type { Reference } from '../images/store/references.ts'
+import type { Retention } from '../images/store/retention.ts'
+import { readBytes } from '../points/host/attachments.ts'
 import { readRevision, type RevisionFile } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
 import { refusesRevision } from './rules/signed.ts'
-import type { Reference } from '../images/store/references.ts'
-import { readBytesCb } from '../points/host/attachments.ts'
-import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
-import type { Agreement } from '../../cluster/agreement/agreement.ts'
-import type { NodeConfig } from '../../base/config/node-config.ts'
-import type { Pull } from '../images/store/downloads.ts'
-import type { Retention } from '../images/store/retention.ts'
-import type { Observation } from '../../observation/observation.ts'
-import type { Ports } from '../../ports.ts'
 
 type Parts = {
   readonly agreement: Agreement
+  readonly bugs: Bugs
   readonly config: NodeConfig
   readonly observation: Observation
   readonly ports: Ports
@@ -49,80 +52,73 @@ const RETRY_MS = 3_000
 
 export class Revisions {
   readonly #parts: () => Parts
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #cache = new Map<ImageId, Outcome<RevisionFile>>()
-  readonly #waiting = new Map<ImageId, Done<RevisionFile>[]>()
+  readonly #loading = new Map<ImageId, Branch<RevisionFile>>()
   readonly #leases = new Map<ImageId, Lease>()
 
   constructor(parts: () => Parts, { clock }: Ports, retention: Retention) {
     this.#parts = parts
-    this.#tasks = new Tasks(clock)
+    this.#runner = new Runner(clock, (error) => parts().bugs.report('the download of a revision', error))
     retention.register(() => this.#references())
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** For a site that is to run it: it is the revision that the log says, and has the signature that this host requires. */
-  get(listed: ListedRevision, done: Done<Revision>): void {
-    this.read(listed, (read) => {
-      if (!read.ok) return done(read)
-      const { fleet, number, project } = read.value.revision
-      const owners = fleetsOf(this.#parts().agreement.mesh.state).filter(({ revisions }) =>
-        revisions.some(({ file }) => file.image === listed.file.image),
-      )
-      const isSame =
-        number === listed.number && owners.every((each) => each.name === fleet && each.project === project)
-      done(isSame ? this.#trusted(read.value) : invalid('the one that the log names'))
-    })
+  *get(listed: ListedRevision): Routine<Revision> {
+    const read = yield* this.load(listed)
+    const { fleet, number, project } = read.revision
+    const owners = fleetsOf(this.#parts().agreement.mesh.state).filter(({ revisions }) =>
+      revisions.some(({ file }) => file.image === listed.file.image),
+    )
+    const isSame =
+      number === listed.number && owners.every((each) => each.name === fleet && each.project === project)
+    return isSame ? this.#trusted(read) : refuseInvalid('the one that the log names')
   }
 
   /** For showing and judging. Undefined until it is here; it is fetched meanwhile. */
   peek(listed: ListedRevision): Revision | undefined {
-    if (!this.#waiting.has(listed.file.image)) this.read(listed, () => {})
-    const read = this.#cache.get(listed.file.image)
+    const { image } = listed.file
+    if (!this.#cache.has(image) && !this.#loading.has(image)) this.#runner.run(this.load(listed))
+    const read = this.#cache.get(image)
     return read?.ok ? read.value.revision : undefined
   }
 
   /** Unlike `get`, this does not check the signature. */
-  read(located: Located, done: Done<RevisionFile>): void {
+  *load(located: Located): Routine<RevisionFile> {
     const { image } = located.file
-    const [cached, waiting] = [this.#cache.get(image), this.#waiting.get(image)]
-    if (cached !== undefined) return done(cached)
-    if (waiting !== undefined) return void waiting.push(done)
-    const callers = [done]
-    this.#waiting.set(image, callers)
-    this.bytes(
-      located,
-      this.#tasks.guard((bytes) => {
-        const read = bytes.ok ? readRevision(bytes.value) : bytes
-        this.#waiting.delete(image)
-        this.#remember(image, read)
-        for (const each of callers) each(read)
-      }),
-    )
+    const cached = this.#cache.get(image)
+    if (cached !== undefined) return must(cached)
+    const loading = this.#loading.get(image) ?? new Branch(this.#runner, this.#loadIntoCache(located))
+    if (loading.outcome === undefined) this.#loading.set(image, loading)
+    return yield* loading.join()
   }
 
-  bytes(located: Located, done: Done<Uint8Array>): void {
-    const [{ file }, { agreement, ports, pull }] = [located, this.#parts()]
-    const here = (read: Done<Uint8Array>): void =>
-      ports.manifests.get(file.image, (manifest) => {
-        if (!manifest.ok) return read(manifest)
-        if (manifest.value.bytes !== file.bytes || file.bytes > REVISION_BYTES_MAX)
-          return done(invalid('of the size that was named'))
-        readBytesCb(ports, file, (bytes) => read(bytes.ok ? ok(bytes.value ?? new Uint8Array()) : bytes))
+  /** `load` for a caller that is not a routine. */
+  read(located: Located, done: Done<RevisionFile>): void {
+    this.#runner.run(this.load(located), done)
+  }
+
+  *bytes(located: Located): Routine<Uint8Array> {
+    const { agreement, ports, pull } = this.#parts()
+    const { file } = located
+    let stored = yield* attempt(readStored(ports, file))
+    if (!stored.ok) {
+      yield* waitFor((done) => {
+        const download = pull(
+          // All waves wait until the leader has it, so no budget holds that back.
+          { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
+          // No signature is checked yet, and the file may be any image.
+          ({ doneBytes }) => doneBytes > REVISION_BYTES_MAX && this.#runner.after(0, () => download.cancel()),
+          done,
+        )
       })
-    here((read) => {
-      if (read.ok) return done(read)
-      const download = pull(
-        // All waves wait until the leader has it, so no budget holds that back.
-        { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
-        // No signature is checked yet, and the file may be any image.
-        ({ doneBytes }) => doneBytes > REVISION_BYTES_MAX && this.#tasks.after(0, () => download.cancel()),
-        (pulled) => (pulled.ok ? here(done) : done(pulled)),
-      )
-    })
+      stored = yield* attempt(readStored(ports, file))
+    }
+    return must(stored) ?? refuseInvalid('of the size that was named')
   }
 
   /** Other peers that have its images. A download also asks those that are connected. */
@@ -141,7 +137,7 @@ export class Revisions {
     const lease = this.#leases.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
     lease.untilMs = this.#parts().ports.clock.nowMs() + LEASE_MS
     this.#leases.set(image, lease)
-    this.#tasks.soon('leases', LEASE_MS, () => this.#endLeases())
+    this.#runner.soon('leases', LEASE_MS, () => this.#endLeases())
     return lease
   }
 
@@ -149,24 +145,35 @@ export class Revisions {
   keep(lease: Lease, located: Located, isOwn: boolean): void {
     if (lease.download !== undefined) return
     lease.download = { cancel: () => {} }
-    this.read(located, (read) => {
-      const revision = !read.ok ? read : isOwn ? ok(read.value.revision) : this.#trusted(read.value)
-      if (!revision.ok) return void (lease.end = revision)
-      const images = Object.values(revision.value.images)
-      lease.images = [located.file, ...images].map(({ image }) => image)
-      lease.download = this.#parts().pull(
-        { images: [located.file, ...images], holders: this.holders(located) },
-        ({ doneBytes }) => (lease.doneBytes = doneBytes),
-        (end) => (lease.end = end),
-      )
+    this.#runner.run(this.#fetchImages(lease, located, isOwn), (end) => (lease.end = end))
+  }
+
+  *#fetchImages(lease: Lease, located: Located, isOwn: boolean): Routine {
+    const read = yield* this.load(located)
+    const revision = isOwn ? read.revision : this.#trusted(read)
+    const images = [located.file, ...Object.values(revision.images)]
+    lease.images = images.map(({ image }) => image)
+    const wanted = { images, holders: this.holders(located) }
+    yield* waitFor((done) => {
+      lease.download = this.#parts().pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
     })
   }
 
-  #trusted({ revision, signature }: RevisionFile): Outcome<Revision> {
+  #trusted({ revision, signature }: RevisionFile): Revision {
     const { config } = this.#parts()
-    const refusal = refusesRevision(config, revision, signature)
-    if (refusal !== undefined) return failed(refusal)
-    return revision.mesh === config.identity.mesh ? ok(revision) : invalid('one of this mesh')
+    refuseIf(refusesRevision(config, revision, signature))
+    return revision.mesh === config.identity.mesh ? revision : refuseInvalid('one of this mesh')
+  }
+
+  *#loadIntoCache(located: Located): Routine<RevisionFile> {
+    try {
+      const bytes = yield* attempt(this.bytes(located))
+      const read = bytes.ok ? readRevision(bytes.value) : bytes
+      this.#remember(located.file.image, read)
+      return must(read)
+    } finally {
+      this.#loading.delete(located.file.image)
+    }
   }
 
   /** In memory stay the newest and the stable revision of each fleet, and the one that was read last. */
@@ -178,7 +185,7 @@ export class Revisions {
     for (const other of this.#cache.keys())
       if (!used.some((each) => each?.file.image === other)) this.#cache.delete(other)
     this.#cache.set(image, read)
-    if (!read.ok) this.#tasks.after(RETRY_MS, () => this.#cache.delete(image))
+    if (!read.ok) this.#runner.after(RETRY_MS, () => this.#cache.delete(image))
   }
 
   #endLeases(): void {
@@ -187,10 +194,10 @@ export class Revisions {
       if (untilMs > ports.clock.nowMs()) continue
       this.#leases.delete(image)
       if (end === undefined) download?.cancel()
-      // Only a part of an upload: a keeper's copy of the log may be behind.
+      // Only a part of an upload is discarded. The log may list a whole revision before this peer learns of it.
       if (download === undefined) retention.discard([image])
     }
-    if (this.#leases.size > 0) this.#tasks.soon('leases', LEASE_MS, () => this.#endLeases())
+    if (this.#leases.size > 0) this.#runner.soon('leases', LEASE_MS, () => this.#endLeases())
   }
 
   #references(): Reference[] {
@@ -211,5 +218,11 @@ export class Revisions {
   }
 }
 
-const invalid = (expected: string): Outcome<never> =>
-  failed({ code: 'FRAME_INVALID', at: 'revision', expected })
+/** Fails if this peer lacks the file. Returns undefined if its size is wrong, which no download would mend. */
+function* readStored(ports: Ports, file: DiskImage): Routine<Uint8Array | undefined> {
+  const manifest = yield* waitFor<Manifest>((done) => ports.manifests.get(file.image, done))
+  if (manifest.bytes !== file.bytes || file.bytes > REVISION_BYTES_MAX) return undefined
+  return (yield* readBytes(ports, file)) ?? new Uint8Array()
+}
+
+const refuseInvalid = (expected: string): never => refuse({ code: 'FRAME_INVALID', at: 'revision', expected })

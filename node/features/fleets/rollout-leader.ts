@@ -1,12 +1,12 @@
 /** At the mesh's leader: judges each candidate, and commits the next step. It remembers nothing, so the next leader goes on at once. */
 import { STOPPED_BY_MAX } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
+import type { Routine, Runner } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
-import { Tasks } from '../../base/tasks.ts'
 import { listed } from '../../base/text.ts'
 import { candidateOf, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { proposeMesh } from '../../toolkit/logs.ts'
 import { survey } from './survey.ts'
 
 type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'> & {
@@ -19,20 +19,20 @@ const LOOK_MS = 500
 
 export class RolloutLeader {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #proposals = new SingleFlight()
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('the rollout of a fleet')
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   update(): void {
-    if (this.#rolling().length > 0) this.#tasks.soon('look', LOOK_MS, () => this.#look())
+    if (this.#rolling().length > 0) this.#runner.soon('look', LOOK_MS, () => this.#look())
   }
 
   #rolling(): MeshFleet[] {
@@ -46,20 +46,24 @@ export class RolloutLeader {
       const { sites = [], step = 'wait' } = found.verdict ?? {}
       const why = found.sites.find(({ name }) => name === sites[0])?.report?.why ?? ''
       if (step !== 'wait' && step !== 'stall')
-        this.#proposals.run(fleet.name, (done) => takeStep(this.#context, fleet, { step, sites, why }, done))
+        this.#proposals.run(fleet.name, (done) =>
+          this.#runner.run(takeStep(this.#context, fleet, { step, sites, why }), done),
+        )
     }
     this.update()
   }
 }
 
 /** Fails with FLEET_CHANGED if another step came first. */
-export function takeStep(
-  { agreement, ports: { clock, events } }: Context,
+export function* takeStep(
+  context: Context,
   fleet: MeshFleet,
   { sites = [], why = '', ...order }: Step,
-  done: Done<unknown>,
-): void {
-  const [{ name, steps, wave }, number, waves] = [fleet, newestNumber(fleet), candidateOf(fleet)?.waves ?? 0]
+): Routine {
+  const { clock, events } = context.ports
+  const { name, steps, wave } = fleet
+  const number = newestNumber(fleet)
+  const waves = candidateOf(fleet)?.waves ?? 0
   const cause = sites.length > 0 && {
     sites: {
       count: sites.length,
@@ -68,15 +72,13 @@ export function takeStep(
       why,
     },
   }
-  agreement.proposeMesh({ kind: 'fleet-step', name, number, steps, ...order, ...cause }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const [{ step }, about] = [order, { fleet: name, revision: number }]
-    if (step === 'withdraw') events.record('revision-withdrawn', { ...about, sites: listed(sites) })
-    else if (step === 'pause') events.record('rollout-paused', { ...about, sites: listed(sites) })
-    else if (step === 'resume') events.record('rollout-resumed', about)
-    else if (step === 'promote' && wave < waves)
-      events.record('wave-opened', { ...about, wave: wave + 1, waves })
-    else events.record('revision-stable', about)
-    done(outcome)
-  })
+  yield* proposeMesh(context, { kind: 'fleet-step', name, number, steps, ...order, ...cause })
+  const { step } = order
+  const about = { fleet: name, revision: number }
+  if (step === 'withdraw') events.record('revision-withdrawn', { ...about, sites: listed(sites) })
+  else if (step === 'pause') events.record('rollout-paused', { ...about, sites: listed(sites) })
+  else if (step === 'resume') events.record('rollout-resumed', about)
+  else if (step === 'promote' && wave < waves)
+    events.record('wave-opened', { ...about, wave: wave + 1, waves })
+  else events.record('revision-stable', about)
 }

@@ -1,18 +1,16 @@
 /** `fleet list`, `status` and `history`; an operator's steps of a rollout; and what a command needs to plan the next revision. */
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { orAfter, until } from '../../base/tasks.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { poll, type Routine, within } from '../../base/routine.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import { resultOf, RESULTS } from '../../state/fleet-judge.ts'
-import { answering } from '../../rpc/call.ts'
-import type { Answer, CallOfCb } from '../../rpc/operations.ts'
 import { candidateOf, fleetNamed, fleetsOf, newestNumber, stableOf } from '../../state/mesh-fleets.ts'
 import { generationOf } from '../../state/recovery.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
+import { deleteFleet } from './deletion.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
-import { deleteFleet } from './deletion.ts'
 
 /** A list waits this long for tables of sites that this peer has to fetch, and for the mesh's leader. */
 const LIST_MS = 2_000
@@ -20,76 +18,74 @@ const LIST_MS = 2_000
 const NUMBERS_SKIPPED = 100
 
 export const ROLLOUT_HANDLERS = {
-  'fleet.list': (context, { done }) =>
-    withTables(context, () => done(ok(showFleets(context).map(withoutSites)))),
-
-  'fleet.sites': (context, { done }) =>
-    withTables(context, () => done(ok(showFleets(context).flatMap(({ sites }) => sites)))),
-
-  'fleet.status'(context, { params, done }) {
-    const show = (): void =>
-      withTables(context, () =>
-        answering(done, () => done(ok(showFleet(context, findFleet(context, params.name))))),
-      )
-    withCurrent(context, ['mesh'], orAfter(context.ports.clock, LIST_MS, show, show))
+  *'fleet.list'(context) {
+    yield* fetchSiteTables(context)
+    return showFleets(context).map(withoutSites)
   },
 
-  'fleet.history': (context, { params, done }) =>
-    done(ok(findFleet(context, params.name).revisions.map((each) => showRevision(context, each)))),
+  *'fleet.sites'(context) {
+    yield* fetchSiteTables(context)
+    return showFleets(context).flatMap(({ sites }) => sites)
+  },
 
-  'fleet.base': (context, { params, done }) =>
-    caughtUp(context, 'mesh', (read) => done(read.ok ? ok(baseOf(context, params.name)) : read)),
+  *'fleet.status'(context, { params }) {
+    yield* within(LIST_MS, tryToCatchUp(context, 'mesh'))
+    yield* fetchSiteTables(context)
+    return showFleet(context, findFleet(context, params.name))
+  },
 
-  'fleet.revision'(context, { params: { name, number }, done }) {
+  'fleet.history': (context, { params }) =>
+    findFleet(context, params.name).revisions.map((each) => showRevision(context, each)),
+
+  *'fleet.base'(context, { params }) {
+    yield* catchUp(context, 'mesh')
+    return baseOf(context, params.name)
+  },
+
+  *'fleet.revision'(context, { params: { name, number } }) {
     const listed = findFleet(context, name).revisions.find((each) => each.number === number)
     if (listed === undefined)
-      return done(
-        failed({
-          code: 'NOT_FOUND',
-          what: 'revision',
-          name: `${number}`,
-          check: `godwit fleet history ${name}`,
-        }),
-      )
-    context.revisions.bytes(listed, (read) =>
-      done(read.ok ? ok({ text: Buffer.from(read.value).toString() }) : read),
-    )
+      refuse({
+        code: 'NOT_FOUND',
+        what: 'revision',
+        name: `${number}`,
+        check: `godwit fleet history ${name}`,
+      })
+    return { text: Buffer.from(yield* context.revisions.bytes(listed)).toString() }
   },
 
-  'fleet.steer': (context, call) => whenCurrent(context, call.done, () => steer(context, call)),
+  *'fleet.steer'(context, { params: { dryRun, name, step } }) {
+    yield* catchUp(context, 'mesh')
+    yield* fetchSiteTables(context)
+    const fleet = findFleet(context, name)
+    const { number } = candidateOf(fleet) ?? refuse({ code: 'NO_ROLLOUT', fleet: name })
+    if (!dryRun) {
+      const silent = survey(context, fleet).sites.filter((site) => resultOf(site, number) === 'silent').length
+      yield* takeStep(context, fleet, { step, silent })
+      yield* tryToCatchUp(context, 'mesh')
+    }
+    return withoutSites(showFleet(context, fleetNamed(context.agreement.mesh.state, name) ?? fleet))
+  },
 
-  'fleet.delete': (context, call) => whenCurrent(context, call.done, () => deleteFleet(context, call)),
-} satisfies HandlersCb
-
-const whenCurrent = (context: Context, done: Done<never>, run: () => void): void =>
-  caughtUp(context, 'mesh', (read) =>
-    read.ok ? withTables(context, () => answering(done, run)) : done(read),
-  )
+  *'fleet.delete'(context, { params }) {
+    yield* catchUp(context, 'mesh')
+    yield* fetchSiteTables(context)
+    return yield* deleteFleet(context, params)
+  },
+} satisfies Handlers
 
 function withoutSites(status: Answer<'fleet.status'>): Answer<'fleet.steer'> {
   const { sites: _, ...fleet } = status
   return fleet
 }
 
-function withTables({ agreement, ports, revisions }: Context, run: () => void): void {
+function* fetchSiteTables({ agreement, revisions }: Context): Routine {
   const areHere = (): boolean =>
     fleetsOf(agreement.mesh.state)
       .flatMap((fleet) => leadingOf(fleet) ?? [])
       .map((each) => revisions.peek(each))
       .every(Boolean)
-  until(ports.clock, LIST_MS, areHere, run)
-}
-
-function steer(context: Context, { params: { dryRun, name, step }, done }: CallOfCb<'fleet.steer'>): void {
-  const fleet = findFleet(context, name)
-  const { number } = candidateOf(fleet) ?? refuse({ code: 'NO_ROLLOUT', fleet: name })
-  const show = (): void =>
-    done(ok(withoutSites(showFleet(context, fleetNamed(context.agreement.mesh.state, name) ?? fleet))))
-  if (dryRun) return show()
-  const silent = survey(context, fleet).sites.filter((site) => resultOf(site, number) === 'silent').length
-  takeStep(context, fleet, { step, silent }, (outcome) =>
-    outcome.ok ? withCurrent(context, ['mesh'], show) : done(outcome),
-  )
+  yield* poll(LIST_MS, areHere)
 }
 
 function baseOf(context: Context, name: string): Answer<'fleet.base'> {

@@ -6,12 +6,10 @@ import { TRANSITIONS } from '../../../protocols/features.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { SOURCES_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { backoffMs, Tasks } from '../../base/tasks.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { wallTimeIn } from '../../base/config/wall-time.ts'
-import { disksOf, nameOf, placedIn, type Target, targetOf } from './rules/members.ts'
-import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
-import { answering } from '../../rpc/call.ts'
+import { attempt, type Routine, type Runner, suspend } from '../../base/routine.ts'
+import { backoffMs, Tasks } from '../../base/tasks.ts'
 import {
   candidateOf,
   fleetNamed,
@@ -19,13 +17,16 @@ import {
   type MeshFleet,
   newestNumber,
 } from '../../state/mesh-fleets.ts'
-import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
+import { fleetAt, type Head, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { reachedHosts } from '../placement/load.ts'
+import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { catchUp } from '../../toolkit/logs.ts'
+import { reachedHosts } from '../placement/load.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
-import { createNewCb } from '../vms/creation.ts'
+import { createNew } from '../vms/creation.ts'
+import { disksOf, nameOf, placedIn, type Target, targetOf } from './rules/members.ts'
+import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
 import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import { Trials } from './site-trials.ts'
@@ -59,6 +60,8 @@ export class FleetAtSite {
   readonly #context: Context
   readonly #name: string
   readonly #tasks: Tasks
+  /** It is never stopped: a step must release what it holds, also after this peer has lost the leadership. */
+  readonly #runner: Runner
   readonly #trials: Trials
   readonly #chores = new Map<string, Chore>()
   /** Hosts, each with images that it has. */
@@ -74,6 +77,7 @@ export class FleetAtSite {
     this.#context = context
     this.#name = name
     this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('the update of a fleet')
     this.#trials = new Trials(context)
   }
 
@@ -94,7 +98,7 @@ export class FleetAtSite {
     const { next, refused, target: offer } = isKnown ? this.#offer : {}
     for (const host of all.length > 0 ? all.map(({ vm }) => vm.host) : [undefined])
       if (next !== undefined && !this.#fetched.has(holding(host, next.images)))
-        this.#run(`next ${host}`, (done) => this.#fetch(host, next.images, next.listed, true, done))
+        this.#run(`next ${host}`, this.#fetch(host, next.images, next.listed, true))
     if (fleet.version === 0 && refused === undefined) return
     this.#trials.noteStops(all)
     if (target?.count.cpu !== undefined) this.#trials.measure(all, fleet.head.count)
@@ -110,12 +114,10 @@ export class FleetAtSite {
     const steps = [...upkeep, ['the update', update] as const].flatMap(([what, step]) =>
       step ? { key: `${step.kind} ${what}`, step } : [],
     )
-    for (const { key, step } of steps)
-      this.#run(
-        key,
-        (done) => this.#perform(step, fleet, done),
-        step.kind === 'check' ? CHECK_MS[step.placed.member.phase] : 0,
-      )
+    for (const { key, step } of steps) {
+      const pauseMs = step.kind === 'check' ? CHECK_MS[step.placed.member.phase] : 0
+      this.#run(key, this.#perform(step, fleet), pauseMs)
+    }
     if (
       report.state === 'waiting' ||
       this.#trials.lingering.size > 0 ||
@@ -153,29 +155,26 @@ export class FleetAtSite {
     const { head } = fleet
     const of = JSON.stringify([listed, head.target?.file, head.target?.isProven])
     if (of !== this.#offer.of) {
-      this.#run('offer', (done) =>
-        readOffer(this.#context, listed, head, (read) => {
-          if (read.ok) this.#offer = { ...read.value, of }
-          done(read)
-        }),
-      )
+      this.#run('offer', this.#readOffer(listed, head, of))
       return false
     }
     const { target } = this.#offer
-    if (target === undefined || head.isHeld) return true
-    this.#run('target', (done) => {
-      // A site that catches up with the log passes through revisions that are long over.
-      if (target.file !== head.target?.file && !this.#isConfirmed()) return this.#confirm(done)
-      this.#fetched.clear()
-      for (const chore of this.#chores.values()) Object.assign(chore, { failures: 0, why: undefined })
-      commitEntry(
-        this.#context,
-        fleet,
-        { head: { ...head, target, floor: target.isProven ? target.revision : head.floor } },
-        done,
-      )
-    })
+    if (target !== undefined && !head.isHeld) this.#run('target', this.#commitTarget(fleet, target))
     return true
+  }
+
+  *#readOffer(listed: MeshFleet, head: Head, of: string): Routine {
+    this.#offer = { ...(yield* readOffer(this.#context, listed, head)), of }
+  }
+
+  *#commitTarget(fleet: SiteFleet, target: NonNullable<Head['target']>): Routine {
+    const { head } = fleet
+    // A site that catches up with the log passes through revisions that are long over.
+    if (target.file !== head.target?.file && !this.#isConfirmed()) return yield* this.#confirm()
+    this.#fetched.clear()
+    for (const chore of this.#chores.values()) Object.assign(chore, { failures: 0, why: undefined })
+    const floor = target.isProven ? target.revision : head.floor
+    yield* commitEntry(this.#context, fleet, { head: { ...head, target, floor } })
   }
 
   #facts(
@@ -210,22 +209,22 @@ export class FleetAtSite {
     }
   }
 
-  #perform(step: Step, fleet: SiteFleet, done: Done<unknown>): void {
+  *#perform(step: Step, fleet: SiteFleet): Routine {
     const context = this.#context
     const target = targetOf(fleet.head)
-    if (step.kind === 'commit')
-      return commitEntry(context, fleet, step.entry, (outcome) => {
-        if (outcome.ok && step.entry.change?.spec !== undefined) this.#point = undefined
-        done(outcome)
-      })
-    if (step.kind === 'check') return this.#trials.check(step.placed, done)
-    if (step.kind === 'confirm' || target === undefined) return this.#confirm(done)
-    if (step.kind === 'point') return this.#makePoint(step.vm, step.spec, target, done)
+    if (step.kind === 'commit') {
+      yield* commitEntry(context, fleet, step.entry)
+      if (step.entry.change?.spec !== undefined) this.#point = undefined
+      return
+    }
+    if (step.kind === 'check') return yield* this.#trials.check(step.placed)
+    if (step.kind === 'confirm' || target === undefined) return yield* this.#confirm()
+    if (step.kind === 'point') return yield* this.#makePoint(step.vm, step.spec, target)
     if (step.kind === 'fetch') {
       const listed = fleetNamed(context.agreement.mesh.state, fleet.name)?.revisions.find(
         ({ number }) => number === target.revision,
       )
-      return this.#fetch(step.host, target.images, listed, false, done)
+      return yield* this.#fetch(step.host, target.images, listed, false)
     }
     const { index, isSpare, vm } = step.member
     const params = {
@@ -233,70 +232,53 @@ export class FleetAtSite {
       start: !isSpare,
       dryRun: false,
     }
-    createNewCb(
-      context,
-      params,
-      target.images.map((each) => ({ ...each, name: each.image })),
-      done,
-      vm,
-    )
+    const images = target.images.map((each) => ({ ...each, name: each.image }))
+    yield* createNew(context, params, images, vm)
   }
 
-  #fetch(
+  *#fetch(
     host: PeerId | undefined,
     needed: DiskState,
     listed: ListedRevision | undefined,
     isNext: boolean,
-    done: Done<unknown>,
-  ): void {
-    const { config, revisions, rpc } = this.#context
+  ): Routine {
+    const { config, revisions } = this.#context
     const images = needed.map(({ bytes, image }) => ({ image, bytes }))
     const holders = listed ? revisions.holders(listed).slice(0, SOURCES_MAX) : []
     const peer = host ?? reachedHosts(this.#context)[0] ?? config.identity.peer
-    rpc.call(peer, 'fleet.fetch', { name: this.#name, images, holders, isNext }, (told) => {
-      if (told.ok && told.value.isDone) this.#fetched.add(holding(host, images))
-      done(told)
-    })
+    const params = { name: this.#name, images, holders, isNext }
+    const { isDone } = yield* ask(this.#context, peer, 'fleet.fetch', params)
+    if (isDone) this.#fetched.add(holding(host, images))
   }
 
-  #makePoint(vm: SiteVm, spec: string, target: Target, done: Done<unknown>): void {
-    const { ports, rpc } = this.#context
-    const refused = siteRefuses(this.#context, vm, spec) ?? hostRefuses(this.#context, vm, spec)
-    if (refused !== undefined) return done(failed(refused))
-    const [of, atMs] = [stateOf(vm, target), ports.clock.nowMs()]
-    rpc.call(vm.host, 'fleet.point', { name: vm.id }, (told) => {
-      const disks = told.ok ? told.value.disks : undefined
-      if (disks === undefined) return done(told)
-      this.#tasks.after(Math.max(0, atMs + ANNOUNCE_MS - ports.clock.nowMs()), () => {
-        this.#point = { of, disks, atMs }
-        done(told)
-      })
-    })
+  *#makePoint(vm: SiteVm, spec: string, target: Target): Routine {
+    const { clock } = this.#context.ports
+    refuseIf(siteRefuses(this.#context, vm, spec) ?? hostRefuses(this.#context, vm, spec))
+    const of = stateOf(vm, target)
+    const atMs = clock.nowMs()
+    const { disks } = yield* ask(this.#context, vm.host, 'fleet.point', { name: vm.id })
+    if (disks === undefined) return
+    yield* suspend((resume) => this.#tasks.after(Math.max(0, atMs + ANNOUNCE_MS - clock.nowMs()), resume))
+    this.#point = { of, disks, atMs }
   }
 
   #isConfirmed(): boolean {
     return this.#context.ports.clock.nowMs() - this.#confirmedMs < CONFIRMED_MS
   }
 
-  #confirm(done: Done<unknown>): void {
-    caughtUp(this.#context, 'mesh', (read) => {
-      if (read.ok) this.#confirmedMs = this.#context.ports.clock.nowMs()
-      done(
-        read.ok
-          ? ok(undefined)
-          : failed({
-              code: 'USAGE',
-              why: 'the site does not reach the mesh, which may have withdrawn the revision',
-            }),
-      )
-    })
+  *#confirm(): Routine {
+    const read = yield* attempt(catchUp(this.#context, 'mesh'))
+    if (!read.ok)
+      refuse({
+        code: 'USAGE',
+        why: 'the site does not reach the mesh, which may have withdrawn the revision',
+      })
+    this.#confirmedMs = this.#context.ports.clock.nowMs()
   }
 
   #tell(fleet: SiteFleet, { why, ...rest }: FleetReport): void {
-    const [report, nowMs] = [
-      { ...rest, ...(why && { why: why.slice(0, 300) }) },
-      this.#context.ports.clock.nowMs(),
-    ]
+    const report = { ...rest, ...(why && { why: why.slice(0, 300) }) }
+    const nowMs = this.#context.ports.clock.nowMs()
     // The same obstacle may have other numbers at each attempt.
     const gist = (each: FleetReport | undefined): unknown => ({
       ...each,
@@ -307,18 +289,15 @@ export class FleetAtSite {
     if (isDeepStrictEqual(gist(report), gist(fleet.head.report))) return
     if (nowMs - (this.#report?.sinceMs ?? 0) < REPORT_MS)
       this.#tasks.soon('report', REPORT_MS, () => this.update())
-    else
-      this.#run('report', (done) =>
-        commitEntry(this.#context, fleet, { head: { ...fleet.head, report } }, done),
-      )
+    else this.#run('report', commitEntry(this.#context, fleet, { head: { ...fleet.head, report } }))
   }
 
   /** Does nothing while work of that name is in progress or pauses. */
-  #run(key: string, work: (done: Done<unknown>) => void, pauseMs = 0): void {
+  #run(key: string, work: Routine, pauseMs = 0): void {
     const chore = this.#chores.get(key) ?? { isBusy: false, failures: 0 }
     if (chore.isBusy) return
     this.#chores.set(key, Object.assign(chore, { isBusy: true }))
-    const done: Done<unknown> = (outcome) => {
+    this.#runner.run(work, (outcome) => {
       // Another entry was first.
       const failure = outcome.ok || outcome.failure.code === 'STALE' ? undefined : outcome.failure
       chore.failures = failure ? chore.failures + 1 : 0
@@ -329,8 +308,7 @@ export class FleetAtSite {
         chore.isBusy = false
         this.update()
       })
-    }
-    answering(done, () => work(done))
+    })
   }
 }
 

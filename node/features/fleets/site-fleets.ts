@@ -1,17 +1,18 @@
 /** Runs the fleets of a site while this peer leads it. Every host keeps the images that they need, for the way back too. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
-import { placedIn, targetOf } from './rules/members.ts'
-import type { Reference } from '../images/store/references.ts'
-import type { SiteState } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { FleetAtSite } from './site-fleet.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
-import { fleetNamed } from '../../state/mesh-fleets.ts'
-import type { SiteFleet } from '../../state/site-fleets.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 import { Tasks } from '../../base/tasks.ts'
+import { fleetNamed } from '../../state/mesh-fleets.ts'
+import type { SiteFleet } from '../../state/site-fleets.ts'
+import type { SiteState } from '../../state/site.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { catchUp, proposeSite } from '../../toolkit/logs.ts'
+import type { Reference } from '../images/store/references.ts'
+import { placedIn, targetOf } from './rules/members.ts'
+import { FleetAtSite } from './site-fleet.ts'
 
 /** Between two attempts to drop the record of a deleted fleet. */
 const FORGET_MS = 1_000
@@ -51,7 +52,8 @@ export class SiteFleets {
     if (this.#deleted() === undefined) return
     this.#tasks ??= new Tasks(this.#context.ports.clock)
     this.#tasks.soon('forget', FORGET_MS, () => {
-      this.#work.run('forget', (done) => this.#forget(done))
+      const runner = this.#context.bugs.runner('the deletion of a fleet')
+      this.#work.run('forget', (done) => runner.run(this.#forget(), done))
       this.update()
     })
   }
@@ -70,16 +72,13 @@ export class SiteFleets {
   }
 
   /** A copy of the mesh's log that is behind lacks new fleets too. */
-  #forget(done: () => void): void {
-    const { agreement, observation } = this.#context
-    caughtUp(this.#context, 'mesh', (read) => {
-      const fleet = read.ok ? this.#deleted() : undefined
-      if (fleet === undefined) return done()
-      agreement.proposeSite({ kind: 'fleet-forget', name: fleet.name, version: fleet.version }, () => {
-        observation.publishSoon()
-        done()
-      })
-    })
+  *#forget(): Routine {
+    const context = this.#context
+    yield* catchUp(context, 'mesh')
+    const fleet = this.#deleted()
+    if (fleet === undefined) return
+    yield* attempt(proposeSite(context, { kind: 'fleet-forget', name: fleet.name, version: fleet.version }))
+    context.observation.publishSoon()
   }
 }
 

@@ -1,18 +1,17 @@
 /** `fleet show`, and the orders for one site. They need that site alone. */
 import { newUlid } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
-import { isConflict } from './rules/local-changes.ts'
-import { changesOf, nameOf, placedIn } from './rules/members.ts'
-import { ORDERS } from './rules/orders.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { atNamedLeader, atNamedSite } from '../../toolkit/old/ask-site.ts'
+import { atNamedLeader, atNamedSite } from '../../toolkit/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { isConflict } from './rules/local-changes.ts'
+import { changesOf, nameOf, placedIn } from './rules/members.ts'
+import { ORDERS } from './rules/orders.ts'
 import { commitEntry } from './site-entries.ts'
 
 /** One for each VM, and as many that lose against the leader's own. */
@@ -23,49 +22,39 @@ const REPORT_MS = 1_000
 const ORDER_MS = 20_000
 
 export const FLEET_ORDERS = {
-  'fleet.site': (context, call) =>
-    atNamedSite(context, call, {}, () => call.done(ok(show(context, find(context, call.params.name))))),
-
-  'fleet.order'(context, call) {
-    const [{ done, params }, { agreement, config, ports }] = [call, context]
-    const { name, order, site = config.identity.siteName } = params
-    atNamedLeader(
-      context,
-      call,
-      { check: `godwit fleet show ${name} --site ${site}`, timeoutMs: ORDER_MS },
-      () => {
-        const now = (): SiteFleet => fleetAt(agreement.site.state, name)
-        // A site may hold a fleet whose first wave has not reached it.
-        const before =
-          order === 'hold' && fleetNamed(agreement.mesh.state, name) ? now() : find(context, name)
-        carryOut(context, params, ENTRIES_MAX, (outcome) => {
-          if (!outcome.ok) return done(outcome)
-          if (order === 'adopt' && !params.dryRun && placedIn(agreement.site.state, now()).length === 0)
-            return done(failed({ code: 'NOT_FOUND', what: 'vm', name }))
-          const { version } = now()
-          const isReported = (): boolean => version === before.version || now().version > version
-          until(ports.clock, REPORT_MS, isReported, () => done(ok(show(context, now()))))
-        })
-      },
-    )
+  *'fleet.site'(context, call) {
+    yield* atNamedSite(context, call)
+    return show(context, find(context, call.params.name))
   },
-} satisfies HandlersCb
 
-function carryOut(context: Context, params: Params<'fleet.order'>, left: number, done: Done<unknown>): void {
+  *'fleet.order'(context, call) {
+    const { agreement, config } = context
+    const { dryRun, name, order, site = config.identity.siteName } = call.params
+    const check = `godwit fleet show ${name} --site ${site}`
+    yield* atNamedLeader(context, call, { check, timeoutMs: ORDER_MS })
+    const now = (): SiteFleet => fleetAt(agreement.site.state, name)
+    // A site may hold a fleet whose first wave has not reached it.
+    const before = order === 'hold' && fleetNamed(agreement.mesh.state, name) ? now() : find(context, name)
+    yield* carryOut(context, call.params)
+    if (order === 'adopt' && !dryRun && placedIn(agreement.site.state, now()).length === 0)
+      refuse({ code: 'NOT_FOUND', what: 'vm', name })
+    const { version } = now()
+    yield* poll(REPORT_MS, () => version === before.version || now().version > version)
+    return show(context, now())
+  },
+} satisfies Handlers
+
+function* carryOut(context: Context, { dryRun, name, order }: Params<'fleet.order'>): Routine {
   const { agreement, config, ports } = context
-  const fleet = fleetAt(agreement.site.state, params.name)
-  const next = ORDERS[params.order](
-    agreement.site.state,
-    fleet,
-    `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`,
-  )
-  if (!next.ok || next.value === undefined || params.dryRun) return done(next)
-  if (left === 0) return done(failed({ code: 'BUSY', vm: fleet.name, by: 'its update' }))
-  commitEntry(context, fleet, next.value, (outcome) =>
-    outcome.ok || outcome.failure.code === 'STALE'
-      ? carryOut(context, params, left - 1, done)
-      : done(outcome),
-  )
+  for (let entries = 0; ; entries++) {
+    const fleet = fleetAt(agreement.site.state, name)
+    const newId = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const entry = must(ORDERS[order](agreement.site.state, fleet, newId))
+    if (entry === undefined || dryRun) return
+    if (entries === ENTRIES_MAX) refuse({ code: 'BUSY', vm: fleet.name, by: 'its update' })
+    const outcome = yield* attempt(commitEntry(context, fleet, entry))
+    if (!outcome.ok && outcome.failure.code !== 'STALE') refuse(outcome.failure)
+  }
 }
 
 function find({ agreement, config }: Context, name: string): SiteFleet {
@@ -88,20 +77,10 @@ function show({ agreement, config }: Context, fleet: SiteFleet): FleetSite {
     failed: last ? `revision ${last.revision}: ${last.why}` : '',
     vms: fleet.members.map(({ has, index, isSpare, phase, vm: id }) => {
       const { name = nameOf(fleet.name, index), renewal, wanted = '' } = site.vms[id] ?? {}
-      const isGone = wanted === '' && phase !== 'creating' && phase !== 'released'
-      return {
-        id,
-        name,
-        revision: has.revision,
-        phase: isGone
-          ? 'deleted'
-          : renewal
-            ? 'restarting'
-            : isSpare && phase !== 'released'
-              ? 'spare'
-              : phase,
-        wanted,
-      }
+      const view = { id, name, revision: has.revision, phase, wanted }
+      if (wanted === '' && phase !== 'creating' && phase !== 'released') return { ...view, phase: 'deleted' }
+      if (renewal) return { ...view, phase: 'restarting' }
+      return isSpare && phase !== 'released' ? { ...view, phase: 'spare' } : view
     }),
     changes: placedIn(site, fleet).flatMap((placed) =>
       changesOf(placed).map((each) => ({

@@ -3,15 +3,17 @@
  * from the log. It begins a bake again, because it cannot know that the checks have held meanwhile.
  */
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import { TRY_MS } from '../../drivers/guest-access/checks.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { Member } from '../../state/site-fleets.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { catchUp } from '../../toolkit/logs.ts'
 import { LOAD_MS, LOADS_KEPT } from './rules/counts.ts'
 import { isStoppedByFleet, isToRun, type Placed } from './rules/members.ts'
 import type { Trial } from './rules/site-steps.ts'
-import { TRY_MS } from '../../drivers/guest-access/checks.ts'
-import type { Member } from '../../state/site-fleets.ts'
-import { agreedSpec } from '../../state/vm-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
 
 /** The check that the site reaches the mesh's leader. It ends with the first pass: a cut after that is no fault of the revision. */
 const MESH = 'mesh'
@@ -41,43 +43,35 @@ export class Trials {
     return undefined
   }
 
-  check(placed: Placed, done: Done<unknown>): void {
-    const [{ member, vm }, { ports, rpc }] = [placed, this.#context]
-    const checks = member.has.checks.filter((check) => check !== MESH)
+  *check(placed: Placed): Routine {
+    const { member } = placed
     const key = this.#keyOf(member)
-    const note = ({
-      why,
-      ...told
-    }: Pick<Trial, 'renewed' | 'saved' | 'unfetched'> & { why?: string | undefined }): void => {
-      const { failingMs = member.failingMs ?? 0, passingMs, why: last = '' } = this.of(member) ?? {}
-      const nowMs = ports.clock.nowMs()
-      const gapMs = Math.min(GAP_MS_MAX, nowMs - (this.#trials.get(member.index)?.atMs ?? nowMs))
-      this.#trials.set(member.index, {
-        ...told,
-        key,
-        atMs: why === undefined ? undefined : nowMs,
-        failingMs: failingMs + (why ? gapMs : 0),
-        passingMs: why === '' ? (passingMs ?? -gapMs) + gapMs : undefined,
-        why: why || last,
-      })
-      done(ok(undefined))
-    }
+    const { why, ...facts } = yield* this.#tryChecks(placed)
+    const { failingMs = member.failingMs ?? 0, passingMs, why: last = '' } = this.of(member) ?? {}
+    const nowMs = this.#context.ports.clock.nowMs()
+    const gapMs = Math.min(GAP_MS_MAX, nowMs - (this.#trials.get(member.index)?.atMs ?? nowMs))
+    this.#trials.set(member.index, {
+      ...facts,
+      key,
+      atMs: why === undefined ? undefined : nowMs,
+      failingMs: failingMs + (why ? gapMs : 0),
+      passingMs: why === '' ? (passingMs ?? -gapMs) + gapMs : undefined,
+      why: why || last,
+    })
+  }
+
+  *#tryChecks(placed: Placed): Routine<Answer<'fleet.check'>> {
+    const context = this.#context
+    const { member, vm } = placed
+    const checks = member.has.checks.filter((check) => check !== MESH)
     const params = { name: vm.id, checks, ...(vm.renewal && { renewal: vm.renewal.id }) }
-    rpc.call(
-      vm.host,
-      'fleet.check',
-      params,
-      (told) => {
-        if (!told.ok) return note({})
-        if (!isToRun(placed)) return note({ ...told.value, why: undefined })
-        if (told.value.why !== '' || member.phase !== 'checking' || !member.has.checks.includes(MESH))
-          return note(told.value)
-        caughtUp(this.#context, 'mesh', (read) =>
-          note({ ...told.value, why: read.ok ? '' : 'the site does not reach the mesh' }),
-        )
-      },
-      { timeoutMs: 3 * TRY_MS },
-    )
+    const reply = yield* attempt(ask(context, vm.host, 'fleet.check', params, { timeoutMs: 3 * TRY_MS }))
+    if (!reply.ok) return {}
+    const { why, ...facts } = reply.value
+    if (!isToRun(placed)) return facts
+    if (why !== '' || member.phase !== 'checking' || !member.has.checks.includes(MESH)) return reply.value
+    const read = yield* attempt(catchUp(context, 'mesh'))
+    return { ...facts, why: read.ok ? '' : 'the site does not reach the mesh' }
   }
 
   noteStops(all: readonly Placed[]): void {

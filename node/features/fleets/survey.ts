@@ -1,5 +1,7 @@
 /** What this peer knows of a fleet's sites, from its revisions and their digests. It asks no other peer. */
 import type { FleetReport } from '../../../protocols/fleets.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 import { type Contact, judge, type JudgedSite, type Verdict } from '../../state/fleet-judge.ts'
 import {
   candidateOf,
@@ -10,8 +12,6 @@ import {
 } from '../../state/mesh-fleets.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 
 type Heard = { readonly contact: Contact; readonly report: FleetReport | undefined }
 

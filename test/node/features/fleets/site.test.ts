@@ -10,6 +10,7 @@ import { publish } from './publish.ts'
 import type { FleetSite } from '../../../../node/rpc/operations/fleet-sites.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
 import { failed } from '../../../../protocols/outcome.ts'
+import { waitFor } from '../../../../node/base/routine.ts'
 import { long } from '../../../tier.ts'
 import { showFleets } from '../../../../node/features/fleets/views.ts'
 
@@ -304,7 +305,7 @@ test('a site that cannot fetch a revision says so, and takes it later', (t) => {
   shop.rollOut('base')
   const { revisions } = shop.context('bb-1')
   const bytes = revisions.bytes.bind(revisions)
-  revisions.bytes = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
+  revisions.bytes = () => waitFor((done) => done(failed({ code: 'USAGE', why: 'no room' })))
   shop.offer('next')
   shop.reports('blocked', 2)
   t.regex(shop.show().why, /cannot fetch the revision: no room/)
