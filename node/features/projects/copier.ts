@@ -1,35 +1,34 @@
 /** At the site's leader: copies the mesh's projects into the site's log. */
 import { isDeepStrictEqual } from 'node:util'
 import { FLEETS } from '../../../protocols/features.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import { Tasks } from '../../base/tasks.ts'
+import type { Routine, Runner } from '../../base/routine.ts'
 import { projectsOf } from '../../state/projects.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 
 /** After a failure. The mesh's log may be out of reach for weeks. */
 const RETRY_MS = 5_000
 
 export class ProjectCopier {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   #isBusy = false
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('the copying of projects')
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   update(): void {
     if (this.#isBusy || !this.#isDue()) return
     this.#isBusy = true
-    this.#tasks.after(0, () =>
-      this.#copy(({ ok }) =>
-        this.#tasks.after(ok ? 0 : RETRY_MS, () => {
+    this.#runner.after(0, () =>
+      this.#runner.run(this.#copy(), ({ ok }) =>
+        this.#runner.after(ok ? 0 : RETRY_MS, () => {
           this.#isBusy = false
           this.update()
         }),
@@ -44,11 +43,10 @@ export class ProjectCopier {
   }
 
   /** A new leader may know less of the mesh's log than the one before, and would bring an old quota back. */
-  #copy(done: Done<unknown>): void {
-    const { agreement } = this.#context
-    caughtUp(this.#context, 'mesh', (current) => {
-      if (!current.ok || !this.#isDue()) return done(current)
-      agreement.proposeSite({ kind: 'projects-copy', projects: [...projectsOf(agreement.mesh.state)] }, done)
-    })
+  *#copy(): Routine {
+    yield* catchUp(this.#context, 'mesh')
+    if (!this.#isDue()) return
+    const projects = [...projectsOf(this.#context.agreement.mesh.state)]
+    yield* proposeSite(this.#context, { kind: 'projects-copy', projects })
   }
 }

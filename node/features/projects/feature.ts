@@ -1,12 +1,14 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * A project groups VMs under a quota. projects.ts has its commands, which change the mesh's log. copier.ts copies the quotas into each
+ * site's log, so that a site enforces them while it is cut off. usage.ts reports what the VMs have used.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { PROJECT_HANDLERS } from './projects.ts'
 import { USAGE } from './usage.ts'
 
 export const PROJECTS_FEATURE = {
   handlers: {
-    ...fromCallbacks(PROJECT_HANDLERS),
-    ...fromCallbacks(USAGE),
+    ...PROJECT_HANDLERS,
+    ...USAGE,
   },
 } satisfies Feature

@@ -1,16 +1,17 @@
 /** `usage`: asks each host what its VMs have used (node/observation/history/usage.ts), and adds that up. */
-import { ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { all } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import { added, AMOUNTS, keptSpan, type UsageRow } from '../../observation/history/usage.ts'
 import type { UsageView } from '../../rpc/operations/projects.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { findSite } from '../../toolkit/old/ask-site.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
 
-/** A dial over a slow link, and two years of records. */
-const ASKED = { atOnce: 32, timeoutMs: 10_000 }
+/** The timeout allows for a dial over a slow link, and for two years of records. */
+const READ = { timeoutMs: 10_000 }
+const HOSTS_AT_ONCE = 32
 
 type Group = {
   readonly of: Pick<UsageView, 'project' | 'site' | 'vm' | 'id'>
@@ -19,7 +20,7 @@ type Group = {
 }
 
 export const USAGE = {
-  usage(context, { params, done }) {
+  *usage(context, { params }) {
     const { agreement, ports } = context
     const nowMs = Math.floor(ports.clock.wallMs())
     const span = keptSpan({ sinceMs: params.sinceMs, untilMs: params.untilMs ?? nowMs }, nowMs)
@@ -46,40 +47,28 @@ export const USAGE = {
         amounts: added(amounts, before?.amounts),
       })
     }
-    const ask = (peer: (typeof peers)[string], silent: (hosts: string[]) => void): void => {
+    const missing: string[] = []
+    function* readHost(peer: (typeof peers)[string]): Routine {
       const site = sites[peer.site]?.name ?? peer.site
-      if (!canAsk(context, peer.id)) return silent([`${site}/${peer.name}`])
-      context.rpc.call(
-        peer.id,
-        'usage.read',
-        span,
-        (rows) => {
-          for (const row of rows.ok ? rows.value : []) take(site, row)
-          silent(rows.ok ? [] : [`${site}/${peer.name}`])
-        },
-        { timeoutMs: ASKED.timeoutMs },
-      )
+      const rows = canAsk(context, peer.id)
+        ? yield* attempt(ask(context, peer.id, 'usage.read', span, READ))
+        : undefined
+      if (rows?.ok) for (const row of rows.value) take(site, row)
+      else missing.push(`${site}/${peer.name}`)
     }
-    const answer = (silent: string[][]): void =>
-      done(
-        ok({
-          since: new Date(span.sinceMs).toISOString(),
-          until: new Date(span.untilMs).toISOString(),
-          rows: [...groups].sort(([a], [b]) => compare(a, b)).map(([, group]) => shown(group)),
-          missing: silent.flat().sort(),
-        }),
-      )
-    all(
-      Object.values(peers).filter(({ site }) => site === (only ?? site)),
-      ask,
-      answer,
-      ASKED.atOnce,
-    )
+    const hosts = Object.values(peers).filter(({ site }) => site === (only ?? site))
+    yield* parallel(hosts, readHost, HOSTS_AT_ONCE)
+    return {
+      since: new Date(span.sinceMs).toISOString(),
+      until: new Date(span.untilMs).toISOString(),
+      rows: [...groups].sort(([a], [b]) => compare(a, b)).map(([, group]) => shown(group)),
+      missing: missing.sort(),
+    }
   },
 
-  'usage.read': ({ loadHistory: { usage } }, { params, done }) =>
-    usage === undefined ? done(ok([])) : usage.read(params, done),
-} satisfies HandlersCb
+  'usage.read': ({ loadHistory: { usage } }, { params }) =>
+    usage === undefined ? [] : waitFor<UsageRow[]>((done) => usage.read(params, done)),
+} satisfies Handlers
 
 function shown({ amounts, of, vms }: Group): UsageView {
   const rounded = AMOUNTS.map((key, at) => [
