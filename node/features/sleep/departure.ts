@@ -8,24 +8,25 @@
  *
  * Invariant: the command runs only in the process that has committed `stopping`, and only while the log still says so.
  */
-import { describeFailure } from '../../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { all, type Tasks } from '../../base/tasks.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, parallel, poll, type Routine, sleep, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
-import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { showPlans, startMovesCb } from '../moves/plans/plans.ts'
-import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { votesOf } from '../mesh/raft-handlers.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
-import { dutyOf, whyBound } from './duties.ts'
-import { findDueCb, handOverCb } from '../hosts/hand-over.ts'
-import { namesOf } from '../hosts/sole-copies.ts'
 import { heldBy } from '../../state/inventory.ts'
-import { whyNoRoomCb } from '../placement/sleep-placement.ts'
+import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { catchUp } from '../../toolkit/logs.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { findDue, handOver } from '../hosts/hand-over.ts'
+import { namesOf } from '../hosts/sole-copies.ts'
+import { votesOf } from '../mesh/raft-handlers.ts'
+import { showPlans, startMoves } from '../moves/plans/plans.ts'
+import { whyNoRoom } from '../placement/sleep-placement.ts'
+import { dutyOf, whyBound } from './duties.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
-import { LOOK_MS } from './signals.ts'
+import { type Fault, LOOK_MS } from './signals.ts'
 import { awakePeers, whyStaysAwake } from './site-needs.ts'
 
 /** A new voter has two minutes to catch up. */
@@ -36,171 +37,146 @@ const NOTICE_MS = 3_000
 const SHUTDOWN_MS = 5_000
 
 type Wakers = { readonly card: Card | undefined; readonly byPacket: PeerId[]; readonly byHook: PeerId[] }
+type Armed = { readonly card?: Card; readonly wakers: readonly PeerId[] }
 
 const NO_WAKER =
   'no peer could wake it: none is on the network of its card (sleep.interface), and none has a sleep.wakeCommand'
 
 /** What a sleep of this host would do, or why it is refused. */
-export function foresee(context: Context, does: SleepJob['does'], done: Done<string[]>): void {
-  const { peer: self, peerName } = context.config.identity
-  const refuse = (why: string): void => done(failed({ code: 'SLEEP_REFUSED', peer: peerName, why }))
+export function* foresee(context: Context, does: SleepJob['does']): Routine<string[]> {
+  const self = context.config.identity.peer
   const vms = vmsHere(context).map(({ name }) => name)
-  const why = refusalOf(context) ?? (does === 'step' && vms.length > 0 ? `it has ${listed(vms)}` : undefined)
-  if (why !== undefined) return refuse(why)
+  stayAwakeIf(context, refusalOf(context))
+  if (does === 'step' && vms.length > 0) stayAwake(context, `it has ${listed(vms)}`)
+  stayAwakeIf(context, yield* whyNoRoom(context, self))
+  const { byHook, byPacket, card } = yield* findWakers(context)
+  if (byHook.length + byPacket.length === 0) stayAwake(context, NO_WAKER)
+  const soleCopies = yield* findDue(context, 'sleep')
   const names = (peers: PeerId[]): string[] => peers.map((peer) => nameOfPeer(context, peer))
   const step = (words: string, things: string[]): string[] =>
     things.length > 0 ? [`${words} ${listed(things)}`] : []
-  whyNoRoomCb(context, self, (full) => {
-    if (full !== undefined) return refuse(full)
-    findWakers(context, ({ byHook, byPacket, card }) => {
-      if (byHook.length + byPacket.length === 0) return refuse(NO_WAKER)
-      findDueCb(context, 'sleep', (copies) =>
-        done(
-          ok([
-            ...step('move', vms),
-            ...step('hand over', namesOf(copies)),
-            ...step('give up its vote in', votesOf(context, self).votes),
-            ...step(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
-            ...step('rely on the sleep.wakeCommand of', names(byHook)),
-            'run its sleep.command',
-          ]),
-        ),
-      )
-    })
-  })
+  return [
+    ...step('move', vms),
+    ...step('hand over', namesOf(soleCopies)),
+    ...step('give up its vote in', votesOf(context, self).votes),
+    ...step(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
+    ...step('rely on the sleep.wakeCommand of', names(byHook)),
+    'run its sleep.command',
+  ]
 }
 
-export class Departure {
-  readonly turn: number
-  readonly #context: Context
-  readonly #tasks: Tasks
-  readonly #self: PeerId
-  readonly #movesVms: boolean
+export function* depart(context: Context, record: SleepRecord): Routine {
+  const { turn } = record
+  // In a branch of its own a bug becomes a failure, so the host does not stay `leaving`.
+  const preparation = yield* spawn(prepare(context, record))
+  const prepared = yield* attempt(preparation.join())
+  if (!prepared.ok)
+    return yield* commitInTurn(context, turn, { to: 'awake', why: reasonOf(prepared.failure) })
+  if (!isInTurn(context, turn + 1) || ownRecord(context)?.state !== 'stopping') return
+  // A host that is suspended may lose its power.
+  yield* attempt(waitFor((done) => context.ports.store.write([], true, done)))
+  const fault = yield* suspend<Fault>((resume) => context.ports.power.sleep(resume))
+  if (fault === undefined) return
+  yield* sleep(SHUTDOWN_MS)
+  if (context.isReady()) yield* commitInTurn(context, turn + 1, { to: 'awake', why: fault })
+}
 
-  constructor(context: Context, tasks: Tasks, record: SleepRecord) {
-    this.turn = record.turn
-    this.#context = context
-    this.#tasks = tasks
-    this.#self = context.config.identity.peer
-    this.#movesVms = openJobs(record)[0]?.does !== 'step'
-  }
+/** All stages up to `stopping`, which ends the record's turn. */
+function* prepare(context: Context, record: SleepRecord): Routine {
+  const { turn } = record
+  const movesVms = openJobs(record)[0]?.does !== 'step'
+  yield* commitInTurn(context, turn, { to: 'leaving', phase: 'moving' })
+  if (movesVms) yield* moveVms(context, turn)
+  yield* giveSoleCopies(context, turn)
+  yield* commitInTurn(context, turn, { to: 'leaving', phase: 'handing over' })
+  yield* poll(DUTIES_MS, () => !isInTurn(context, turn) || dutyOf(context) === undefined, LOOK_MS)
+  // A job or a replica that has ended meanwhile may have left another sole copy.
+  yield* giveSoleCopies(context, turn)
+  while (isInTurn(context, turn)) yield* proposeStop(context, turn, yield* arm(context))
+}
 
-  start(): void {
-    this.#phase('moving', () =>
-      this.#moveVms(() => this.#giveCopies(() => this.#giveDuties(() => this.#arm()))),
-    )
-  }
-
-  #isAt(turn = this.turn): boolean {
-    return !this.#tasks.isStopped && recordOf(this.#context, this.#self)?.turn === turn
-  }
-
-  /** Repeated while the site has no leader. */
-  #commit(change: Change, then = (): void => {}, turn = this.turn): void {
-    if (!this.#isAt(turn)) return
-    commitStep(this.#context, this.#self, turn, change, (outcome) =>
-      outcome.ok ? then() : this.#tasks.after(LOOK_MS, () => this.#commit(change, then, turn)),
-    )
-  }
-
-  #phase(phase: string, then: () => void): void {
-    this.#commit({ to: 'leaving', phase }, then)
-  }
-
-  #refuse(why: string, turn = this.turn): void {
-    this.#commit({ to: 'awake', why }, undefined, turn)
-  }
-
-  /** A drain, which has its own timeouts. One that has begun before a restart goes on. */
-  #moveVms(then: () => void): void {
-    const context = this.#context
-    const names = vmsHere(context).map(({ id }) => id)
-    if (names.length === 0 || !this.#movesVms) return then()
-    const follow = (id: string): void => {
-      if (!this.#isAt()) return
-      const job = showPlans(context).find((each) => each.id === id)
-      if (job?.state === 'running') this.#tasks.after(LOOK_MS, () => follow(id))
-      else if (job === undefined || job.state === 'done') then()
-      else this.#refuse(job.error)
-    }
-    const drains = { id: this.#self, name: context.config.identity.peerName }
-    startMovesCb(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }, (started) =>
-      started.ok ? follow(started.value.job) : this.#refuse(describeFailure(started.failure)),
-    )
-  }
-
-  #giveCopies(then: () => void): void {
-    this.#phase('copying', () =>
-      handOverCb(
-        this.#context,
-        'sleep',
-        () => this.#isAt(),
-        ([left]) => {
-          if (left !== undefined) this.#refuse(`no other host takes ${left.name}: ${left.why}`)
-          else if (this.#isAt()) then()
-        },
-      ),
-    )
-  }
-
-  /** A job or a replica that ends meanwhile may leave another sole copy. */
-  #giveDuties(then: () => void): void {
-    const isFree = (): boolean => !this.#isAt() || dutyOf(this.#context) === undefined
-    this.#phase('handing over', () =>
-      this.#tasks.until(DUTIES_MS, isFree, () => this.#giveCopies(then), LOOK_MS),
-    )
-  }
-
-  #arm(): void {
-    findWakers(this.#context, ({ byHook, byPacket, card }) => {
-      const byHookAlone = (why: string): void =>
-        byHook.length > 0 ? this.#stop(undefined, byHook) : this.#refuse(why)
-      if (card === undefined || byPacket.length === 0) return byHookAlone(NO_WAKER)
-      this.#context.ports.power.arm(card, (fault) =>
-        fault === undefined ? this.#stop(card, [...new Set([...byHook, ...byPacket])]) : byHookAlone(fault),
-      )
-    })
-  }
-
-  #stop(card: Card | undefined, wakers: readonly PeerId[]): void {
-    const context = this.#context
-    const { agreement, observation, ports } = context
-    const why = refusalOf(context) ?? dutyOf(context)
-    if (why !== undefined) return this.#refuse(why)
-    const abilities = ports.drivers.abilities()
-    const sleeper = {
-      ...(card && { card }),
-      wakers: wakers.slice(0, WAKERS_MAX),
-      timeoutMs: ports.power.timeoutMs,
-      level: agreement.site.known,
-      versions: observation.versions(),
-      ...(abilities && { abilities: JSON.stringify(abilities) }),
-    }
-    // Others keep its last sample, which must not list a job as running.
-    observation.publishSoon()
-    // Whatever the answer, the log tells whether it was committed.
-    commitStep(context, this.#self, this.turn, { to: 'stopping', sleeper }, () =>
-      this.#tasks.after(NOTICE_MS, () => this.#sleep()),
-    )
-  }
-
-  #sleep(): void {
-    const context = this.#context
-    const turn = this.turn + 1
-    caughtUp(context, 'site', (read) => {
-      if (!read.ok) return void this.#tasks.after(NOTICE_MS, () => this.#sleep())
-      if (this.#isAt()) return this.#arm()
-      if (!this.#isAt(turn) || recordOf(context, this.#self)?.state !== 'stopping') return
-      // A host that is suspended may lose its power.
-      context.ports.store.write([], true, () =>
-        context.ports.power.sleep((fault) => {
-          if (fault !== undefined)
-            this.#tasks.after(SHUTDOWN_MS, () => context.isReady() && this.#refuse(fault, turn))
-        }),
-      )
-    })
+/** A drain, which has its own timeouts. One that has begun before a restart continues. */
+function* moveVms(context: Context, turn: number): Routine {
+  const { peer, peerName } = context.config.identity
+  const names = vmsHere(context).map(({ id }) => id)
+  if (names.length === 0) return
+  const drains = { id: peer, name: peerName }
+  const { job } = must(
+    yield* startMoves(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }),
+  )
+  for (;;) {
+    requireTurn(context, turn)
+    const drain = showPlans(context).find(({ id }) => id === job)
+    if (drain === undefined || drain.state === 'done') return
+    if (drain.state !== 'running') stayAwake(context, drain.error)
+    yield* sleep(LOOK_MS)
   }
 }
+
+function* giveSoleCopies(context: Context, turn: number): Routine {
+  yield* commitInTurn(context, turn, { to: 'leaving', phase: 'copying' })
+  const [left] = yield* handOver(context, 'sleep', () => isInTurn(context, turn))
+  if (left !== undefined) stayAwake(context, `no other host takes ${left.name}: ${left.why}`)
+  requireTurn(context, turn)
+}
+
+/** Arms the NIC for magic packets. Where that fails, a peer with a hook is enough. */
+function* arm(context: Context): Routine<Armed> {
+  const { byHook, byPacket, card } = yield* findWakers(context)
+  const byHookAlone = (why: string): Armed =>
+    byHook.length > 0 ? { wakers: byHook } : stayAwake(context, why)
+  if (card === undefined || byPacket.length === 0) return byHookAlone(NO_WAKER)
+  const fault = yield* suspend<Fault>((resume) => context.ports.power.arm(card, resume))
+  return fault === undefined ? { card, wakers: [...new Set([...byHook, ...byPacket])] } : byHookAlone(fault)
+}
+
+function* proposeStop(context: Context, turn: number, { card, wakers }: Armed): Routine {
+  const { agreement, config, observation, ports } = context
+  stayAwakeIf(context, refusalOf(context) ?? dutyOf(context))
+  const abilities = ports.drivers.abilities()
+  const sleeper = {
+    ...(card && { card }),
+    wakers: wakers.slice(0, WAKERS_MAX),
+    timeoutMs: ports.power.timeoutMs,
+    level: agreement.site.known,
+    versions: observation.versions(),
+    ...(abilities && { abilities: JSON.stringify(abilities) }),
+  }
+  // Others keep its last sample, which must not list a job as running.
+  observation.publishSoon()
+  // Whatever the answer, the log tells whether it was committed.
+  yield* attempt(commitStep(context, config.identity.peer, turn, { to: 'stopping', sleeper }))
+  do yield* sleep(NOTICE_MS)
+  while (!(yield* attempt(catchUp(context, 'site'))).ok)
+}
+
+/** Repeats the proposal while the site has no leader. */
+function* commitInTurn(context: Context, turn: number, change: Change): Routine {
+  for (;;) {
+    requireTurn(context, turn)
+    const outcome = yield* attempt(commitStep(context, context.config.identity.peer, turn, change))
+    if (outcome.ok) return
+    yield* sleep(LOOK_MS)
+  }
+}
+
+/** Ends the departure if the record has gone on without it, for example after `peer wake`. */
+function requireTurn(context: Context, turn: number): void {
+  if (!isInTurn(context, turn)) refuse({ code: 'CANCELLED', what: 'the sleep' })
+}
+
+const ownRecord = (context: Context) => recordOf(context, context.config.identity.peer)
+const isInTurn = (context: Context, turn: number): boolean => ownRecord(context)?.turn === turn
+
+const stayAwake = ({ config }: Context, why: string): never =>
+  refuse({ code: 'SLEEP_REFUSED', peer: config.identity.peerName, why })
+
+function stayAwakeIf(context: Context, why: string | undefined): void {
+  if (why !== undefined) stayAwake(context, why)
+}
+
+const reasonOf = (failure: Failure): string =>
+  failure.code === 'SLEEP_REFUSED' ? failure.why : describeFailure(failure)
 
 const vmsHere = ({ agreement, config }: Context) =>
   heldBy(agreement.site.state, config.identity.peer).vms.filter(({ deleting }) => !deleting)
@@ -210,20 +186,16 @@ const refusalOf = (context: Context): string | undefined =>
     ? (whyStaysAwake(context)(context.config.identity.peer) ?? whyBound(context))
     : 'its configuration has no sleep.command, such as [systemctl, poweroff]'
 
-function findWakers(context: Context, done: (wakers: Wakers) => void): void {
-  const { config, ports, rpc } = context
+function* findWakers(context: Context): Routine<Wakers> {
+  const { config, ports } = context
   const others = awakePeers(context).filter((peer) => peer !== config.identity.peer)
-  ports.power.card(
-    others.flatMap((peer) => ports.transport.hostOf?.(peer) ?? []),
-    (card) => {
-      const wakers: Wakers = { card, byPacket: [], byHook: [] }
-      const ask = (peer: PeerId, next: () => void): void =>
-        rpc.call(peer, 'sleep.means', { ...(card && { card }) }, (outcome) => {
-          for (const means of ['byPacket', 'byHook'] as const)
-            if (outcome.ok && outcome.value[means]) wakers[means].push(peer)
-          next()
-        })
-      all(others, ask, () => done(wakers))
-    },
-  )
+  const neighbours = others.flatMap((peer) => ports.transport.hostOf?.(peer) ?? [])
+  const card = yield* suspend<Card | undefined>((resume) => ports.power.card(neighbours, resume))
+  const wakers: Wakers = { card, byPacket: [], byHook: [] }
+  yield* parallel(others, function* (peer) {
+    const means = yield* attempt(ask(context, peer, 'sleep.means', { ...(card && { card }) }))
+    if (means.ok && means.value.byPacket) wakers.byPacket.push(peer)
+    if (means.ok && means.value.byHook) wakers.byHook.push(peer)
+  })
+  return wakers
 }

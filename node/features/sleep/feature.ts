@@ -1,10 +1,12 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Powers hosts off, and wakes them when their site needs them. orders.ts writes an order into the site's log, and watch.ts acts on it:
+ * the host leaves by departure.ts, and its neighbours wake it by signals.ts.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { SLEEP_ORDERS } from './orders.ts'
 
 export const SLEEP_FEATURE = {
   handlers: {
-    ...fromCallbacks(SLEEP_ORDERS),
+    ...SLEEP_ORDERS,
   },
 } satisfies Feature

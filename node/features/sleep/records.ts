@@ -3,14 +3,15 @@ import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { STEP_TEXT_MAX } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
-import { endOf, isExpired, newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import { openJobs, type SleepJob, type SleepRecord } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { endOf, isExpired, newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
 
 type Untimed<C> = C extends { kind: `sleep-${string}` } ? Omit<C, 'atMs'> : never
 type Command = Untimed<SiteCommand>
@@ -22,42 +23,29 @@ export const recordOf = ({ agreement }: Context, host: PeerId): SleepRecord | un
   agreement.site.state.sleep?.[host]
 
 /** Fails unless the record is still at this turn. */
-export function commitStep(
-  context: Context,
-  host: PeerId,
-  turn: number,
-  change: Change,
-  done: Done<unknown>,
-): void {
-  commit(
-    context,
-    { kind: 'sleep-step', host, turn, ...change, why: (change.why ?? '').slice(0, STEP_TEXT_MAX) },
-    done,
-  )
+export function* commitStep(context: Context, host: PeerId, turn: number, change: Change): Routine {
+  const why = (change.why ?? '').slice(0, STEP_TEXT_MAX)
+  yield* commit(context, { kind: 'sleep-step', host, turn, ...change, why })
 }
 
-/** `done` once this peer's copy has the entry. The peer whose entry changes the state or ends a job reports that. */
-export function commit(context: Context, command: Command, done: Done<unknown>): void {
+/** Ends once this peer has applied the entry. The peer whose entry changes the state or ends a job reports that. */
+export function* commit(context: Context, command: Command): Routine {
   const { agreement, config, ports } = context
   const { host } = command
   const atMs = Math.floor(ports.clock.wallMs())
   const before = recordOf(context, host)?.state
-  agreement.proposeSite({ ...command, atMs }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    withCurrent(context, agreement.site.role === 'leader' ? [] : ['site'], () => {
-      const record = recordOf(context, host)
-      if (record === undefined) return done(outcome)
-      const peer = { peer: host, name: nameOfPeer(context, host), site: config.identity.siteName }
-      const state = record.sinceMs === atMs ? record.state : undefined
-      if (state === 'asleep') ports.events.record('peer-asleep', peer)
-      if (state === 'waking')
-        ports.events.record('peer-waking', { ...peer, why: openJobs(record)[0]?.why || ASKED })
-      if (state === 'awake' && before !== 'leaving') ports.events.record('peer-awake', peer)
-      for (const job of record.jobs)
-        if (job.end?.atMs === atMs) recordEnd(ports.events, viewOf(context, host, record, job))
-      done(outcome)
-    })
-  })
+  yield* proposeSite(context, { ...command, atMs })
+  if (agreement.site.role !== 'leader') yield* tryToCatchUp(context, 'site')
+  const record = recordOf(context, host)
+  if (record === undefined) return
+  const peer = { peer: host, name: nameOfPeer(context, host), site: config.identity.siteName }
+  const state = record.sinceMs === atMs ? record.state : undefined
+  if (state === 'asleep') ports.events.record('peer-asleep', peer)
+  if (state === 'waking')
+    ports.events.record('peer-waking', { ...peer, why: openJobs(record)[0]?.why || ASKED })
+  if (state === 'awake' && before !== 'leaving') ports.events.record('peer-awake', peer)
+  for (const job of record.jobs)
+    if (job.end?.atMs === atMs) recordEnd(ports.events, viewOf(context, host, record, job))
 }
 
 const ASKED = 'an operator has asked for it'
@@ -71,7 +59,8 @@ export const showSleepJobs = (context: Context): JobView[] =>
 export function cancelSleepJob(context: Context, id: string, done: Done<unknown>): boolean {
   const records = Object.entries(context.agreement.site.state.sleep ?? {})
   const [host] = records.find(([, record]) => openJobs(record).some((job) => job.id === id)) ?? []
-  if (host !== undefined) commit(context, { kind: 'sleep-cancel', host, id }, done)
+  if (host !== undefined)
+    context.bugs.runner('job.cancel').run(commit(context, { kind: 'sleep-cancel', host, id }), done)
   return host !== undefined
 }
 

@@ -1,7 +1,9 @@
 /** Sends the signal that wakes a host: magic packets, or a hook. The peers that can do so take turns. */
 import { describeFailure } from '../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import type { Switched } from '../../drivers/power/power-switch.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, sleep, spawn, suspend } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { recordOf } from './records.ts'
@@ -12,6 +14,9 @@ const SIGNAL_MS = 5_000
 /** A hook has 30 s. */
 const ANSWER_MS = 35_000
 export const LOOK_MS = 500
+
+/** Why the power switch has failed, or undefined after a success. */
+export type Fault = string | undefined
 
 /** The signals of one attempt to wake a host. */
 export class Signals {
@@ -37,7 +42,7 @@ export class Signals {
     return this.fault ?? `it has not answered within ${timeoutMsOf(this.#context, this.#host) / 1_000} s`
   }
 
-  sendIfDue(pauseMs = SIGNAL_MS): void {
+  *sendIfDue(pauseMs = SIGNAL_MS): Routine {
     const context = this.#context
     const { clock } = context.ports
     if (this.isSending || clock.nowMs() < this.#dueMs) return
@@ -46,59 +51,51 @@ export class Signals {
     const wakers = known.length > 0 ? known : awake
     const waker = wakers[this.#count++ % wakers.length] ?? context.config.identity.peer
     this.isSending = true
-    context.rpc.call(
-      waker,
-      'sleep.signal',
-      { host: this.#host },
-      (outcome) => {
-        const fault = outcome.ok ? outcome.value.fault : describeFailure(outcome.failure)
-        if (fault === undefined) this.#isSent = true
-        else this.#fault = `on ${nameOfPeer(context, waker)}, ${fault}`
-        this.isSending = false
-        this.#dueMs = clock.nowMs() + pauseMs
-      },
-      { timeoutMs: ANSWER_MS },
-    )
+    const params = { host: this.#host }
+    const sent = yield* attempt(ask(context, waker, 'sleep.signal', params, { timeoutMs: ANSWER_MS }))
+    const fault = sent.ok ? sent.value.fault : describeFailure(sent.failure)
+    if (fault === undefined) this.#isSent = true
+    else this.#fault = `on ${nameOfPeer(context, waker)}, ${fault}`
+    this.isSending = false
+    this.#dueMs = clock.nowMs() + pauseMs
   }
 }
 
 export const timeoutMsOf = (context: Context, host: PeerId): number =>
   (recordOf(context, host)?.sleeper ?? context.ports.power).timeoutMs
 
-export function signalHere(context: Context, host: PeerId, done: Switched): void {
+export function* signalHere(context: Context, host: PeerId): Routine<Fault> {
   const { agreement, config, ports } = context
   const name = agreement.site.state.hosts[host]?.name
-  if (name === undefined) return done('it is no host of this site')
-  ports.power.wake(
-    { name, site: config.identity.siteName, card: recordOf(context, host)?.sleeper?.card },
-    done,
-  )
+  if (name === undefined) return 'it is no host of this site'
+  const woken = { name, site: config.identity.siteName, card: recordOf(context, host)?.sleeper?.card }
+  return yield* suspend<Fault>((resume) => ports.power.wake(woken, resume))
 }
 
 /** A job of this peer, for a site without a majority: its recovery needs every host. */
-export function wakeWithoutLog(context: Context, host: PeerId, started: (job: string) => void): void {
-  const {
-    jobs,
-    observation,
-    ports: { clock, dice },
-  } = context
+export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: string }> {
+  const { jobs, observation } = context
+  const { clock, dice } = context.ports
   const peer = nameOfPeer(context, host)
   const known = jobs
     .list()
     .find(({ kind, state, subject }) => kind === 'wake' && state === 'running' && subject === peer)
-  if (known !== undefined) return started(known.id)
+  if (known !== undefined) return { job: known.id }
   const id = newUlid(clock.wallMs(), dice)
   const signals = new Signals(context, host)
   const endMs = clock.nowMs() + timeoutMsOf(context, host)
-  const look = (): void => {
-    if (jobs.get(id)?.state !== 'running') return
-    if (observation.liveness.answers(host)) return jobs.end(id, undefined)
-    if (clock.nowMs() >= endMs) return jobs.end(id, { code: 'NOT_WOKEN', peer, why: signals.whyUnanswered })
-    if (context.isReady()) signals.sendIfDue()
-    clock.after(LOOK_MS, look)
+  function* signalUntilAwake(): Routine {
+    while (jobs.get(id)?.state === 'running' && !observation.liveness.answers(host)) {
+      if (clock.nowMs() >= endMs) refuse({ code: 'NOT_WOKEN', peer, why: signals.whyUnanswered })
+      if (context.isReady()) yield* spawn(signals.sendIfDue())
+      yield* sleep(LOOK_MS)
+    }
   }
   jobs.begin(id, 'wake', peer, () => jobs.end(id, { code: 'CANCELLED', what: `job ${id}` }))
   jobs.progress(id, { phase: 'waking' })
-  jobs.accept(id, undefined, () => started(id))
-  look()
+  yield* suspend((resume, runner) => {
+    jobs.accept(id, undefined, resume)
+    runner.run(signalUntilAwake(), (end) => jobs.end(id, end.ok ? undefined : end.failure))
+  })
+  return { job: id }
 }

@@ -6,18 +6,21 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { PeerId } from '../../../protocols/ids.ts'
+import { attempt, type Routine, type Runner, sleep, spawn } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
-import { Tasks } from '../../base/tasks.ts'
-import { whyShort } from './needs.ts'
+import { listed } from '../../base/text.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
+import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { isAsleep, isResting, openJobs, type SleepRecord } from '../../state/sleep.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { Departure } from './departure.ts'
+import { proposeMesh } from '../../toolkit/logs.ts'
+import { findStandIn } from '../placement/sleep-placement.ts'
+import { depart } from './departure.ts'
+import { whyShort } from './needs.ts'
 import { type Change, commitStep } from './records.ts'
 import { LOOK_MS, Signals, timeoutMsOf, wakeWithoutLog } from './signals.ts'
 import { awakePeers, needsOf, whyWanted } from './site-needs.ts'
-import { findStandInCb } from '../placement/sleep-placement.ts'
-import { listed } from '../../base/text.ts'
 
 /** Between two searches for a reason to wake a host. Each reads all VMs of the site. */
 const NEEDS_MS = 5_000
@@ -36,29 +39,30 @@ type Records = readonly (readonly [PeerId, SleepRecord])[]
 
 export class SleepWatch {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #work = new SingleFlight()
   readonly #seen = new Map<PeerId, Seen>()
-  #departure: Departure | undefined
+  /** The turn of this host's record in which its last departure has begun. */
+  #departureTurn: number | undefined
   #needsDueMs = 0
   #hasWokenAll = false
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('the sleep of hosts')
   }
 
   /** Agreed state, or the leader, has changed. */
   update(): void {
     if (this.#records().length === 0 && this.#unpublished().length === 0) return
-    this.#tasks.soon('look', LOOK_MS, () => {
+    this.#runner.soon('look', LOOK_MS, () => {
       if (this.#context.isReady()) this.#look()
       this.update()
     })
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   #records(): Records {
@@ -71,25 +75,31 @@ export class SleepWatch {
     const context = this.#context
     const { site } = context.agreement
     const own = site.state.sleep?.[context.config.identity.peer]
-    if (own?.state === 'leaving' && own.turn !== this.#departure?.turn) {
-      this.#departure = new Departure(context, this.#tasks, own)
-      this.#departure.start()
+    if (own?.state === 'leaving' && own.turn !== this.#departureTurn) {
+      this.#departureTurn = own.turn
+      this.#runner.run(depart(context, own))
     }
     const records = this.#records()
     if (site.role !== 'leader') {
       this.#seen.clear()
       return this.#wakeIfLeaderless(records)
     }
-    for (const [host, record] of records) this.#work.run(host, (done) => this.#follow(host, record, done))
-    for (const command of this.#unpublished())
-      this.#work.run(`mesh ${command.peer}`, (done) =>
-        context.agreement.proposeMesh(command, ({ ok }) => this.#tasks.after(ok ? LOOK_MS : NEEDS_MS, done)),
-      )
-    if (context.ports.clock.nowMs() >= this.#needsDueMs)
-      this.#work.run('needs', (done) => this.#wakeIfNeeded(records, done))
+    for (const [host, record] of records) this.#start(host, this.#follow(host, record))
+    for (const command of this.#unpublished()) this.#start(`mesh ${command.peer}`, this.#publish(command))
+    if (context.ports.clock.nowMs() >= this.#needsDueMs) this.#start('needs', this.#wakeIfNeeded(records))
   }
 
-  #follow(host: PeerId, record: SleepRecord, done: () => void): void {
+  /** Does nothing while work of that name is in progress. A later look repeats work that has failed. */
+  #start(name: string, work: Routine): void {
+    this.#work.run(name, (done) => this.#runner.run(work, done))
+  }
+
+  *#publish(command: MeshCommand): Routine {
+    const outcome = yield* attempt(proposeMesh(this.#context, command))
+    yield* sleep(outcome.ok ? LOOK_MS : NEEDS_MS)
+  }
+
+  *#follow(host: PeerId, record: SleepRecord): Routine {
     const context = this.#context
     const { liveness } = context.observation
     const { state, turn } = record
@@ -97,61 +107,58 @@ export class SleepWatch {
     if (this.#seen.get(host)?.turn !== turn)
       this.#seen.set(host, { turn, sinceMs: nowMs, signals: new Signals(context, host) })
     const { signals, sinceMs } = this.#seen.get(host) as Seen
-    const step = (change: Change): void => commitStep(context, host, turn, change, done)
+    const step = (change: Change): Routine => commitStep(context, host, turn, change)
     const timeoutMs = timeoutMsOf(context, host)
     const isLate = nowMs - sinceMs >= timeoutMs
     const goneMs = liveness.goneMs(host)
-    if (state === 'leaving')
-      return (goneMs ?? 0) >= RESTART_MS ? step({ to: 'awake', why: 'it has stopped answering' }) : done()
+    if (state === 'leaving') {
+      if ((goneMs ?? 0) >= RESTART_MS) yield* step({ to: 'awake', why: 'it has stopped answering' })
+      return
+    }
     if (state === 'stopping') {
-      if (goneMs !== undefined) return step({ to: 'asleep' })
-      return isLate
-        ? step({ to: 'awake', why: `it still answers ${timeoutMs / 1_000} s after its sleep.command` })
-        : done()
+      if (goneMs !== undefined) yield* step({ to: 'asleep' })
+      else if (isLate)
+        yield* step({ to: 'awake', why: `it still answers ${timeoutMs / 1_000} s after its sleep.command` })
+      return
     }
     const isCalled = openJobs(record).length > 0
-    const wait = (): void =>
-      isCalled && isLate ? step({ to: 'missing', isWoken: false, why: signals.whyUnanswered }) : done()
-    if (!liveness.answers(host)) {
-      if (isCalled) signals.sendIfDue()
-      else if (state === 'missing' && !this.#isDrained(host)) signals.sendIfDue(MISSING_MS)
-      return wait()
-    }
-    context.rpc.call(host, 'sleep.back', {}, (back) => {
-      if (!back.ok || !back.value.isReady || signals.isSending) return wait()
-      const { fault } = signals
+    if (liveness.answers(host)) {
+      const back = yield* attempt(ask(context, host, 'sleep.back', {}))
       // A missing host may only have been cut off, so its return proves nothing.
-      step({ to: 'awake', why: fault ?? '', ...(state === 'waking' && { isWoken: fault === undefined }) })
-    })
+      const proof = state === 'waking' && { isWoken: signals.fault === undefined }
+      if (back.ok && back.value.isReady && !signals.isSending)
+        return yield* step({ to: 'awake', why: signals.fault ?? '', ...proof })
+    } else if (isCalled) yield* spawn(signals.sendIfDue())
+    else if (state === 'missing' && !this.#isDrained(host)) yield* spawn(signals.sendIfDue(MISSING_MS))
+    if (isCalled && isLate) yield* step({ to: 'missing', isWoken: false, why: signals.whyUnanswered })
   }
 
   /** One host at a time. A drained host is left alone: it may be open on a bench. */
-  #wakeIfNeeded(records: Records, done: () => void): void {
+  *#wakeIfNeeded(records: Records): Routine {
     const context = this.#context
     this.#needsDueMs = context.ports.clock.nowMs() + NEEDS_MS
     const asleep = records.flatMap(([host, { state }]) =>
       state === 'asleep' && !this.#isDrained(host) ? [host] : [],
     )
-    if (asleep.length === 0) return done()
-    const wake = (name: PeerId, why: string): void =>
-      context.rpc.callLocal('peer.wake', { name, why, dryRun: false }, done)
+    if (asleep.length === 0) return
+    function* wake(name: PeerId, why: string): Routine {
+      yield* askHere(context, 'peer.wake', { name, why, dryRun: false })
+    }
     const needs = needsOf(context)
     for (const host of asleep) {
       const why = whyShort(needs) ?? whyWanted(context, host)
-      if (why !== undefined) return wake(host, why)
+      if (why !== undefined) return yield* wake(host, why)
     }
     const vms = Object.values(context.agreement.site.state.vms)
     const lost = needs.peers.filter(
       ({ id, state }) => state === 'lost' && vms.some(({ host }) => host === id),
     )
-    if (lost.length === 0) return done()
+    if (lost.length === 0) return
     this.#needsDueMs += PLAN_MS
     const why = `no other host has room for the VMs of ${listed(lost.map(({ name }) => name))}`
-    findStandInCb(
-      context,
-      lost.map(({ id }) => id),
-      (host) => (host === undefined ? done() : wake(host, why)),
-    )
+    const lostIds = lost.map(({ id }) => id)
+    const standIn = yield* findStandIn(context, lostIds)
+    if (standIn !== undefined) yield* wake(standIn, why)
   }
 
   /** Once for each loss of the majority, by the first peer that is left. */
@@ -162,7 +169,7 @@ export class SleepWatch {
     if (!stale || ageMs < LEADERLESS_MS || this.#hasWokenAll) return
     if (awakePeers(context)[0] !== context.config.identity.peer) return
     this.#hasWokenAll = true
-    for (const [host] of records) if (!this.#isDrained(host)) wakeWithoutLog(context, host, () => {})
+    for (const [host] of records) if (!this.#isDrained(host)) this.#runner.run(wakeWithoutLog(context, host))
   }
 
   #isDrained(host: PeerId): boolean {
