@@ -1,8 +1,8 @@
 /** At the site's leader: keeps a spare block of each network in the site's pool, and an address on each card (node/state/networks.ts). */
 import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import { Tasks } from '../../base/tasks.ts'
+import { NETWORKS_MAX } from '../../../protocols/limits.ts'
+import type { Routine, Runner } from '../../base/routine.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import {
   blockOf,
@@ -17,13 +17,9 @@ import {
   unreported,
 } from '../../state/networks.ts'
 import { generationOf } from '../../state/recovery.ts'
-import type { SiteCommand } from '../../state/site-machine.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
-import { completeAddressesCb, unaddressed, whyNoAddresses } from './addresses.ts'
-import { NETWORKS_MAX } from '../../../protocols/limits.ts'
-
-type Chore = (done: Done<unknown>) => void
+import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
+import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
 
 /** After a failure. The mesh's log may be out of reach for hours. */
 const RETRY_MS = 5_000
@@ -32,24 +28,24 @@ const SETTLE_MS = 100
 
 export class PoolKeeper {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   /** How far the logs were applied at the last look. */
   #seen = ''
   #isBusy = false
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('the pool of addresses')
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   update(): void {
     const { mesh, site } = this.#context.agreement
     if (mesh.state.networks !== undefined && site.role === 'leader' && site.level >= NETWORKS)
-      this.#tasks.soon('look', SETTLE_MS, () => this.#look())
+      this.#runner.soon('look', SETTLE_MS, () => this.#look())
   }
 
   #look(): void {
@@ -57,38 +53,32 @@ export class PoolKeeper {
     const at = `${mesh.generation} ${mesh.appliedIndex} ${site.generation} ${site.appliedIndex}`
     if (this.#isBusy || at === this.#seen) return
     this.#seen = at
-    const chore = nextChore(this.#context)
-    this.#isBusy = chore !== undefined
-    chore?.(({ ok }) =>
-      this.#tasks.after(ok ? 0 : RETRY_MS, () => {
+    this.#isBusy = true
+    this.#runner.run(doNextChore(this.#context), (outcome) => {
+      const isIdle = outcome.ok && !outcome.value
+      if (isIdle) return void (this.#isBusy = false)
+      this.#runner.after(outcome.ok ? 0 : RETRY_MS, () => {
         this.#isBusy = false
-        if (!ok) this.#seen = ''
+        if (!outcome.ok) this.#seen = ''
         this.update()
-      }),
-    )
+      })
+    })
   }
 }
 
-/** What needs the mesh's group comes last, so that it holds up nothing at a site that is cut off. */
-function nextChore(context: Context): Chore | undefined {
+/** Returns whether there was one. What needs the mesh's group comes last, so that it holds up nothing at a site that is cut off. */
+function* doNextChore(context: Context): Routine<boolean> {
   const { agreement, config, ports } = context
-  const [mesh, site] = [agreement.mesh.state, agreement.site.state]
-  const atSite =
-    (command: SiteCommand): Chore =>
-    (done) =>
-      agreement.proposeSite(command, done)
-  const atMesh =
-    (command: MeshCommand): Chore =>
-    (done) =>
-      agreement.proposeMesh(command, done)
+  const mesh = agreement.mesh.state
+  const site = agreement.site.state
   const pool = openPool(site, mesh)
   if (pool === undefined) {
     const next = { generation: generationOf(site), meshGeneration: generationOf(mesh) }
     const isBehind =
       site.pool?.generation === next.generation && site.pool.meshGeneration > next.meshGeneration
-    return isBehind
-      ? undefined
-      : atSite({ kind: 'pool-open', id: newUlid(ports.clock.wallMs(), ports.dice), ...next })
+    if (isBehind) return false
+    yield* proposeSite(context, { kind: 'pool-open', id: newUlid(ports.clock.wallMs(), ports.dice), ...next })
+    return true
   }
   const vm = Object.values(site.vms).find(
     (each) =>
@@ -97,29 +87,30 @@ function nextChore(context: Context): Chore | undefined {
       unaddressed(mesh, site, each).length > 0 &&
       !whyNoAddresses(context, each),
   )
-  if (vm !== undefined) return (done) => completeAddressesCb(context, vm, done)
+  if (vm !== undefined) {
+    yield* completeAddresses(context, vm)
+    return true
+  }
   for (const network of networksOf(mesh)) {
     const command = blockCommand(context, network, pool)
-    if (command !== undefined) return atMesh(command)
+    if (command === undefined) continue
+    yield* proposeMesh(context, command)
+    return true
   }
   const [held] = pool.returns
-  if (held !== undefined)
-    return inTurn(
-      atMesh({ kind: 'address-return', site: config.identity.site, held }),
-      atSite({ kind: 'pool-forget', networks: [], returns: [held] }),
-    )
+  if (held !== undefined) {
+    yield* proposeMesh(context, { kind: 'address-return', site: config.identity.site, held })
+    yield* proposeSite(context, { kind: 'pool-forget', networks: [], returns: [held] })
+    return true
+  }
   const isDeleted = (id: string): boolean => agreement.mesh.state.networks?.[id] === undefined
   const deleted = Object.keys(pool.issued).filter(isDeleted)
   // A recovery of the mesh's group can bring a deleted network back, so its addresses are forgotten only to make room.
-  if (deleted.length < NETWORKS_MAX / 2) return undefined
-  return inTurn(
-    (done) => caughtUp(context, 'mesh', done),
-    (done) =>
-      agreement.proposeSite(
-        { kind: 'pool-forget', networks: deleted.sort().slice(0, 1).filter(isDeleted), returns: [] },
-        done,
-      ),
-  )
+  if (deleted.length < NETWORKS_MAX / 2) return false
+  yield* catchUp(context, 'mesh')
+  const networks = deleted.sort().slice(0, 1).filter(isDeleted)
+  yield* proposeSite(context, { kind: 'pool-forget', networks, returns: [] })
+  return true
 }
 
 function blockCommand(
@@ -149,8 +140,3 @@ function blockCommand(
     total: Math.max(2, blocksOf(network, pool.id).length + 1),
   }
 }
-
-const inTurn =
-  (first: Chore, second: Chore): Chore =>
-  (done) =>
-    first((outcome) => (outcome.ok ? second(done) : done(outcome)))

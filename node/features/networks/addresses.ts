@@ -4,16 +4,17 @@ import { NETWORKS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { inOrder, until } from '../../base/tasks.ts'
+import { type Done, failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { freeAddresses, freeBlocks, networkNamed, openPool, unreported } from '../../state/networks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
-import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { waitFor, type Routine } from '../../base/routine.ts'
-import { waitingFor, runForCallback } from '../../toolkit/old/bridge.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
@@ -31,80 +32,63 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'VOLUME_REFUSED',
 ])
 
-/** The addresses that each peer is proposing. */
-const proposed = new WeakMap<object, Set<string>>()
+/** The addresses that this peer is proposing. */
+const proposedBy = memory(() => new Set<string>())
 
 /** @param holder The id of a VM, or of whatever else gets the address. */
-export function issueAddress(
-  context: Context,
-  network: string,
-  holder: string,
-  done: Done<IssuedAddress>,
-  attempt = 1,
-): void {
-  const { agreement, ports } = context
-  const taken = proposed.get(context.config) ?? new Set()
-  proposed.set(context.config, taken)
-  until(
-    ports.clock,
-    ARRIVAL_MS,
-    () => nextIssue(context, network).ok,
-    () => {
-      const next = nextIssue(context, network)
-      if (!next.ok) return done(next)
-      const { held } = next.value
-      taken.add(held.address)
-      agreement.proposeSite({ ...next.value, holder }, (outcome) => {
-        if (outcome.ok || outcome.failure.code !== 'STALE' || attempt === ATTEMPTS_MAX)
-          done(outcome.ok ? ok(held) : outcome)
-        else issueAddress(context, network, holder, done, attempt + 1)
-        taken.delete(held.address)
-      })
-    },
-  )
+export function* issueAddress(context: Context, network: string, holder: string): Routine<IssuedAddress> {
+  const proposed = proposedBy(context)
+  for (let attempts = 1; ; attempts++) {
+    yield* poll(ARRIVAL_MS, () => nextIssue(context, network).ok)
+    const issue = must(nextIssue(context, network))
+    proposed.add(issue.held.address)
+    const outcome = yield* suspend<Outcome<unknown>>((resume) =>
+      context.agreement.proposeSite({ ...issue, holder }, (decided) => {
+        // The routine's next choice must skip the address too: this peer may not have applied the entry that has taken it.
+        resume(decided)
+        proposed.delete(issue.held.address)
+      }),
+    )
+    if (outcome.ok) return issue.held
+    if (outcome.failure.code !== 'STALE' || attempts === ATTEMPTS_MAX) refuse(outcome.failure)
+  }
 }
 
-/** Runs `commit` with the VM's addresses once each card has one; with undefined if it needs no new one. */
-export function withAddressesCb(
+/** Returns addresses to the pool that nothing has used. If that fails, they stay taken. */
+export function* releaseAddresses(context: Context, addresses: IssuedAddress[]): Routine {
+  if (addresses.length > 0) yield* attempt(proposeSite(context, { kind: 'addresses-release', addresses }))
+}
+
+/** Runs `commit` with the VM's addresses once each NIC has one; with undefined if it needs no new one. */
+export function* withAddresses(
   context: Context,
   vm: Vm,
-  commit: (addresses: IssuedAddress[] | undefined, done: Done<unknown>) => void,
-  done: Done<unknown>,
-): void {
-  const { agreement } = context
-  const names = unaddressed(agreement.mesh.state, agreement.site.state, vm)
-  if (names.length === 0) return commit(undefined, done)
-  const addresses: IssuedAddress[] = []
-  const undo: Done<unknown> = (outcome) =>
-    addresses.length === 0
-      ? done(outcome)
-      : agreement.proposeSite({ kind: 'addresses-release', addresses }, () => done(outcome))
-  const issue = (name: string, issued: Done<unknown>): void =>
-    issueAddress(context, name, vm.id, (one) => issued(one.ok ? ok(addresses.push(one.value)) : one))
-  inOrder(names, issue, (issued) => {
-    if (!issued.ok) return undo(issued)
-    const used = networksIn(vm)
-    // The address of a removed card stays: the guest may still have the card, and gets the same address with a new one.
-    const kept = (vm.addresses ?? [])
-      .filter(({ name }) => !names.includes(name))
-      .sort((a, b) => Number(used.includes(a.name)) - Number(used.includes(b.name)))
-    commit([...kept, ...addresses].slice(-ADDRESSES_OF_VM_MAX), (outcome) =>
-      !outcome.ok && REFUSALS.has(outcome.failure.code) ? undo(outcome) : done(outcome),
-    )
-  })
+  commit: (addresses: IssuedAddress[] | undefined) => Routine<unknown>,
+): Routine<unknown> {
+  const { mesh, site } = context.agreement
+  const names = unaddressed(mesh.state, site.state, vm)
+  if (names.length === 0) return yield* commit(undefined)
+  const issued: IssuedAddress[] = []
+  try {
+    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id))
+  } finally {
+    if (issued.length < names.length) yield* releaseAddresses(context, issued)
+  }
+  const used = networksIn(vm)
+  // The address of a removed NIC stays: the guest may still have the NIC, and gets the same address with a new one.
+  const kept = (vm.addresses ?? [])
+    .filter(({ name }) => !names.includes(name))
+    .sort((a, b) => Number(used.includes(a.name)) - Number(used.includes(b.name)))
+  const outcome = yield* attempt(commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX)))
+  if (!outcome.ok && REFUSALS.has(outcome.failure.code)) yield* releaseAddresses(context, issued)
+  return must(outcome)
 }
 
 /** For a VM of the site's log, whose `spec` may be its next one. */
-export const completeAddressesCb = (context: Context, vm: Vm, done: Done<unknown>): void =>
-  withAddressesCb(
-    context,
-    vm,
-    (addresses, committed) =>
-      addresses === undefined
-        ? committed(ok(undefined))
-        : context.agreement.proposeSite({ kind: 'vm-addresses', vm: vm.id, addresses }, committed),
-    done,
-  )
+export const completeAddresses = (context: Context, vm: Vm): Routine<unknown> =>
+  withAddresses(context, vm, function* (addresses) {
+    if (addresses !== undefined) yield* proposeSite(context, { kind: 'vm-addresses', vm: vm.id, addresses })
+  })
 
 /** For a dry run. */
 export function whyNoAddresses(context: Context, vm: Vm): Outcome<never> | undefined {
@@ -128,12 +112,13 @@ export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] 
     return held.network !== network.id || Math.max(released, network.returned[address] ?? 0) >= serial
   })
 
-function nextIssue({ agreement, config }: Context, name: string): Outcome<Issue> {
+function nextIssue(context: Context, name: string): Outcome<Issue> {
+  const { agreement, config } = context
   const mesh = agreement.mesh.state
   const [network, pool] = [networkNamed(mesh, name), openPool(agreement.site.state, mesh)]
   if (network === undefined)
     return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
-  const held = pool && freeAddresses(network, pool).find(({ address }) => !proposed.get(config)?.has(address))
+  const held = pool && freeAddresses(network, pool).find(({ address }) => !proposedBy(context).has(address))
   if (held) return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
   return failed({
     code: 'NO_ADDRESS',
@@ -146,13 +131,10 @@ function nextIssue({ agreement, config }: Context, name: string): Outcome<Issue>
   })
 }
 
-export const completeAddresses = waitingFor(completeAddressesCb)
-
-export const withAddresses = (
+export const completeAddressesCb = callbackOf(completeAddresses)
+export const withAddressesCb = (
   context: Context,
   vm: Vm,
-  commit: (addresses: IssuedAddress[] | undefined) => Routine<unknown>,
-) =>
-  waitFor((done) =>
-    withAddressesCb(context, vm, (addresses, end) => runForCallback(context, commit(addresses), end), done),
-  )
+  commit: (addresses: IssuedAddress[] | undefined, done: Done<unknown>) => void,
+  done: Done<unknown>,
+): void => callbackOf(withAddresses)(context, vm, (all) => waitFor((end) => commit(all, end)), done)

@@ -1,20 +1,21 @@
 /** `network check`: finds both ends of a connection, and has their hosts probe it (probes.ts). */
+import type { PeerId } from '../../../protocols/ids.ts'
 import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
-import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { all } from '../../base/tasks.ts'
-import type { Card } from './routing/cards.ts'
-import { targetsOf } from './routing/ways-in.ts'
+import { failed, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { NetworkCheck } from '../../rpc/operations/network-access.ts'
 import { laptopsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { find, findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { askHost } from './changes.ts'
 import { diagnose, type End, notTried } from './diagnosis.ts'
 import { findNetwork } from './networks.ts'
+import type { Card } from './routing/cards.ts'
+import { targetsOf } from './routing/ways-in.ts'
 import { fullName } from './show.ts'
-import { findTarget, whenKnown, withoutDomain } from './targets.ts'
+import { findTarget, untilFound, withoutDomain } from './targets.ts'
 
 type Asked = Params<'network.check'>
 type Source = End & { readonly network: MeshNetwork; readonly site?: string }
@@ -23,62 +24,31 @@ type Source = End & { readonly network: MeshNetwork; readonly site?: string }
 const TARGETS_MAX = 8
 
 export const NETWORK_CHECK = {
-  'network.check'(context, { params, done }) {
+  *'network.check'(context, { params }) {
     const networks =
       params.network === undefined
         ? networksOf(context.agreement.mesh.state)
         : [findNetwork(context, params.network)]
-    whenKnown(
-      context,
-      () => findEnds(context, networks, params),
-      (ends) => {
-        if (!ends.ok) return done(apart(context, networks, params) ?? ends)
-        const { source, targets } = ends.value
-        const why = IPV4.test(params.to)
-          ? 'no VM or laptop has this address'
-          : 'the service has no healthy VM'
-        all<End, NetworkCheck>(
-          targets.slice(0, TARGETS_MAX),
-          (target, checked) => check(context, source, target, params, checked),
-          (checks) =>
-            done(
-              ok(
-                checks.find(({ droppedBy }) => droppedBy) ??
-                  checks[0] ??
-                  notTried({ ...params, network: source.network.name }, 'no-target', params.to, why),
-              ),
-            ),
-        )
-      },
-    )
+    const ends = yield* untilFound(() => findEnds(context, networks, params))
+    if (!ends.ok) return apart(context, networks, params) ?? refuse(ends.failure)
+    const { source, targets } = ends.value
+    const probed = targets.slice(0, TARGETS_MAX)
+    const checks = yield* parallel(probed, (target) => check(context, source, target, params))
+    const worst = checks.find(({ droppedBy }) => droppedBy) ?? checks[0]
+    if (worst !== undefined) return worst
+    const why = IPV4.test(params.to) ? 'no VM or laptop has this address' : 'the service has no healthy VM'
+    return notTried({ ...params, network: source.network.name }, 'no-target', params.to, why)
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-function check(
-  context: Context,
-  source: Source,
-  target: End,
-  { port, protocol }: Asked,
-  done: (check: NetworkCheck) => void,
-): void {
+function* check(context: Context, source: Source, target: End, asked: Asked): Routine<NetworkCheck> {
+  const { port, protocol } = asked
   const { id, name: network } = source.network
   const connection = { network: id, from: source.address, to: target.address, protocol, port }
-  askHost(context, source.host, 'network.probe-source', connection, (atSource) =>
-    askHost(context, target.host, 'network.probe-target', connection, (atTarget) =>
-      done(
-        diagnose({
-          network,
-          source,
-          target,
-          protocol,
-          port,
-          atSource,
-          atTarget,
-          nameOf: (host) => uniqueNameOf(context, host),
-        }),
-      ),
-    ),
-  )
+  const atSource = yield* attempt(askHost(context, source.host, 'network.probe-source', connection))
+  const atTarget = yield* attempt(askHost(context, target.host, 'network.probe-target', connection))
+  const nameOf = (host: PeerId): string => uniqueNameOf(context, host)
+  return diagnose({ network, source, target, protocol, port, atSource, atTarget, nameOf })
 }
 
 /** On the first network that has both. */
@@ -130,7 +100,7 @@ function findTargets(context: Context, { network, site }: Source, typed: string)
 }
 
 /** If both ends exist, but not on one network. */
-function apart(context: Context, networks: MeshNetwork[], asked: Asked): Outcome<NetworkCheck> | undefined {
+function apart(context: Context, networks: MeshNetwork[], asked: Asked): NetworkCheck | undefined {
   const places = [asked.from, asked.to].map((typed) => {
     const has = (each: MeshNetwork): boolean =>
       IPV4.test(typed) ? overlaps(each.subnet, typed) : findTarget(context, each, typed).ok
@@ -145,7 +115,7 @@ function apart(context: Context, networks: MeshNetwork[], asked: Asked): Outcome
   if (isShared || places.some(({ on, typed }) => on.length === 0 && !findVm(context, typed).ok))
     return undefined
   const why = places.map(({ on, typed }) => `${typed} is on ${on.join(' and ') || 'no network'}`).join(', ')
-  return ok(notTried({ ...asked, network: asked.network ?? '' }, 'other-network', 'network', why))
+  return notTried({ ...asked, network: asked.network ?? '' }, 'other-network', 'network', why)
 }
 
 const endOf = (card: Card): Card => ({ ...card, name: fullName(card) })

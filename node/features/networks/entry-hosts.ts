@@ -1,55 +1,54 @@
 /** Which host can be a way in, at which address, and with which ports. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
-import { failed, must, ok } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { isLoopback } from '../../base/config/loopback.ts'
 import { overlapsOf, PRIVATE } from '../../drivers/network/subnets.ts'
 import { isPort, portsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findAwakePeer } from '../../toolkit/lookup.ts'
 import { parseForward } from '../../vm/forwards.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findAwakePeer } from '../../toolkit/lookup.ts'
-import { reaches, withNetwork } from './changes.ts'
+import { currentNetwork, reaches } from './changes.ts'
 
 /** WireGuard's usual one. Each network takes the next that is free. */
 const LAPTOP_PORT = 51_820
 const DIRECT_ADDRESS = /^\/(?:ip|dns)[46]?\/([\w.:-]+)\/tcp\/\d+(?:\/p2p\/\w+)?$/
 
 export const ENTRY_HOSTS = {
-  'network.entrance': (context, { params: { network: name, wanted }, ...call }) =>
-    withNetwork(context, { ...call, params: { name } }, ({ entries, id, subnet }) => {
-      const { agreement, config, ports, vms } = context
-      const [{ peer, peerName: host }, interfaces] = [config.identity, ports.host.addresses() ?? {}]
-      const [lan] = overlapsOf(subnet, interfaces)
-      if (lan !== undefined) return call.done(failed({ code: 'SUBNET_IN_USE', subnet, host, ...lan }))
-      // A stopped VM takes its forwards again when it starts.
-      const forwards = vms.grants().flatMap((vm) => specOf(vm).nics.flatMap((nic) => nic.forwards ?? []))
-      const used = [
-        ...ports.host.listeners(),
-        ...(config.ownPorts ?? []).flatMap(({ port, protocol, last = port }) =>
-          Array.from({ length: last - port + 1 }, (_, at) => ({ protocol, port: port + at })),
-        ),
-        ...forwards.flatMap((text) => parseForward(text) ?? []),
-      ]
-      if (wanted !== undefined && used.some((each) => isPort(each, wanted)))
-        return call.done(failed({ code: 'PORT_IN_USE', host, ...wanted }))
-      const taken = [...used, ...networksOf(agreement.mesh.state).flatMap((each) => portsOf(each, peer))]
-      const free = { protocol: 'udp', port: LAPTOP_PORT }
-      while (taken.some((each) => isPort(each, free))) free.port++
-      const own = Object.values(interfaces)
-        .flat()
-        .map((each) => each.replace(/\/.*/, ''))
-        .filter((each) => IPV4.test(each) && !isLocal(each))
-      call.done(
-        ok({
-          key: ports.routers.laptopKey(id),
-          laptopPort: entries?.[peer]?.laptops?.port ?? free.port,
-          lanAddress: own.find(isPrivate) ?? own[0],
-        }),
-      )
-    }),
-} satisfies HandlersCb
+  *'network.entrance'(context, { params: { network, wanted } }) {
+    const { agreement, config, ports, vms } = context
+    const { peer, peerName: host } = config.identity
+    const { entries, id, subnet } = yield* currentNetwork(context, network)
+    const interfaces = ports.host.addresses() ?? {}
+    const [lan] = overlapsOf(subnet, interfaces)
+    if (lan !== undefined) refuse({ code: 'SUBNET_IN_USE', subnet, host, ...lan })
+    // A stopped VM takes its forwards again when it starts.
+    const forwards = vms.grants().flatMap((vm) => specOf(vm).nics.flatMap((nic) => nic.forwards ?? []))
+    const used = [
+      ...ports.host.listeners(),
+      ...(config.ownPorts ?? []).flatMap(({ port, protocol, last = port }) =>
+        Array.from({ length: last - port + 1 }, (_, at) => ({ protocol, port: port + at })),
+      ),
+      ...forwards.flatMap((text) => parseForward(text) ?? []),
+    ]
+    if (wanted !== undefined && used.some((each) => isPort(each, wanted)))
+      refuse({ code: 'PORT_IN_USE', host, ...wanted })
+    const taken = [...used, ...networksOf(agreement.mesh.state).flatMap((each) => portsOf(each, peer))]
+    const free = { protocol: 'udp', port: LAPTOP_PORT }
+    while (taken.some((each) => isPort(each, free))) free.port++
+    const own = Object.values(interfaces)
+      .flat()
+      .map((each) => each.replace(/\/.*/, ''))
+      .filter((each) => IPV4.test(each) && !isLocal(each))
+    return {
+      key: ports.routers.laptopKey(id),
+      laptopPort: entries?.[peer]?.laptops?.port ?? free.port,
+      lanAddress: own.find(isPrivate) ?? own[0],
+    }
+  },
+} satisfies Handlers
 
 /** Without a name, this host. @throws GodwitError NOT_FOUND; HOST_ASLEEP, upon which the command wakes it */
 export const entryHost = (

@@ -1,26 +1,28 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Private networks whose VMs keep their addresses at any site. Start with networks.ts; addresses.ts issues the addresses, rules.ts edits
+ * the firewall, and ways.ts opens ingress. On each host, routing/ plans the routers and tunnels/ connects them.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
-import { TUNNEL_HANDLERS } from './tunnels.ts'
 import { NETWORK_CHANGES } from './changes.ts'
 import { NETWORK_CHECK } from './check.ts'
 import { ENTRY_HOSTS } from './entry-hosts.ts'
+import { NETWORK_HANDLERS } from './networks.ts'
 import { NETWORK_PROBES } from './probes.ts'
 import { NETWORK_RULES } from './rules.ts'
 import { NETWORK_DETAIL } from './show.ts'
+import { TUNNEL_HANDLERS } from './tunnels.ts'
 import { NETWORK_WAYS } from './ways.ts'
-import { NETWORK_HANDLERS } from './networks.ts'
 
 export const NETWORKS_FEATURE = {
   handlers: {
-    ...fromCallbacks(TUNNEL_HANDLERS),
-    ...fromCallbacks(NETWORK_CHANGES),
-    ...fromCallbacks(NETWORK_CHECK),
-    ...fromCallbacks(ENTRY_HOSTS),
-    ...fromCallbacks(NETWORK_PROBES),
-    ...fromCallbacks(NETWORK_RULES),
-    ...fromCallbacks(NETWORK_DETAIL),
-    ...fromCallbacks(NETWORK_WAYS),
-    ...fromCallbacks(NETWORK_HANDLERS),
+    ...TUNNEL_HANDLERS,
+    ...NETWORK_CHANGES,
+    ...NETWORK_CHECK,
+    ...ENTRY_HOSTS,
+    ...NETWORK_PROBES,
+    ...NETWORK_RULES,
+    ...NETWORK_DETAIL,
+    ...NETWORK_WAYS,
+    ...NETWORK_HANDLERS,
   },
 } satisfies Feature

@@ -1,80 +1,52 @@
 /** What the hosts at both ends do for `network check`. They send packets only to guests of their own router, and through its tunnels. */
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Echo, Probe, RouterPlan } from '../../drivers/network/router.ts'
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { andThen, whenRouted } from './changes.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { untilRouted } from './changes.ts'
+import type { TunnelReport } from './tunnels/tunnels.ts'
 
 export const NETWORK_PROBES = {
-  'network.probe-source': (context, { params: { from, network, to }, done }) =>
-    withPlan(context, network, from, done, (plan) =>
-      probe(
-        context,
-        plan,
-        { address: from, protocol: 'icmp' },
-        andThen(done, (guest) => {
-          const next = plan.routes[to]
-          if (next === undefined)
-            return done(ok({ guest, ...(isHere(plan, to) && { path: 'local', rttMs: 0, mtu: NETWORK_MTU }) }))
-          context.tunnels.probe(
-            next,
-            andThen(done, (tunnel) => done(ok({ guest, next, ...tunnel }))),
-          )
-        }),
-      ),
-    ),
+  *'network.probe-source'(context, { params: { from, network, to } }) {
+    const plan = yield* appliedPlan(context, network, from)
+    const guest = yield* probe(context, plan, { address: from, protocol: 'icmp' })
+    const next = plan.routes[to]
+    if (next === undefined)
+      return { guest, ...(isHere(plan, to) && { path: 'local', rttMs: 0, mtu: NETWORK_MTU }) }
+    const tunnel = yield* waitFor<TunnelReport>((done) => context.tunnels.probe(next, done))
+    return { guest, next, ...tunnel }
+  },
 
-  'network.probe-target': (context, { params: { network, ...connection }, done }) =>
-    withPlan(context, network, connection.to, done, (plan) => {
-      const { from, port, protocol, to: address } = connection
-      const { action, rule: number = 0 } = verdict(plan, {
-        ...connection,
-        icmpType: ICMP_TYPES['echo-request'],
-      })
-      const rule = plan.rules[number - 1]
-      const judged = {
-        action,
-        rule: rule && { number, ...rule },
-        hasRouteBack: from in plan.routes || isHere(plan, from),
-      }
-      if (action === 'deny') return done(ok(judged))
-      probe(
-        context,
-        plan,
-        { address, protocol: 'icmp' },
-        andThen(done, (ping) => {
-          if (protocol === 'icmp') return done(ok({ ...judged, ping }))
-          probe(
-            context,
-            plan,
-            { address, protocol, port },
-            andThen(done, (echo) => done(ok({ ...judged, ping, port: echo }))),
-          )
-        }),
-      )
-    }),
-} satisfies HandlersCb
+  *'network.probe-target'(context, { params: { network, ...connection } }) {
+    const { from, port, protocol, to: address } = connection
+    const plan = yield* appliedPlan(context, network, address)
+    const packet = { ...connection, icmpType: ICMP_TYPES['echo-request'] }
+    const { action, rule: number = 0 } = verdict(plan, packet)
+    const rule = plan.rules[number - 1]
+    const judged = {
+      action,
+      rule: rule && { number, ...rule },
+      hasRouteBack: from in plan.routes || isHere(plan, from),
+    }
+    if (action === 'deny') return judged
+    const ping = yield* probe(context, plan, { address, protocol: 'icmp' })
+    if (protocol === 'icmp') return { ...judged, ping }
+    return { ...judged, ping, port: yield* probe(context, plan, { address, protocol, port }) }
+  },
+} satisfies Handlers
 
-function withPlan(
-  context: Context,
-  network: string,
-  address: string,
-  done: Done<never>,
-  run: (plan: RouterPlan) => void,
-): void {
-  whenRouted(context, network, done, () =>
-    run(
-      context.routing.plans().find((plan) => plan.id === network && isHere(plan, address)) ??
-        refuse({ code: 'NOT_FOUND', what: 'address', name: address }),
-    ),
-  )
+/** The plan of this host's router, which must serve the address. */
+function* appliedPlan(context: Context, network: string, address: string): Routine<RouterPlan> {
+  yield* untilRouted(context, network)
+  const plan = context.routing.plans().find((each) => each.id === network && isHere(each, address))
+  return plan ?? refuse({ code: 'NOT_FOUND', what: 'address', name: address })
 }
 
 const isHere = ({ cards, entry }: RouterPlan, address: string): boolean =>
   [...cards, ...(entry?.laptops?.all ?? [])].some((each) => each.address === address)
 
-const probe = ({ ports }: Context, { id }: RouterPlan, what: Probe, done: Done<Echo>): void =>
-  ports.routers.probe(id, what, done)
+const probe = ({ ports }: Context, { id }: RouterPlan, what: Probe): Routine<Echo> =>
+  waitFor((done) => ports.routers.probe(id, what, done))

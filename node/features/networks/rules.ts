@@ -1,61 +1,46 @@
 /** `network rule`. What the rules mean: node/drivers/network/verdict.ts. */
 import { RESERVED_TAGS } from '../../../protocols/networks.ts'
-import { ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { printRule, whyNoRule } from '../../drivers/network/rule-text.ts'
 import type { RuleView } from '../../rpc/operations/network-access.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { commit, rehearse, withNetwork } from './changes.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import { commit, currentNetwork, rehearse } from './changes.ts'
 import { findNetwork } from './networks.ts'
 
 export const NETWORK_RULES = {
-  'network.rule.list': (context, { params, done }) => done(ok(showRules(findNetwork(context, params.name)))),
+  'network.rule.list': (context, { params }) => showRules(findNetwork(context, params.name)),
 
-  'network.rule.add': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const { at, dryRun, name: _, ...rule } = call.params
-      const why = whyNoRule(rule)
-      if (why !== undefined) refuse({ code: 'USAGE', why })
-      const command = {
-        kind: 'rule-add',
-        network: network.id,
-        rule,
-        ...(at !== undefined && { at }),
-      } as const
-      const number = rehearse(context, network, command).rules.map(printRule).indexOf(printRule(rule)) + 1
-      const known = [...RESERVED_TAGS, ...context.routing.cardsOf(network.id).flatMap(({ tags }) => tags)]
-      const notes = [...new Set([rule.from, rule.to])]
-        .filter((tag) => !known.includes(tag))
-        .map((tag) => `no VM of ${network.name} has the tag ${tag}: godwit vm set VM --tag ${tag}`)
-      commit(
-        context,
-        { network, command, dryRun, notes, text: `add rule ${number}: ${printRule(rule)}` },
-        call.done,
-      )
-    }),
+  *'network.rule.add'(context, { params: { at, dryRun, name, ...rule } }) {
+    const network = yield* currentNetwork(context, name)
+    const why = whyNoRule(rule)
+    if (why !== undefined) refuse({ code: 'USAGE', why })
+    const command = { kind: 'rule-add', network: network.id, rule, ...(at !== undefined && { at }) } as const
+    const number = rehearse(context, network, command).rules.map(printRule).indexOf(printRule(rule)) + 1
+    const known = [...RESERVED_TAGS, ...context.routing.cardsOf(network.id).flatMap(({ tags }) => tags)]
+    const notes = [...new Set([rule.from, rule.to])]
+      .filter((tag) => !known.includes(tag))
+      .map((tag) => `no VM of ${network.name} has the tag ${tag}: godwit vm set VM --tag ${tag}`)
+    const text = `add rule ${number}: ${printRule(rule)}`
+    return yield* commit(context, { network, command, dryRun, notes, text })
+  },
 
-  'network.rule.remove': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const { dryRun, number } = call.params
-      const check = `godwit network rule list ${network.name}`
-      const rule =
-        network.rules[number - 1] ?? refuse({ code: 'NOT_FOUND', what: 'rule', name: `${number}`, check })
-      const command = { kind: 'rule-remove', network: network.id, rule } as const
-      commit(
-        context,
-        { network, command, dryRun, text: `remove rule ${number}: ${printRule(rule)}` },
-        call.done,
-      )
-    }),
+  *'network.rule.remove'(context, { params: { dryRun, name, number } }) {
+    const network = yield* currentNetwork(context, name)
+    const check = `godwit network rule list ${network.name}`
+    const rule =
+      network.rules[number - 1] ?? refuse({ code: 'NOT_FOUND', what: 'rule', name: `${number}`, check })
+    const command = { kind: 'rule-remove', network: network.id, rule } as const
+    const text = `remove rule ${number}: ${printRule(rule)}`
+    return yield* commit(context, { network, command, dryRun, text })
+  },
 
-  'network.rule.default': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const { action, dryRun } = call.params
-      const command = { kind: 'rule-default', network: network.id, action } as const
-      commit(context, { network, command, dryRun, text: `${action} what no rule matches` }, call.done)
-    }),
-} satisfies HandlersCb
+  *'network.rule.default'(context, { params: { action, dryRun, name } }) {
+    const network = yield* currentNetwork(context, name)
+    const command = { kind: 'rule-default', network: network.id, action } as const
+    return yield* commit(context, { network, command, dryRun, text: `${action} what no rule matches` })
+  },
+} satisfies Handlers
 
 export const showRules = ({ rules }: MeshNetwork): RuleView[] =>
   rules.map((rule, at) => ({ number: at + 1, ...rule }))

@@ -1,22 +1,20 @@
 /** `network show`, from what this peer knows. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { numberOf, printAddress, rangeOf } from '../../../protocols/ipv4.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import type { Card } from './routing/cards.ts'
-import { targetsOf } from './routing/ways-in.ts'
 import type { NetworkDetail } from '../../rpc/operations/network-access.ts'
 import { entriesOf } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { reaches } from './changes.ts'
 import { findNetwork, showNetwork } from './networks.ts'
+import type { Card } from './routing/cards.ts'
+import { targetsOf } from './routing/ways-in.ts'
 import { showRules } from './rules.ts'
 
 export const NETWORK_DETAIL = {
-  'network.show': (context, { params, done }) =>
-    done(ok(detailOf(context, findNetwork(context, params.name)))),
-} satisfies HandlersCb
+  'network.show': (context, { params }) => detailOf(context, findNetwork(context, params.name)),
+} satisfies Handlers
 
 function detailOf(context: Context, network: MeshNetwork): NetworkDetail {
   const { peers, sites } = context.agreement.mesh.state

@@ -1,7 +1,7 @@
 /** Finds the VM or the service that an operator has named on a network. */
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { until } from '../../base/tasks.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { poll, type Routine } from '../../base/routine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { find } from '../../toolkit/lookup.ts'
@@ -9,13 +9,11 @@ import { find } from '../../toolkit/lookup.ts'
 /** For the card of a VM that was just created at another site. */
 const NEWS_MS = 2_000
 
-export const whenKnown = <T>({ ports }: Context, look: () => Outcome<T>, done: Done<T>): void =>
-  until(
-    ports.clock,
-    NEWS_MS,
-    () => look().ok,
-    () => done(look()),
-  )
+/** Repeats a search until it succeeds, or news from other sites have had time to arrive. */
+export function* untilFound<T>(search: () => Outcome<T>): Routine<Outcome<T>> {
+  yield* poll(NEWS_MS, () => search().ok)
+  return search()
+}
 
 /** `web.hill.internal` as `hill/web`. */
 export const withoutDomain = (typed: string): string =>

@@ -1,14 +1,13 @@
 /** This host's tunnels, for operators and for Prometheus. */
 import { describeFailure } from '../../../protocols/errors.ts'
-import { ok } from '../../../protocols/outcome.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
-import { reportOf } from './tunnels/tunnels.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { reportOf } from './tunnels/tunnels.ts'
 
 export const TUNNEL_HANDLERS = {
-  'tunnel.list': (context, { done }) => done(ok(showTunnels(context))),
-} satisfies HandlersCb
+  'tunnel.list': showTunnels,
+} satisfies Handlers
 
 export function tunnelMetrics(context: Context) {
   const tunnels = showTunnels(context)

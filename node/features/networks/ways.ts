@@ -1,11 +1,10 @@
-/** Opens and closes the ways into a network: published ports, the route of a LAN, and laptops. */
-import type { Failure } from '../../../protocols/errors.ts'
+/** Opens and closes a network's ingress, which the log calls its ways in: published ports, the route of a LAN, and laptops. */
+import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { gatewayOf, type IssuedAddress, NETWORK_MTU } from '../../../protocols/networks.ts'
-import { type Done, must, ok } from '../../../protocols/outcome.ts'
-import { inOrder } from '../../base/tasks.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
-import { tagsOf, targetsOf } from './routing/ways-in.ts'
 import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import type { Closing, Opening } from '../../state/mesh-commands/network-access.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
@@ -18,14 +17,14 @@ import {
   laptopsOf,
 } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { issueAddress } from './addresses.ts'
-import { andThen, askHost, type Change, commit, rehearse, withNetwork } from './changes.ts'
+import { issueAddress, releaseAddresses } from './addresses.ts'
+import { askHost, type Change, commit, currentNetwork, rehearse } from './changes.ts'
 import { endpointOf, entryHost, hostForLaptops } from './entry-hosts.ts'
+import { tagsOf, targetsOf } from './routing/ways-in.ts'
 import { routeCommand } from './show.ts'
-import { findTarget, whenKnown } from './targets.ts'
+import { findTarget, untilFound } from './targets.ts'
 
 type Terms = Omit<Change, 'command'>
 
@@ -43,155 +42,80 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
 ])
 
 export const NETWORK_WAYS = {
-  'network.publish': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const {
-        done,
-        params: { dryRun, port, protocol, target, targetPort },
-      } = call
-      const host = entryHost(context, network, call.params.host)
-      whenKnown(
-        context,
-        () => findTarget(context, network, target),
-        andThen(done, ({ name, vm }) => {
-          const way = {
-            kind: 'port',
-            protocol,
-            port,
-            name,
-            ...(vm !== undefined && { vm }),
-            targetPort,
-          } as const
-          const text = `publish ${vm === undefined ? 'service ' : ''}${name}:${targetPort} at ${uniqueNameOf(context, host)}:${port}/${protocol}`
-          const terms = { network, dryRun, text, notes: portNotes(context, network, way) }
-          askHost(
-            context,
-            host,
-            'network.entrance',
-            { network: network.id, wanted: { protocol, port } },
-            andThen(done, () => open(context, terms, host, way, done)),
-          )
-        }),
-      )
-    }),
+  *'network.publish'(context, { params }) {
+    const { dryRun, port, protocol, target, targetPort } = params
+    const network = yield* currentNetwork(context, params.name)
+    const host = entryHost(context, network, params.host)
+    const { name, vm } = must(yield* untilFound(() => findTarget(context, network, target)))
+    const way = { kind: 'port', protocol, port, name, ...(vm !== undefined && { vm }), targetPort } as const
+    const subject = vm === undefined ? `service ${name}` : name
+    const text = `publish ${subject}:${targetPort} at ${uniqueNameOf(context, host)}:${port}/${protocol}`
+    const notes = portNotes(context, network, way)
+    yield* askHost(context, host, 'network.entrance', { network: network.id, wanted: { protocol, port } })
+    return yield* open(context, { network, dryRun, text, notes }, host, way)
+  },
 
-  'network.unpublish': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const { dryRun, port, protocol } = call.params
-      const way = { kind: 'port', protocol, port } as const
-      const host = hostWith(
-        context,
-        network,
-        ['published port', `${port}/${protocol}`],
-        ({ ports }) => ports.some((each) => isPort(each, way)),
-        call.params.host,
-      )
-      close(
-        context,
-        { network, dryRun, text: `unpublish ${uniqueNameOf(context, host)}:${port}/${protocol}` },
-        host,
-        way,
-        call.done,
-      )
-    }),
+  *'network.unpublish'(context, { params: { dryRun, host: typed, name, port, protocol } }) {
+    const network = yield* currentNetwork(context, name)
+    const way = { kind: 'port', protocol, port } as const
+    const hasPort = ({ ports }: Entry): boolean => ports.some((each) => isPort(each, way))
+    const host = hostWith(context, network, ['published port', `${port}/${protocol}`], hasPort, typed)
+    const text = `unpublish ${uniqueNameOf(context, host)}:${port}/${protocol}`
+    return yield* close(context, { network, dryRun, text }, host, way)
+  },
 
-  'network.route': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const {
-        done,
-        params: { dryRun, host: typed, remove },
-      } = call
-      const host = remove
-        ? hostWith(
-            context,
-            network,
-            ['route to a network', network.name],
-            ({ lan }) => lan !== undefined,
-            typed,
-          )
-        : entryHost(context, network, typed)
-      const terms = {
-        network,
-        dryRun,
-        text: `${remove ? 'close' : 'open'} the route for the LAN of ${uniqueNameOf(context, host)}`,
-      }
-      if (remove) return close(context, terms, host, { kind: 'lan' }, done)
-      askHost(
-        context,
-        host,
-        'network.entrance',
-        { network: network.id },
-        andThen(done, ({ lanAddress: via }) => {
-          const notes = [
-            `next, at the LAN's router or at each client: ${routeCommand(network, via)}`,
-            ...tagNotes(network, 'lan'),
-          ]
-          open(context, { ...terms, notes }, host, { kind: 'lan', ...(via !== undefined && { via }) }, done)
-        }),
-      )
-    }),
+  *'network.route'(context, { params: { dryRun, host: typed, name, remove } }) {
+    const network = yield* currentNetwork(context, name)
+    const hasRoute = ({ lan }: Entry): boolean => lan !== undefined
+    const host = remove
+      ? hostWith(context, network, ['route to a network', network.name], hasRoute, typed)
+      : entryHost(context, network, typed)
+    const text = `${remove ? 'close' : 'open'} the route for the LAN of ${uniqueNameOf(context, host)}`
+    if (remove) return yield* close(context, { network, dryRun, text }, host, { kind: 'lan' })
+    const { lanAddress: via } = yield* askHost(context, host, 'network.entrance', { network: network.id })
+    const way = { kind: 'lan', ...(via !== undefined && { via }) } as const
+    const notes = [
+      `next, at the LAN's router or at each client: ${routeCommand(network, via)}`,
+      ...tagNotes(network, 'lan'),
+    ]
+    return yield* open(context, { network, dryRun, text, notes }, host, way)
+  },
 
-  'network.join': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const {
-        done,
-        params: { dryRun, key, laptop = freeName(network) },
-      } = call
-      const host = entryHost(context, network, call.params.host ?? hostForLaptops(context, network))
-      const terms = {
-        network,
-        dryRun,
-        text: `let ${laptop} in through ${uniqueNameOf(context, host)}`,
-        notes: tagNotes(network, 'laptops'),
-      }
-      askHost(
-        context,
-        host,
-        'network.entrance',
-        { network: network.id },
-        andThen(done, ({ key: hostKey, laptopPort: port }) => {
-          const way = { kind: 'laptop' as const, port, laptop: { name: laptop, key, ...UNISSUED } }
-          const file = {
-            laptop,
-            subnet: network.subnet,
-            dns: gatewayOf(network.subnet),
-            mtu: NETWORK_MTU,
-            hostKey,
-            port,
-            ...endpointOf(context, host),
-          }
-          open(
-            context,
-            terms,
-            host,
-            way,
-            andThen(done, (change) => done(ok({ ...change, ...file, address: way.laptop.address }))),
-          )
-        }),
-      )
-    }),
+  *'network.join'(context, { params }) {
+    const network = yield* currentNetwork(context, params.name)
+    const { dryRun, key, laptop = freeName(network) } = params
+    const host = entryHost(context, network, params.host ?? hostForLaptops(context, network))
+    const text = `let ${laptop} in through ${uniqueNameOf(context, host)}`
+    const notes = tagNotes(network, 'laptops')
+    const entrance = yield* askHost(context, host, 'network.entrance', { network: network.id })
+    const { key: hostKey, laptopPort: port } = entrance
+    const way = { kind: 'laptop' as const, port, laptop: { name: laptop, key, ...UNISSUED } }
+    const file = {
+      laptop,
+      subnet: network.subnet,
+      dns: gatewayOf(network.subnet),
+      mtu: NETWORK_MTU,
+      hostKey,
+      port,
+      ...endpointOf(context, host),
+    }
+    const change = yield* open(context, { network, dryRun, text, notes }, host, way)
+    return { ...change, ...file, address: way.laptop.address }
+  },
 
-  'network.leave': (context, call) =>
-    withNetwork(context, call, (network) => {
-      const { dryRun, laptop: name } = call.params
-      const host = hostWith(
-        context,
-        network,
-        ['laptop', name],
-        ({ laptops }) => laptops?.all.some((each) => each.name === name) === true,
-      )
-      close(
-        context,
-        { network, dryRun, text: `remove the key of ${name}` },
-        host,
-        { kind: 'laptop', name },
-        call.done,
-      )
-    }),
-} satisfies HandlersCb
+  *'network.leave'(context, { params }) {
+    const { dryRun, laptop: name } = params
+    const network = yield* currentNetwork(context, params.name)
+    const hasLaptop = ({ laptops }: Entry): boolean =>
+      laptops?.all.some((each) => each.name === name) === true
+    const host = hostWith(context, network, ['laptop', name], hasLaptop)
+    const text = `remove the key of ${name}`
+    return yield* close(context, { network, dryRun, text }, host, { kind: 'laptop', name })
+  },
+} satisfies Handlers
 
-/** Issues the address of a new entry host, and writes that of a laptop into `way`. @throws GodwitError what the log would answer */
-function open(context: Context, terms: Terms, host: PeerId, way: Opening, done: Done<NetworkChange>): void {
+/** Issues the address of a new entry host, and writes that of a laptop into `way`. */
+function* open(context: Context, terms: Terms, host: PeerId, way: Opening): Routine<NetworkChange> {
   const { dryRun, network } = terms
   const held = network.entries?.[host] === undefined ? { ...UNISSUED } : undefined
   const command: MeshCommand = { kind: 'way-open', network: network.id, host, ...(held && { held }), way }
@@ -200,29 +124,21 @@ function open(context: Context, terms: Terms, host: PeerId, way: Opening, done: 
   if (held !== undefined) holders.set(held, host)
   if (way.kind === 'laptop') holders.set(way.laptop, way.laptop.key)
   const addresses: IssuedAddress[] = []
-  const issue = ([holder, id]: [Held, string], issued: Done<unknown>): void =>
-    issueAddress(
-      context,
-      network.name,
-      id,
-      andThen(issued, (one) => {
-        addresses.push(one)
-        issued(ok(Object.assign(holder, { address: one.address, serial: one.serial })))
-      }),
-    )
-  const end: Done<NetworkChange> = (outcome) =>
-    !outcome.ok && addresses.length > 0 && REFUSALS.has(outcome.failure.code)
-      ? context.agreement.proposeSite({ kind: 'addresses-release', addresses }, () => done(outcome))
-      : done(outcome)
-  inOrder(
-    dryRun ? [] : holders,
-    issue,
-    andThen(end, () => commit(context, { ...terms, command }, end)),
-  )
+  try {
+    for (const [holder, id] of dryRun ? [] : holders) {
+      const issued = yield* issueAddress(context, network.name, id)
+      addresses.push(issued)
+      Object.assign(holder, { address: issued.address, serial: issued.serial })
+    }
+    return yield* commit(context, { ...terms, command })
+  } catch (error) {
+    if (REFUSALS.has(failureOf(error).code)) yield* releaseAddresses(context, addresses)
+    throw error
+  }
 }
 
-const close = (context: Context, terms: Terms, host: PeerId, way: Closing, done: Done<NetworkChange>): void =>
-  commit(context, { ...terms, command: { kind: 'way-close', network: terms.network.id, host, way } }, done)
+const close = (context: Context, terms: Terms, host: PeerId, way: Closing): Routine<NetworkChange> =>
+  commit(context, { ...terms, command: { kind: 'way-close', network: terms.network.id, host, way } })
 
 /** The one entry host that has this way in. @throws GodwitError NOT_FOUND, USAGE */
 function hostWith(
