@@ -6,9 +6,9 @@ import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import { backoffMs } from '../../base/tasks.ts'
+import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import type { Events } from '../../base/events/event-log.ts'
+import { backoffMs } from '../../base/tasks.ts'
 import { parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
@@ -33,7 +33,8 @@ export type Turn = {
 const ASK_MS = 15_000
 /** A peer that restarts is back sooner. The wait begins again when the VM's host restarts or changes. */
 const SILENT_MS = 60_000
-const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 15 * 60_000]
+const RETRY_MS_MIN = 5_000
+const RETRY_MS_MAX = 15 * 60_000
 /** Between two looks at a place while nothing is due. So a disk that is gone is reported before the next backup needs it. */
 const LOOK_MS = 3_600_000
 /** A sweep reads the manifests of all backups of the place. */
@@ -88,9 +89,10 @@ export class BackupTurns {
     })
   }
 
-  #answered(asking: Asking, outcome: Parameters<Done<Whys>>[0]): void {
+  #answered(asking: Asking, outcome: Outcome<Whys>): void {
     const { name, rule, vm } = asking.wanted
-    const [nowMs, everyMs] = [this.#clock.nowMs(), parseSpan(rule.every)?.ms ?? Infinity]
+    const nowMs = this.#clock.nowMs()
+    const everyMs = parseSpan(rule.every)?.ms ?? Infinity
     const before = asking.whys
     asking.nextMs = nowMs + Math.min(ASK_MS, everyMs / 5)
     if (outcome.ok) Object.assign(asking, { whys: outcome.value, heardMs: nowMs })

@@ -4,126 +4,83 @@
  * It keeps the newest point of a VM of another host, so that the next backup downloads only what has changed.
  */
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { imagesIn } from '../points/host/holdings.ts'
-import type { FoundVm } from '../../rpc/call.ts'
-import type { JobView } from '../../rpc/views.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
-import { resolveVm } from '../../toolkit/old/resolver.ts'
-import { choose, findPointsCb } from '../points/catalog.ts'
-import { captureSoon, describePoint, fetchPoint, type PointJob } from '../points/point-jobs.ts'
-import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
+import { requireVm } from '../../toolkit/resolver.ts'
+import { findPoint } from '../points/catalog.ts'
+import { captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
+import { startVmJob, taskOf } from './backup-jobs.ts'
+import { repositoryAt } from './repository.ts'
 
-/** Of the point of a backup in the mesh, unless it is the newest there. Another peer may be downloading it. */
+/** How long the point of a backup stays in the mesh, unless it is the newest there. Another peer may be downloading it. */
 const POINT_KEEP_MS = 6 * 3_600_000
 /** The first capture of a disk reads all of it. */
 const CAPTURE_MS = 6 * 3_600_000
 
 export const BACKUP_CREATION = {
-  'backup.create'(context, { done, params }) {
-    const { atMs, name, path, point } = params
-    backupsOf(context)
-    const begin = (
-      vm: { name: string; site: string },
-      get: (job: PointJob, done: Done<Point>) => void,
-    ): void =>
-      runVmJob(context, 'backup', vm, done, (job) =>
-        get(
-          job,
-          next(job.end, (found) =>
-            write(
-              context,
-              job,
-              path,
-              { point: found },
-              next(job.end, (made) => job.end(ok(describeBackup(made, path)))),
-            ),
-          ),
-        ),
-      )
-    if (point === undefined && atMs === undefined)
-      return resolveVm(context, name, (found) => {
-        if (found.kind !== 'found') return done(failed(found.failure))
-        begin(found.vm, (job, got) => capture(context, job, found.vm.id, got))
+  *'backup.create'(context, { params }) {
+    const { atMs, name, path } = params
+    // A peer without backups refuses before it captures anything.
+    repositoryAt(context, path)
+    if (params.point === undefined && atMs === undefined) {
+      const vm = yield* requireVm(context, name)
+      return yield* startVmJob(context, 'backup', vm, function* (job) {
+        const point = yield* capture(context, job, vm.id)
+        return describeBackup(yield* write(context, job, path, { point }), path)
       })
-    findPointsCb(context, name, false, (found) => {
-      const chosen = found.ok ? choose(found.value, params) : found
-      if (!chosen.ok) return done(chosen)
-      const vm = { name: chosen.value.name, site: homeNameOf(context, chosen.value.vm) ?? '' }
-      begin(vm, (job, got) => fetchPoint(context, job, chosen.value, got))
+    }
+    const found = yield* findPoint(context, name, params)
+    const vm = { name: found.name, site: homeNameOf(context, found.vm) ?? '' }
+    return yield* startVmJob(context, 'backup', vm, function* (job) {
+      const point = yield* fetchPoint(context, job, found)
+      return describeBackup(yield* write(context, job, path, { point }), path)
     })
   },
 
-  'backup.capture'(context, { done, params }) {
-    const uncancelled = { isCancelled: () => false, phase: () => {} }
-    captureSoon(context, uncancelled, params.name, { cause: 'backup', keepMs: POINT_KEEP_MS }, done)
-  },
-} satisfies HandlersCb
+  'backup.capture': (context, { params }) =>
+    captureSoon(context, undefined, params.name, { cause: 'backup', keepMs: POINT_KEEP_MS }),
+} satisfies Handlers
 
-/** A new point of the VM. All of it is on this peer until the job ends. */
-export function capture(context: Context, job: PointJob, vm: VmId, done: Done<Point>): void {
-  const { retention, vms } = context
-  if (vms.grantOf(vm) !== undefined)
-    return captureSoon(
-      context,
-      job,
-      vm,
-      { cause: 'backup', keepMs: POINT_KEEP_MS },
-      next(done, (point) => {
-        for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
-        done(ok(point))
-      }),
-    )
-  resolveVm(context, vm, (found) =>
-    found.kind === 'found' ? captureAtHost(context, job, found.vm, done) : done(failed(found.failure)),
-  )
+/** Makes a new point of the VM. All of it is on this peer until the job ends. */
+export function* capture(context: Context, job: Job, vm: VmId): Routine<Point> {
+  if (context.vms.grantOf(vm) === undefined) return yield* captureAtHost(context, job, vm)
+  const point = yield* captureSoon(context, job, vm, { cause: 'backup', keepMs: POINT_KEEP_MS })
+  usePoint(context, job, point)
+  return point
 }
 
-function captureAtHost(
-  context: Context,
-  job: PointJob,
-  { host, id: vm, name }: FoundVm,
-  done: Done<Point>,
-): void {
-  const { config, points, rpc } = context
-  if (host === config.identity.peer)
-    return done(failed({ code: 'BUSY', vm: name, by: 'its arrival on this host' }))
+function* captureAtHost(context: Context, job: Job, vm: VmId): Routine<Point> {
+  const { config, points } = context
+  const { host, name } = yield* requireVm(context, vm)
+  if (host === config.identity.peer) refuse({ code: 'BUSY', vm: name, by: 'its arrival on this host' })
   job.phase('capturing')
-  const fetch = (made: Point): void => {
-    const held = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
-    fetchPoint(
-      context,
-      job,
-      held,
-      next(done, (point) => {
-        if (points.holdings.has(vm, point.id)) return done(ok(point))
-        points.holdings.add(
-          { point, role: 'own', keepMs: 0 },
-          next(done, () => done(ok(point))),
-        )
-      }),
-    )
-  }
-  rpc.call(host, 'backup.capture', { name: vm }, next(done, fetch), { timeoutMs: CAPTURE_MS })
+  const made = yield* ask(context, host, 'backup.capture', { name: vm }, { timeoutMs: CAPTURE_MS })
+  const found = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
+  const point = yield* fetchPoint(context, job, found)
+  if (!points.holdings.has(vm, point.id))
+    yield* waitFor((done) => points.holdings.add({ point, role: 'own', keepMs: 0 }, done))
+  return point
 }
 
-export function write(
+export function* write(
   context: Context,
-  job: PointJob,
-  path: string,
+  job: Job,
+  place: string,
   terms: Pick<Backup, 'point' | 'schedule'>,
-  done: Done<Backup>,
-): void {
+): Routine<Backup> {
   const storedMs = Math.round(context.ports.clock.wallMs())
   const site = homeNameOf(context, terms.point.vm)
   job.phase('writing')
-  backupsOf(context).save(path, { ...terms, ...(site && { site }), storedMs }, taskOf(context, job), done)
+  return yield* repositoryAt(context, place).save({ ...terms, ...(site && { site }), storedMs }, taskOf(job))
 }
 
-export const describeBackup = ({ addedBytes, point }: Backup, place: string): JobView['result'] => ({
+export const describeBackup = ({ addedBytes, point }: Backup, place: string): JobResult => ({
   ...describePoint(point),
   place,
   addedBytes: String(addedBytes),

@@ -1,18 +1,22 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Backups: recovery points in a repository outside the mesh, whose *place* is a folder or a bucket (storage/backup/ has the format).
+ * Start with create.ts and restore.ts. schedule.ts runs backups and drills by a VM's rule.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL } from './drill.ts'
 import { BACKUP_RESTORE } from './restore.ts'
+import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_SCHEDULE } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 
 export const BACKUPS_FEATURE = {
   handlers: {
-    ...fromCallbacks(BACKUP_CREATION),
-    ...fromCallbacks(BACKUP_DRILL),
-    ...fromCallbacks(BACKUP_RESTORE),
-    ...fromCallbacks(BACKUP_SCHEDULE),
-    ...fromCallbacks(BACKUP_UPKEEP),
+    ...BACKUP_CREATION,
+    ...BACKUP_DRILL,
+    ...BACKUP_RESTORE,
+    ...BACKUP_REVIVAL,
+    ...BACKUP_SCHEDULE,
+    ...BACKUP_UPKEEP,
   },
 } satisfies Feature

@@ -6,28 +6,34 @@
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { Tasks } from '../../base/tasks.ts'
-import { lastScheduled, overdue, scheduleAfter } from './backup-expiry.ts'
-import type { Turn } from './backup-turns.ts'
+import { attempt, type Routine, spawn, suspend } from '../../base/routine.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
+import { requireVm } from '../../toolkit/resolver.ts'
 import { DEFAULT_BACKUP_KEEP, parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
-import { resolveVm } from '../../toolkit/old/resolver.ts'
-import type { PointJob } from '../points/point-jobs.ts'
-import { backupsOf, next, runVmJob, taskOf } from './backup-jobs.ts'
+import { reportingTo } from '../points/point-jobs.ts'
+import { lastScheduled, overdue, scheduleAfter } from './backup-expiry.ts'
+import { startVmJob, taskOf } from './backup-jobs.ts'
+import type { Turn } from './backup-turns.ts'
 import { capture, describeBackup, write } from './create.ts'
 import { drill } from './drill.ts'
+import { repositoryAt } from './repository.ts'
 
 const TICK_MS = 1_000
+/** Between two looks at the place while a drill runs, or waits for another. */
+const DRILL_LOOK_MS = 60_000
 
-/** The host's half. */
+/** Runs on each host, for the rules of its VMs. */
 export function askForBackups(context: Context): { stop(): void } {
-  const { points, ports, rpc, vms } = context
-  const tasks = new Tasks(ports.clock)
-  tasks.every(TICK_MS, () => {
+  const { bugs, points, vms } = context
+  const runner = bugs.runner('scheduled backups')
+  runner.every(TICK_MS, () => {
     const wanted = vms
       .grants()
       .flatMap((grant) =>
@@ -35,170 +41,114 @@ export function askForBackups(context: Context): { stop(): void } {
           ? []
           : (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
       )
-    for (const { answered, rule, vm } of points.backups.toAsk(wanted)) {
-      const peer = findPeer(context, rule.via)
-      const writer = peer.ok ? context.agreement.mesh.state.peers[peer.value.id] : undefined
-      // Its site may not know the rule.
-      if (writer?.sleep !== undefined && writer.draining !== true)
-        rpc.callLocal(
-          'peer.wake',
-          { name: writer.id, why: 'a rule has it write backups', dryRun: false },
-          () => {},
-        )
-      if (peer.ok) rpc.call(peer.value.id, 'backup.tend', { name: vm, rule }, answered)
-      else answered(peer)
-    }
+    for (const { answered, rule, vm } of points.backups.toAsk(wanted))
+      runner.run(askWriter(context, vm, rule), answered)
   })
-  return tasks
+  return runner
+}
+
+function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answer<'backup.tend'>> {
+  const { id } = must(findPeer(context, rule.via))
+  const writer = context.agreement.mesh.state.peers[id]
+  // The writer's site may not know the rule, and would let it sleep.
+  if (writer?.sleep !== undefined && writer.draining !== true) {
+    const why = 'a rule has it write backups'
+    yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
+  }
+  return yield* ask(context, id, 'backup.tend', { name: vm, rule })
 }
 
 export const BACKUP_SCHEDULE = {
-  'backup.tend'(context, { done, params: { name: vm, rule } }) {
-    const turn = context.points.backups.turnOf(vm, rule.to)
-    const port = backupsOf(context)
-    const begun = context.points.backups.begin(turn, rule)
-    const end = begun && context.bugs.ensure(begun)
-    if (end !== undefined)
-      port.list(
-        rule.to,
-        vm,
-        next(end, ({ backups }) => tend(context, { vm, rule, turn }, backups, end)),
-      )
-    done(
-      ok({
-        backup: context.points.backups.whyNoBackup(turn, rule),
-        drill: rule.drill === undefined ? '' : turn.drillWhy,
-      }),
-    )
+  /** Answers at once, with the failures of earlier turns. */
+  'backup.tend'(context, { params: { name: vm, rule } }) {
+    const { backups: turns } = context.points
+    const turn = turns.turnOf(vm, rule.to)
+    const subject = { vm, rule, turn, repository: repositoryAt(context, rule.to) }
+    const endTurn = turns.begin(turn, rule)
+    if (endTurn !== undefined) context.bugs.runner('backup.tend').run(tend(context, subject), endTurn)
+    return { backup: turns.whyNoBackup(turn, rule), drill: rule.drill === undefined ? '' : turn.drillWhy }
   },
 
-  'backup.exists'(context, { done, params: { name: vm, rule } }) {
-    backupsOf(context).list(
-      rule.to,
-      vm,
-      next(done, ({ backups, unreadable }) => done(ok({ exists: backups.length + unreadable.length > 0 }))),
-    )
+  *'backup.exists'(context, { params: { name: vm, rule } }) {
+    const { backups, unreadable } = yield* repositoryAt(context, rule.to).list(vm)
+    return { exists: backups.length + unreadable.length > 0 }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-type Subject = { readonly vm: VmId; readonly rule: BackupRule; readonly turn: Turn }
+type Subject = {
+  readonly vm: VmId
+  readonly rule: BackupRule
+  readonly turn: Turn
+  readonly repository: ReturnType<typeof repositoryAt>
+}
+
+/** Makes a backup or starts a drill if one is due. @returns The time until it should look again. */
+function* tend(context: Context, subject: Subject): Routine<number> {
+  const { repository, rule, turn, vm } = subject
+  const { backups } = yield* repository.list(vm)
+  const last = lastScheduled(backups)
+  const backupInMs = dueInMs(context, last?.storedMs, rule.every)
+  if (last === undefined || backupInMs === 0) {
+    yield* runBackupJob(context, subject, backups)
+    return 0
+  }
+  if (rule.drill === undefined) return backupInMs
+  const lastDrill = yield* repository.lastDrill(vm)
+  turn.drillWhy = lastDrill?.why ?? turn.drillWhy
+  const drillInMs = dueInMs(context, lastDrill?.atMs, rule.drill)
+  if (drillInMs === 0) yield* spawn(startDrill(context, subject, last, msOf(rule.drill)))
+  return Math.min(backupInMs, drillInMs || DRILL_LOOK_MS)
+}
+
+/** If the last backup or drill seems to be of the future, the next one is due at once. */
+function dueInMs({ ports }: Context, lastMs: number | undefined, every: string): number {
+  const ageMs = ports.clock.wallMs() - (lastMs ?? -Infinity)
+  return ageMs < 0 ? 0 : Math.max(0, msOf(every) - ageMs)
+}
 
 const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
 
-/** Starts a backup or a drill if one is due. `done` with the time until it should look again. */
-function tend(context: Context, subject: Subject, backups: readonly Backup[], done: Done<number>): void {
-  const { rule, turn, vm } = subject
-  /** One that seems to be of the future is due, too. */
-  const leftMs = (lastMs: number | undefined, span: string): number => {
-    const ageMs = context.ports.clock.wallMs() - (lastMs ?? -Infinity)
-    return ageMs < 0 ? 0 : Math.max(0, msOf(span) - ageMs)
-  }
-  const last = lastScheduled(backups)
-  const backupInMs = leftMs(last?.storedMs, rule.every)
-  if (last === undefined || backupInMs === 0) {
-    return resolveVm(context, vm, (found) => {
-      if (found.kind !== 'found') return done(failed(found.failure))
-      runVmJob(
-        context,
-        'backup',
-        found.vm,
-        () => {},
-        (job) =>
-          backUp(context, job, subject, backups, (outcome) => {
-            job.end(outcome)
-            done(outcome.ok ? ok(0) : outcome)
-          }),
-      )
-    })
-  }
-  const { check, drill: drillEvery, to: path } = rule
-  if (drillEvery === undefined) return done(ok(backupInMs))
-  backupsOf(context).lastDrill(
-    path,
-    vm,
-    next(done, (before) => {
-      turn.drillWhy = before?.why ?? turn.drillWhy
-      const drillInMs = leftMs(before?.atMs, drillEvery)
-      const ended = drillInMs === 0 ? context.points.backups.beginDrill(turn, msOf(drillEvery)) : undefined
-      if (ended !== undefined)
-        runVmJob(
-          context,
-          'drill',
-          { name: last.point.name, site: homeNameOf(context, vm) ?? '' },
-          () => {},
-          (job) =>
-            drill(
-              context,
-              job,
-              last,
-              { path, check },
-              context.bugs.ensure((outcome) => {
-                job.end(outcome)
-                ended()
-              }),
-            ),
-        )
-      done(ok(Math.min(backupInMs, drillInMs || DRILL_LOOK_MS)))
-    }),
-  )
+/** Waits for the end of the job, and fails with it. */
+function* runBackupJob(context: Context, subject: Subject, earlier: readonly Backup[]): Routine<JobResult> {
+  const vm = yield* requireVm(context, subject.vm)
+  const outcome = yield* suspend<Outcome<JobResult>>((ended, runner) => {
+    const work = (job: Job) => reportingTo(ended, backUp(context, job, subject, earlier))
+    runner.run(startVmJob(context, 'backup', vm, work), (started) => started.ok || ended(started))
+  })
+  return must(outcome)
 }
 
-/** While a drill runs, or waits for another. */
-const DRILL_LOOK_MS = 60_000
-
-function backUp(
+function* backUp(
   context: Context,
-  job: PointJob,
-  { rule, vm }: Subject,
+  job: Job,
+  subject: Subject,
   earlier: readonly Backup[],
-  done: PointJob['end'],
-): void {
-  const { every, keep = DEFAULT_BACKUP_KEEP, to } = rule
+): Routine<JobResult> {
+  const { every, keep = DEFAULT_BACKUP_KEEP, to } = subject.rule
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
-  capture(
-    context,
-    job,
-    vm,
-    next(done, (point) =>
-      write(
-        context,
-        job,
-        to,
-        { point, schedule },
-        next(done, (made) =>
-          prune(context, job, to, overdue([...earlier, made]), (pruned) => {
-            if (pruned.ok) return done(ok(describeBackup(made, to)))
-            const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`
-            done(failed({ code: 'BACKUP_PLACE', place: to, why }))
-          }),
-        ),
-      ),
-    ),
-  )
+  const point = yield* capture(context, job, subject.vm)
+  const made = yield* write(context, job, to, { point, schedule })
+  const pruned = yield* attempt(prune(context, job, subject, overdue([...earlier, made])))
+  if (pruned.ok) return describeBackup(made, to)
+  const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`
+  refuse({ code: 'BACKUP_PLACE', place: to, why })
 }
 
-function prune(
-  context: Context,
-  job: PointJob,
-  place: string,
-  old: readonly Backup[],
-  done: Done<unknown>,
-): void {
+function* prune(context: Context, job: Job, { repository, rule }: Subject, old: readonly Backup[]): Routine {
   const { backups: turns } = context.points
-  const port = backupsOf(context)
-  port.forget(
-    place,
-    old,
-    next(done, () => {
-      if (!turns.isSweepDue(place, old.length > 0)) return done(ok(undefined))
-      port.sweep(
-        place,
-        taskOf(context, job),
-        next(done, (bytes) => {
-          if (bytes !== undefined) turns.swept(place)
-          done(ok(undefined))
-        }),
-      )
-    }),
-  )
+  yield* repository.forget(old)
+  if (!turns.isSweepDue(rule.to, old.length > 0)) return
+  const freedBytes = yield* repository.sweep(taskOf(job))
+  if (freedBytes !== undefined) turns.swept(rule.to)
+}
+
+function* startDrill(context: Context, subject: Subject, backup: Backup, everyMs: number): Routine {
+  const { rule, turn, vm } = subject
+  const endDrill = context.points.backups.beginDrill(turn, everyMs)
+  if (endDrill === undefined) return
+  const site = homeNameOf(context, vm) ?? ''
+  yield* startVmJob(context, 'drill', { name: backup.point.name, site }, (job) => {
+    job.atEnd(endDrill)
+    return drill(context, job, backup, { path: rule.to, check: rule.check })
+  })
 }

@@ -5,17 +5,18 @@
  * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown.
  */
 import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
+import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
-import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../../toolkit/lookup.ts'
+import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
-import { backupsOf, next } from './backup-jobs.ts'
+import { repositoryAt } from './repository.ts'
 
 /** A VM that has backups, the oldest first. `site` is empty if it is unknown. */
 type Saved = Named & {
@@ -37,14 +38,14 @@ export function matching(
   all: readonly Backup[],
   path: string,
   typed: string | undefined,
-): Outcome<Backup[]> {
-  if (typed === undefined) return ok([...all])
+): Backup[] {
+  if (typed === undefined) return [...all]
   const { name, site } = splitName(typed)
   const isThere = (vm: Saved): boolean =>
     site === undefined || [site, ''].includes(vm.site) || vm.backups.some((each) => each.site === site)
   const vms = savedVms(context, all).filter((vm) => isThere(vm) && wasNamed(vm, name))
-  if (vms.length > 0) return ok(backupsIn(all, vms))
-  return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check: `godwit backup list ${path}` })
+  if (vms.length > 0) return backupsIn(all, vms)
+  refuse({ code: 'NOT_FOUND', what: WHAT, name: typed, check: `godwit backup list ${path}` })
 }
 
 /** For commands that change something: the backups of one VM. */
@@ -52,7 +53,7 @@ export function ofOneVm(
   context: Context,
   all: readonly Backup[],
   { name: typed, path, point }: Asked,
-): Outcome<Backup[]> {
+): Backup[] {
   const { name, site: typedSite } = splitName(typed)
   const found = findVm(context, typed)
   const present = found.ok ? found.value : undefined
@@ -74,76 +75,69 @@ export function ofOneVm(
   const withPoint = saved
     .filter((vm) => vms.includes(vm) || (present !== undefined && isSameMachine(vm.id, present.id)))
     .filter(({ backups }) => backups.some((each) => each.point.id === point?.toUpperCase()))
-  if (withPoint.length === 1) return ok(backupsIn(all, withPoint))
+  if (withPoint.length === 1) return backupsIn(all, withPoint)
   if (vms.length === 0) {
     const namesakes = saved.filter((vm) => wasNamed(vm, name))
     const siteless = namesakes.filter((vm) => vm.site === '')
-    if (siteless.length > 0) return indistinct(typed, path, siteless)
+    if (siteless.length > 0) refuseIndistinct(typed, path, siteless)
     const moved = namesakes.findLast(
       (vm) => vm.site !== site && vm.backups.some((each) => each.site === site),
     )
     if (moved !== undefined && present === undefined) {
       const check = `the same command with ${moved.exists ? fullNameOf(moved) : moved.id}: it has moved to ${moved.site}, and its backups go with it`
-      return failed({ code: 'NOT_FOUND', what: 'vm', name: typed, check })
+      refuse({ code: 'NOT_FOUND', what: 'vm', name: typed, check })
     }
     const others = `; those named ${name} are of ${listed(namesakes.map(fullNameOf))}`
     const check = `godwit backup list ${path}${namesakes.length > 0 ? others : ''}`
-    return failed({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
+    refuse({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }
   const renamed = site === undefined ? saved.filter((vm) => wasNamesakeElsewhere(vm, name, vms)) : []
   if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(vms)))
-    return ok(backupsIn(all, vms))
-  if (own.length > 0 && site !== undefined) return ok(backupsIn(all, own))
+    return backupsIn(all, vms)
+  if (own.length > 0 && site !== undefined) return backupsIn(all, own)
   // The first choice is the advice, and must not send an operator to another site's VM.
   const isFar = ({ backups }: Saved): number =>
     Number(backups.every((each) => each.site !== context.config.identity.siteName))
   const meant = [...vms, ...renamed].toSorted((a, b) => isFar(a) - isFar(b))
   const choices = [...new Set(meant.map(fullNameOf))].slice(0, CHOICES_MAX)
-  if (choices.length === 1 || vms.some((vm) => vm.site === '')) return indistinct(typed, path, vms)
-  return failed({ code: 'AMBIGUOUS', what: 'VM with backups', name: typed, choices })
+  if (choices.length === 1 || vms.some((vm) => vm.site === '')) refuseIndistinct(typed, path, vms)
+  refuse({ code: 'AMBIGUOUS', what: 'VM with backups', name: typed, choices })
 }
 
 /** By name or id, by time, or the newest. */
-export function chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Outcome<Backup> {
+export function chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Backup {
   const found = ofOneVm(context, all, asked)
-  if (!found.ok) return found
   // A VM that has come back may have older backups than a namesake which was deleted meanwhile.
   const present = findVm(context, asked.name)
-  const own = found.value.filter(({ point }) => present.ok && isSameMachine(point.vm, present.value.id))
+  const own = found.filter(({ point }) => present.ok && isSameMachine(point.vm, present.value.id))
   const isNewest = asked.point === undefined && asked.atMs === undefined
-  const candidates = isNewest && own.length > 0 ? own : found.value
+  const candidates = isNewest && own.length > 0 ? own : found
   const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
   const chosen = choose({ name: asked.name, points, missing: [] }, asked)
-  if (chosen.ok) return ok(found.value.find(({ point }) => point.id === chosen.value.id) as Backup)
+  if (chosen.ok) return found.find(({ point }) => point.id === chosen.value.id) as Backup
   const { failure } = chosen
-  return failure.code === 'NO_POINT' ? failed({ ...failure, place: asked.path }) : chosen
+  refuse(failure.code === 'NO_POINT' ? { ...failure, place: asked.path } : failure)
 }
 
 /** `site`: where its VM is or last was; empty if that is unknown. `twins`: the VMs of its machine that have backups. */
 export type Chosen = { readonly backup: Backup; readonly site: string; readonly twins: readonly VmId[] }
 
 /** Without a choice it fails if a record is damaged that may be newer: the operator would get an older state than the newest unawares. */
-export function findBackup(context: Context, asked: Asked, done: Done<Chosen>): void {
-  backupsOf(context).list(
-    asked.path,
-    undefined,
-    next(done, ({ backups, unreadable }) => {
-      const chosen = chooseBackup(context, backups, asked)
-      if (!chosen.ok) return done(chosen)
-      const { id, vm } = chosen.value.point
-      const newer = unreadable.find((record) => {
-        const [, of = '', point = ''] = record.split('/')
-        return isSameMachine(of, vm) && point > id
-      })
-      if (newer !== undefined && asked.point === undefined && asked.atMs === undefined) {
-        const why = `${newer} has changed; --point ${id} names the one before it`
-        return done(failed({ code: 'BACKUP_DAMAGED', place: asked.path, why }))
-      }
-      const twins = savedVms(context, backups).filter((each) => isSameMachine(each.id, vm))
-      const { site } = twins.find((each) => each.id === vm) as Saved
-      done(ok({ backup: chosen.value, site, twins: twins.map((each) => each.id) }))
-    }),
-  )
+export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
+  const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
+  const backup = chooseBackup(context, backups, asked)
+  const { id, vm } = backup.point
+  const newer = unreadable.find((record) => {
+    const [, of = '', point = ''] = record.split('/')
+    return isSameMachine(of, vm) && point > id
+  })
+  if (newer !== undefined && asked.point === undefined && asked.atMs === undefined) {
+    const why = `${newer} has changed; --point ${id} names the one before it`
+    refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why })
+  }
+  const twins = savedVms(context, backups).filter((each) => isSameMachine(each.id, vm))
+  const { site } = twins.find((each) => each.id === vm) as Saved
+  return { backup, site, twins: twins.map((each) => each.id) }
 }
 
 /** In the order of their first backups. */
@@ -193,7 +187,7 @@ function backupsIn(all: readonly Backup[], vms: readonly Saved[]): Backup[] {
   return all.filter(({ point }) => ids.has(point.vm))
 }
 
-function indistinct(typed: string, path: string, vms: readonly Saved[]): Outcome<never> {
+function refuseIndistinct(typed: string, path: string, vms: readonly Saved[]): never {
   const lines = vms
     .slice(0, CHOICES_MAX)
     .map(
@@ -201,5 +195,5 @@ function indistinct(typed: string, path: string, vms: readonly Saved[]): Outcome
         `${id} (${site || 'site not recorded'}, until ${new Date(newest.point.atMs).toISOString()})`,
     )
   const why = `the backups do not tell which VM ${typed} is; name one by its id: ${lines.join(', ')}`
-  return failed({ code: 'USAGE', why, next: `godwit backup list ${path} ${splitName(typed).name} -o wide` })
+  refuse({ code: 'USAGE', why, next: `godwit backup list ${path} ${splitName(typed).name} -o wide` })
 }

@@ -1,163 +1,95 @@
 /** The commands on a place as a whole: opening it, and `backup list`, `verify` and `prune`. */
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
+import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
-import { unkept } from './backup-expiry.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
-import type { JobView } from '../../rpc/views.ts'
 import { projectOf } from '../../state/projects.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { whyMisread } from '../../vm/protection.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { type PointJob, runJob } from '../points/point-jobs.ts'
-import { backupsOf, next, taskOf } from './backup-jobs.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { unkept } from './backup-expiry.ts'
+import { taskOf } from './backup-jobs.ts'
+import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 
 export const BACKUP_UPKEEP = {
-  'backup.open'(context, { done, params: { path, ...opening } }) {
+  *'backup.open'(context, { params: { path, ...opening } }) {
     const { peerName, siteName } = context.config.identity
-    backupsOf(context).open(
-      path,
-      opening,
-      next(done, ({ isFresh, key = '' }) => {
-        if (opening.writes) context.points.backups.retry(path)
-        done(ok({ key, isFresh, via: `${siteName}/${peerName}` }))
-      }),
-    )
+    const { isFresh, key = '' } = yield* repositoryAt(context, path).open(opening)
+    if (opening.writes) context.points.backups.retry(path)
+    return { key, isFresh, via: `${siteName}/${peerName}` }
   },
 
-  'backup.list'(context, { done, params: { name, path } }) {
-    backupsOf(context).list(
-      path,
-      undefined,
-      next(done, ({ backups, unreadable }) => {
-        const found = matching(context, backups, path, name)
-        if (!found.ok) return done(found)
-        const views = found.value.map((each) => viewOf(each, siteOfBackup(context, each)))
-        done(ok({ backups: views, unreadable: [...unreadable] }))
-      }),
-    )
+  *'backup.list'(context, { params: { name, path } }) {
+    const { backups, unreadable } = yield* repositoryAt(context, path).list()
+    const found = matching(context, backups, path, name)
+    const views = found.map((each) => viewOf(each, siteOfBackup(context, each)))
+    return { backups: views, unreadable: [...unreadable] }
   },
 
-  'backup.verify'(context, { done, params: { name, path } }) {
-    backupsOf(context).list(
-      path,
-      undefined,
-      next(done, ({ backups, unreadable }) => {
-        const found = matching(context, backups, path, name)
-        if (!found.ok) return done(found)
-        const own = unreadable.filter(
-          (record) => name === undefined || found.value.some(({ point }) => record.includes(point.vm)),
-        )
-        runJob(context, { kind: 'backup-verify', subject: path }, done, (job) =>
-          verify(
-            context,
-            job,
-            path,
-            found.value,
-            own,
-            next(job.end, (bytes) =>
-              job.end(ok({ backups: String(found.value.length), readBytes: String(bytes) })),
-            ),
-          ),
-        )
-      }),
+  *'backup.verify'(context, { params: { name, path } }) {
+    const listing = yield* repositoryAt(context, path).list()
+    const backups = matching(context, listing.backups, path, name)
+    const unreadable = listing.unreadable.filter(
+      (record) => name === undefined || backups.some(({ point }) => record.includes(point.vm)),
     )
+    return yield* startJob(context, { kind: 'backup-verify', subject: path }, function* (job) {
+      const bytes = yield* verify(context, job, path, { backups, unreadable })
+      return { backups: String(backups.length), readBytes: String(bytes) }
+    })
   },
 
-  'backup.prune'(context, { done, params }) {
+  *'backup.prune'(context, { params }) {
     const { dryRun, path } = params
-    backupsOf(context).list(
-      path,
-      undefined,
-      next(done, (listing) => {
-        const chosen = unwanted(context, listing, params)
-        if (!chosen.ok) return done(chosen)
-        const counts = (verb: string): JobView['result'] => ({
-          [verb]:
-            chosen.value.length === 0
-              ? 'none'
-              : `${chosen.value.length}: ${listed(chosen.value.map(describe))}`,
-          left: String(listing.backups.length + listing.unreadable.length - chosen.value.length),
-        })
-        runJob(context, { kind: 'backup-prune', subject: path }, done, (job) => {
-          if (dryRun) return job.end(ok(counts('wouldDelete')))
-          backupsOf(context).forget(
-            path,
-            chosen.value,
-            next(job.end, () =>
-              backupsOf(context).sweep(
-                path,
-                taskOf(context, job),
-                next(job.end, (bytes) => {
-                  const why = `another job uses it, so no space was freed; ${chosen.value.length} backups were deleted`
-                  if (bytes !== undefined)
-                    job.end(ok({ ...counts('deleted'), freedBytes: String(Math.max(0, bytes)) }))
-                  else
-                    job.end(
-                      failed({
-                        code: 'BACKUP_PLACE',
-                        place: path,
-                        why,
-                        next: `godwit backup prune ${path}, later`,
-                      }),
-                    )
-                }),
-              ),
-            ),
-          )
-        })
-      }),
-    )
+    const repository = repositoryAt(context, path)
+    const listing = yield* repository.list()
+    const chosen = unwanted(context, listing, params)
+    const deleted = chosen.length === 0 ? 'none' : `${chosen.length}: ${listed(chosen.map(describe))}`
+    const left = String(listing.backups.length + listing.unreadable.length - chosen.length)
+    return yield* startJob(context, { kind: 'backup-prune', subject: path }, function* (job) {
+      if (dryRun) return { wouldDelete: deleted, left }
+      yield* repository.forget(chosen)
+      const bytes = yield* repository.sweep(taskOf(job))
+      if (bytes !== undefined) return { deleted, left, freedBytes: String(Math.max(0, bytes)) }
+      const why = `another job uses it, so no space was freed; ${chosen.length} backups were deleted`
+      refuse({ code: 'BACKUP_PLACE', place: path, why, next: `godwit backup prune ${path}, later` })
+    })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** `done` with the bytes that it has read. @param unreadable Records that are damaged. */
-export function verify(
-  context: Context,
-  job: PointJob,
-  place: string,
-  backups: readonly Backup[],
-  unreadable: readonly string[],
-  done: Done<number>,
-): void {
-  backupsOf(context).verify(
-    place,
-    backups,
-    taskOf(context, job),
-    next(done, ({ bytes, faults }) => {
-      const all = [
-        ...faults.map(({ backup, why }) => `${describe(backup)}: ${why}`),
-        ...unreadable.map((name) => `${name} has changed`),
-      ]
-      if (all.length === 0) return done(ok(bytes))
-      const why = `${all.length} of ${backups.length + unreadable.length} cannot be restored: ${listed(all)}`
-      done(failed({ code: 'BACKUP_DAMAGED', place, why }))
-    }),
-  )
+/** Fails unless everything in the listing can be restored. @returns The bytes that it has read. */
+export function* verify(context: Context, job: Job, place: string, listing: Listing): Routine<number> {
+  const { backups, unreadable } = listing
+  const { bytes, faults } = yield* repositoryAt(context, place).verify(backups, taskOf(job))
+  const damaged = [
+    ...faults.map(({ backup, why }) => `${describe(backup)}: ${why}`),
+    ...unreadable.map((name) => `${name} has changed`),
+  ]
+  if (damaged.length === 0) return bytes
+  const why = `${damaged.length} of ${backups.length + unreadable.length} cannot be restored: ${listed(damaged)}`
+  refuse({ code: 'BACKUP_DAMAGED', place, why })
 }
 
 function unwanted(
   context: Context,
   { backups, unreadable }: Listing,
-  { keep, name, path, point }: CallOfCb<'backup.prune'>['params'],
-): Outcome<Described[]> {
+  { keep, name, path, point }: Params<'backup.prune'>,
+): Described[] {
   const misread = whyMisread({ keep })
-  if (misread !== undefined) return failed({ code: 'USAGE', why: misread })
+  if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   if (point !== undefined) {
     if (name === undefined || keep !== undefined)
-      return failed({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
+      refuse({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
     const [, vm, id] = unreadable.find((record) => record.endsWith(`/${point}`))?.split('/') ?? []
-    if (vm !== undefined && id !== undefined) return ok([{ point: { vm, id, name } }])
-    const chosen = chooseBackup(context, backups, { name, path, point })
-    return chosen.ok ? ok([chosen.value]) : chosen
+    if (vm !== undefined && id !== undefined) return [{ point: { vm, id, name } }]
+    return [chooseBackup(context, backups, { name, path, point })]
   }
-  const found = name === undefined ? ok(backups) : ofOneVm(context, backups, { name, path })
-  if (!found.ok || keep === undefined) return found.ok ? ok([]) : found
-  return ok(
-    [...Map.groupBy(found.value, (each) => each.point.vm).values()].flatMap((own) => unkept(own, keep)),
-  )
+  const found = name === undefined ? backups : ofOneVm(context, backups, { name, path })
+  if (keep === undefined) return []
+  return [...Map.groupBy(found, (each) => each.point.vm).values()].flatMap((own) => unkept(own, keep))
 }
 
 type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }

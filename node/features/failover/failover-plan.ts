@@ -13,35 +13,37 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { TAKE_MS } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { requestOf } from '../../placement/hosts.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { boundTo, type Circumstances } from '../../placement/groups.ts'
-import { isBySite } from '../../state/ties.ts'
-import { chooseCb as chooseHost } from '../placement/choice.ts'
-import type { Answer, Params } from '../../rpc/operations.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import type { Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { homeOf, peersOfSite } from '../../state/mesh.ts'
+import { isBySite } from '../../state/ties.ts'
 import { otherName } from '../../state/volumes.ts'
-import { restoredSpec } from '../../vm/changed-spec.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   connectedOf,
   findTarget,
   findVm,
   fullNameOf,
-  uniqueNameOf,
   hostAsleep,
+  uniqueNameOf,
 } from '../../toolkit/lookup.ts'
+import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
+import { restoredSpec } from '../../vm/changed-spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { showPeers } from '../mesh/show.ts'
-import { learnHostsCb } from '../placement/host-abilities.ts'
-import { isHostLost, showVms } from '../vms/list.ts'
+import { choose as chooseHost } from '../placement/choice.ts'
+import { learnHosts } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
-import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/old/resolver.ts'
-import { type Catalog, choose, findPointsCb, type Found, readPointCb, viewing } from '../points/catalog.ts'
-import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
+import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
+import { isHostLost, showVms } from '../vms/list.ts'
+import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
@@ -56,85 +58,58 @@ const LOST_MS = 10_000
 const TAKE_OVERDUE_MS = 3 * TAKE_MS
 
 export const FAILOVER_PLAN = {
-  'vm.failover.plan': (context, { params, done }) => planFailover(context, params, done),
+  'vm.failover.plan': (context, { params }) => planFailover(context, params),
 
   ...FAILOVER_SITE,
 
-  'failover.place'(context, { params: { holders, only, point }, done }) {
-    learnHostsCb(context, specOf(point).placement, (abilities) => {
-      const vm = context.agreement.site.state.vms[point.vm]
-      if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: point.name }))
-      if (specOf(vm).policy === 'pinned') {
-        const next = `godwit vm set ${vm.name} --policy autonomous, or a fork with --as NAME`
-        return done(failed({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next }))
-      }
-      const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
-      const request = requestOf({ id: vm.id, name: vm.name, spec, disks: point.disks })
-      const hosts = withFreePorts(context, reachableHosts(context, abilities, vm.id), {
-        id: vm.id,
-        spec,
-      })
-      const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
-      const given: Circumstances = {
-        allows: (id) => id === (only ?? id),
-        preferred: holders,
-        followers: group.filter(({ host }) => isHostLost(context, host)),
-        isFailover: true,
-      }
-      chooseHost(context, request, hosts, given, (placed) => {
-        if (placed.ok) return done(ok({ host: placed.host }))
-        const next = request.devices
-          ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
-          : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-        done(
-          failed(
-            sleeperFor(context, request, hosts, given) ?? {
-              code: 'NO_HOST',
-              vm: vm.name,
-              reasons: placed.reasons.slice(0, 64),
-              next,
-            },
-          ),
-        )
-      })
-    })
-  },
-} satisfies HandlersCb
-
-export function planFailover(context: Context, order: Order, done: Done<FailoverPlan>): void {
-  const { mesh } = context.agreement
-  const target = order.to === undefined ? ok(undefined) : findTarget(context, order.to)
-  if (!target.ok) return done(target)
-  findPointsCb(context, order.name, false, (found) => {
-    if (!found.ok) return done(found)
-    const id = found.value.vm
-    const listed = findVm(context, id)
-    const siteId = listed.ok ? listed.value.siteId : homeOf(mesh.state, id).site
-    const catalog = found.value
-    const planned: typeof done = (plan) => {
-      if (!plan.ok) return done(plan)
-      const name = fullNameOf(plan.value)
-      checkNoTwinRuns(context, { id, name }, (alone) =>
-        alone.ok ? checkForkName(context, plan.value, done) : done(alone),
-      )
+  *'failover.place'(context, { params: { holders, only, point } }) {
+    const abilities = yield* learnHosts(context, specOf(point).placement)
+    const vm = context.agreement.site.state.vms[point.vm]
+    if (vm === undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: point.name })
+    if (specOf(vm).policy === 'pinned') {
+      const next = `godwit vm set ${vm.name} --policy autonomous, or a fork with --as NAME`
+      refuse({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next })
     }
-    askSite(context, { site: siteId, vm: id, silent: catalog.missing }, (homes) =>
-      decide(context, order, { id, siteId, catalog, homes, target: target.value }, planned),
-    )
-  })
+    const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
+    const request = requestOf({ id: vm.id, name: vm.name, spec, disks: point.disks })
+    const hosts = withFreePorts(context, reachableHosts(context, abilities, vm.id), { id: vm.id, spec })
+    const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
+    const given: Circumstances = {
+      allows: (id) => id === (only ?? id),
+      preferred: holders,
+      followers: group.filter(({ host }) => isHostLost(context, host)),
+      isFailover: true,
+    }
+    const placed = yield* chooseHost(context, request, hosts, given)
+    if (placed.ok) return { host: placed.host }
+    refuseIf(sleeperFor(context, request, hosts, given))
+    const next = request.devices
+      ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
+      : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
+    refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), next })
+  },
+} satisfies Handlers
+
+export function* planFailover(context: Context, order: Order): Routine<FailoverPlan> {
+  const target = order.to === undefined ? undefined : must(findTarget(context, order.to))
+  const catalog = yield* findPoints(context, order.name, false)
+  const id = catalog.vm
+  const listed = findVm(context, id)
+  const siteId = listed.ok ? listed.value.siteId : homeOf(context.agreement.mesh.state, id).site
+  const homes = yield* askHomePeers(context, { site: siteId, vm: id, silent: catalog.missing })
+  const plan = yield* decide(context, order, { id, siteId, catalog, homes, target })
+  yield* checkNoTwinRuns(context, { id, name: fullNameOf(plan) })
+  if (plan.mode === 'fork') yield* checkForkName(context, plan)
+  return plan
 }
 
 /** Sites often have VMs of the same names. If the fork's host does not answer here, it checks the name when it makes the fork. */
-function checkForkName(context: Context, plan: FailoverPlan, done: Done<FailoverPlan>): void {
-  const { as, mode, name, site, to, toId, why } = plan
-  if (mode !== 'fork') return done(ok(plan))
-  const answered: Done<Answer<'vm.find'>> = (found) => {
-    if (!found.ok || found.value.vm?.name !== as) return done(ok(plan))
-    const other = otherName(name, site, (each) => each === as)
-    const next = `the same command with --as ${other}. It makes a fork on ${to}, because ${why}`
-    done(failed({ code: 'NAME_TAKEN', what: 'vm', name: as, next }))
-  }
-  context.rpc.call(toId, 'vm.find', { name: as }, answered, { timeoutMs: SEARCH_MS })
+function* checkForkName(context: Context, { as, name, site, to, toId, why }: FailoverPlan): Routine {
+  const found = yield* attempt(ask(context, toId, 'vm.find', { name: as }, { timeoutMs: SEARCH_MS }))
+  if (!found.ok || found.value.vm?.name !== as) return
+  const other = otherName(name, site, (each) => each === as)
+  const next = `the same command with --as ${other}. It makes a fork on ${to}, because ${why}`
+  refuse({ code: 'NAME_TAKEN', what: 'vm', name: as, next })
 }
 
 type Facts = {
@@ -145,53 +120,48 @@ type Facts = {
   readonly target: Target | undefined
 }
 
-function decide(context: Context, order: Order, facts: Facts, done: Done<FailoverPlan>): void {
+function* decide(context: Context, order: Order, facts: Facts): Routine<FailoverPlan> {
   const { catalog, homes, id, siteId, target } = facts
   const vm = homes[0]?.vm ?? asListed(context, id)
   const name = vm?.name ?? catalog.name
   const silentMs = silenceOf(context, homes, vm?.host)
-  const refused = vm && whyNotYet(context, order, facts, vm, silentMs)
-  if (refused !== undefined) return done(failed(refused))
+  if (vm !== undefined) refuseIf(whyNotYet(context, order, facts, vm, silentMs))
   const staysHome = order.as === undefined && (target?.site ?? siteId) === siteId
   // A site without a majority is recovered only with the answers of all its other peers.
   const needsAll = staysHome && homes[0]?.isWritable === false
   const needed = [target?.host ?? '', ...(needsAll ? peersOfSite(context.agreement.mesh.state, siteId) : [])]
   const asleep = needed.find((peer) => context.observation.liveness.isAsleep(peer))
-  if (asleep !== undefined) return done(failed(hostAsleep(context, asleep, name)))
+  if (asleep !== undefined) refuse(hostAsleep(context, asleep, name))
   const survivor = staysHome ? survivorOf(context, siteId, homes, vm?.host) : undefined
   const home = survivor ? { ...survivor, isWritable: true } : homes[0]
   const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId
   const why = whyFork(home, site, order)
-  const chosen = chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt)
-  if (!chosen.ok) return done(chosen)
-  const source = chosen.value
+  const source = must(chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt))
   const host = vm ? uniqueNameOf(context, vm.host) : ''
   const untilMs = context.ports.clock.wallMs() - (silentMs ?? 0)
-  const placed: Done<PeerId> = (to) => {
-    if (!to.ok) return done(to)
-    done(
-      ok({
-        name,
-        site,
-        host,
-        mode: why === '' ? 'takeover' : 'fork',
-        why,
-        as: order.as ?? name,
-        to: uniqueNameOf(context, to.value),
-        toId: to.value,
-        start: vm?.start ?? true,
-        point: viewing(context, catalog)(source),
-        isCopy: source.copyOf !== undefined,
-        ...(survivor && { recoversAt: survivor.peer }),
-        dependsOn: vm?.dependsOn ?? [],
-        silentSince: silentMs === undefined ? null : new Date(untilMs).toISOString(),
-        lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
-        missing: catalog.missing.filter((peer) => peer !== host),
-      }),
-    )
+  const closedSite = home?.isWritable === true ? undefined : siteId
+  const toId =
+    home !== undefined && why === ''
+      ? yield* placeTakeover(context, home, source, target)
+      : placeFork(context, source, target, closedSite)
+  return {
+    name,
+    site,
+    host,
+    mode: why === '' ? 'takeover' : 'fork',
+    why,
+    as: order.as ?? name,
+    to: uniqueNameOf(context, toId),
+    toId,
+    start: vm?.start ?? true,
+    point: viewing(context, catalog)(source),
+    isCopy: source.copyOf !== undefined,
+    ...(survivor && { recoversAt: survivor.peer }),
+    dependsOn: vm?.dependsOn ?? [],
+    silentSince: silentMs === undefined ? null : new Date(untilMs).toISOString(),
+    lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
+    missing: catalog.missing.filter((peer) => peer !== host),
   }
-  if (home !== undefined && why === '') return placeTakeover(context, home, source, target, placed)
-  placed(placeFork(context, source, target, home?.isWritable === true ? undefined : siteId))
 }
 
 /** Since any peer of its site has last heard from the host; else since this peer has missed it. */
@@ -271,16 +241,15 @@ function whyFork(home: Home | undefined, site: string, { as }: Order): string {
   return as === undefined ? '' : '--as asks for one'
 }
 
-function placeTakeover(
+function* placeTakeover(
   context: Context,
   home: Home,
   found: Source,
   target: Target | undefined,
-  done: Done<PeerId>,
-): void {
+): Routine<PeerId> {
   if (target !== undefined && target.site !== context.agreement.mesh.state.peers[home.peer]?.site) {
     const next = `godwit vm failover ${found.name} --force, and then a move; or a fork, with --as NAME`
-    return done(failed({ code: 'USAGE', why: 'only a host of its own site takes a VM over', next }))
+    refuse({ code: 'USAGE', why: 'only a host of its own site takes a VM over', next })
   }
   const holders = found.holders.map(({ peer }) => peer)
   const { copyOf, name } = found
@@ -288,16 +257,12 @@ function placeTakeover(
   if (only !== undefined && only !== (target?.host ?? only)) {
     const why = `the newest state of ${name} is its synchronous copy, which runs only on ${uniqueNameOf(context, only)}`
     const next = `godwit vm failover ${name} --force, and then a move; or an older state, with --point`
-    return done(failed({ code: 'USAGE', why, next }))
+    refuse({ code: 'USAGE', why, next })
   }
-  const read = (next: Done<Point>): void => (copyOf ? next(ok(copyOf)) : readPointCb(context, found, next))
-  read((point) => {
-    if (!point.ok) return done(point)
-    const params = { point: point.value, holders, ...(only && { only }) }
-    const answered: Done<Answer<'failover.place'>> = (placed) =>
-      done(placed.ok ? ok(placed.value.host) : placed)
-    context.rpc.call(home.peer, 'failover.place', params, answered, { timeoutMs: CHECK_MS })
-  })
+  const point = copyOf ?? (yield* readPoint(context, found))
+  const params = { point, holders, ...(only && { only }) }
+  const { host } = yield* ask(context, home.peer, 'failover.place', params, { timeoutMs: CHECK_MS })
+  return host
 }
 
 /** Where the point is, or else on this peer. @param closed A site that cannot create a VM. */
@@ -306,9 +271,9 @@ function placeFork(
   { holders }: Found,
   target: Target | undefined,
   closed: string | undefined,
-): Outcome<PeerId> {
+): PeerId {
   const { agreement, config } = context
-  if (target?.host !== undefined && target.site !== closed) return ok(target.host)
+  if (target?.host !== undefined && target.site !== closed) return target.host
   const peers = [
     ...holders.map(({ peer }) => peer),
     config.identity.peer,
@@ -318,11 +283,7 @@ function placeFork(
     const site = agreement.mesh.state.peers[peer]?.site
     return site !== closed && site === (target?.site ?? site)
   })
-  if (found !== undefined) return ok(found)
+  if (found !== undefined) return found
   const site = target?.site ?? config.identity.site
-  return failed({
-    code: 'NO_LEADER',
-    group: `site/${agreement.mesh.state.sites[site]?.name ?? site}`,
-    afterMs: 0,
-  })
+  refuse({ code: 'NO_LEADER', group: `site/${agreement.mesh.state.sites[site]?.name ?? site}`, afterMs: 0 })
 }

@@ -5,19 +5,20 @@
  */
 import { printGeneration } from '../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
-import { all, until } from '../../base/tasks.ts'
+import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import { successorLog } from '../../cluster/data-folder/recover.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { isArmed } from '../../state/pair-status.ts'
 import { isUnheard } from '../../state/recovery.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import { isHostLost, isLostAtHost } from '../vms/list.ts'
 
 /** What a peer of the VM's site has answered. */
@@ -29,71 +30,63 @@ export const CHECK_MS = 15_000
 const LEAD_MS = 12_000
 
 export const FAILOVER_SITE = {
-  'failover.check'(context, { params, done }) {
-    caughtUp(context, 'site', (read) => {
-      const { site } = context.agreement
-      const [vm, copy] = [site.state.vms[params.name], context.pairs.copies.of(params.name)]
-      const known = vm && {
-        name: vm.name,
-        host: vm.host,
-        isHostLost: isLostAtHost(context, vm),
-        start: vm.wanted === 'running',
-        dependsOn: [...specOf(vm).dependsOn],
-        silentMs: silentMsOf(context, vm.host),
-        armedAt: isArmed(site.state, vm) ? vm.pair?.standby : undefined,
-      }
-      done(
-        ok({
-          isWritable: read.ok,
-          ...(known && { vm: known }),
-          ...(copy && { copy: { id: copy.id, atMs: Math.round(copy.atMs), point: copy.point } }),
-          ...(vm && mayRecover(context, vm.host) && { recoversFrom: site.appliedIndex }),
-        }),
-      )
-    })
+  *'failover.check'(context, { params }) {
+    const read = yield* attempt(catchUp(context, 'site'))
+    const { site } = context.agreement
+    const vm = site.state.vms[params.name]
+    const copy = context.pairs.copies.of(params.name)
+    const known = vm && {
+      name: vm.name,
+      host: vm.host,
+      isHostLost: isLostAtHost(context, vm),
+      start: vm.wanted === 'running',
+      dependsOn: [...specOf(vm).dependsOn],
+      silentMs: silentMsOf(context, vm.host),
+      armedAt: isArmed(site.state, vm) ? vm.pair?.standby : undefined,
+    }
+    return {
+      isWritable: read.ok,
+      ...(known && { vm: known }),
+      ...(copy && { copy: { id: copy.id, atMs: Math.round(copy.atMs), point: copy.point } }),
+      ...(vm && mayRecover(context, vm.host) && { recoversFrom: site.appliedIndex }),
+    }
   },
 
-  'failover.recover'(context, { params, done }) {
+  *'failover.recover'(context, { params }) {
     const { agreement, config, ports } = context
     const { mesh, site } = agreement
-    caughtUp(context, 'site', (read) => {
-      const vm = site.state.vms[params.name]
-      if (read.ok) return done(ok({}))
-      if (vm === undefined || !mayRecover(context, vm.host) || !isHostLost(context, vm.host))
-        return done(read)
-      const terms = { mesh: mesh.state, wallMs: ports.clock.wallMs() }
-      site.recover((owner, held) => successorLog(site.name, config.identity, owner, held, terms, ports.dice))
-      const generation = printGeneration(site.generation)
-      ports.events.record('log-recovered', {
-        group: site.name,
-        generation,
-        host: uniqueNameOf(context, vm.host),
-      })
-      const isWritable = (): boolean => site.role === 'leader' && !isUnheard(site.state, config.identity.peer)
-      until(ports.clock, LEAD_MS, isWritable, (is) =>
-        done(is ? ok({}) : failed({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })),
-      )
+    const read = yield* attempt(catchUp(context, 'site'))
+    const vm = site.state.vms[params.name]
+    if (read.ok) return {}
+    if (vm === undefined || !mayRecover(context, vm.host) || !isHostLost(context, vm.host))
+      refuse(read.failure)
+    const terms = { mesh: mesh.state, wallMs: ports.clock.wallMs() }
+    site.recover((owner, held) => successorLog(site.name, config.identity, owner, held, terms, ports.dice))
+    const generation = printGeneration(site.generation)
+    ports.events.record('log-recovered', {
+      group: site.name,
+      generation,
+      host: uniqueNameOf(context, vm.host),
     })
+    const isWritable = (): boolean => site.role === 'leader' && !isUnheard(site.state, config.identity.peer)
+    if (yield* poll(LEAD_MS, isWritable)) return {}
+    refuse({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** Asks the peers of a site, but not those that are named as `silent`. Those that can write its log come first. */
-export function askSite(
+export function* askHomePeers(
   context: Context,
   { site, vm, silent }: { readonly site: string; readonly vm: VmId; readonly silent: readonly string[] },
-  done: (homes: Home[]) => void,
-): void {
+): Routine<Home[]> {
   const { peer: self, site: own } = context.config.identity
   const others = connectedOf(context, site).filter((peer) => !silent.includes(uniqueNameOf(context, peer)))
   const peers = site === own ? [self, ...others] : others
-  const ask = (peer: PeerId, next: (homes: Home[]) => void): void => {
-    const answered: Done<Answer<'failover.check'>> = (outcome) =>
-      next(outcome.ok ? [{ ...outcome.value, peer }] : [])
-    context.rpc.call(peer, 'failover.check', { name: vm }, answered, { timeoutMs: CHECK_MS })
-  }
-  all(peers, ask, (homes) =>
-    done(homes.flat().toSorted((a, b) => Number(b.isWritable) - Number(a.isWritable))),
-  )
+  const homes = yield* parallel(peers, function* (peer) {
+    const answer = yield* attempt(ask(context, peer, 'failover.check', { name: vm }, { timeoutMs: CHECK_MS }))
+    return answer.ok ? [{ ...answer.value, peer }] : []
+  })
+  return homes.flat().toSorted((a, b) => Number(b.isWritable) - Number(a.isWritable))
 }
 
 /** The peer with the newest log, if the site cannot be written without `lost`. A peer that is silent may know of other voters. */

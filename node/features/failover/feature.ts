@@ -1,18 +1,20 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Brings VMs back after their host or site is lost. Start with failover-plan.ts and failover.ts, which answer `vm failover`. lost-site/
+ * does the same for a whole site, and pairing/ keeps the standby copies from which a VM fails over without an operator.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
-import { SITE_RECOVERY } from './lost-site/recover.ts'
-import { REMAINS } from './lost-site/remains.ts'
 import { FAILOVER_PLAN } from './failover-plan.ts'
 import { FAILOVER } from './failover.ts'
+import { SITE_RECOVERY } from './lost-site/recover.ts'
+import { REMAINS } from './lost-site/remains.ts'
 import { STANDBY } from './standby.ts'
 
 export const FAILOVER_FEATURE = {
   handlers: {
-    ...fromCallbacks(SITE_RECOVERY),
-    ...fromCallbacks(REMAINS),
-    ...fromCallbacks(FAILOVER_PLAN),
-    ...fromCallbacks(FAILOVER),
-    ...fromCallbacks(STANDBY),
+    ...SITE_RECOVERY,
+    ...REMAINS,
+    ...FAILOVER_PLAN,
+    ...FAILOVER,
+    ...STANDBY,
   },
 } satisfies Feature

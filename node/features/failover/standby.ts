@@ -1,17 +1,21 @@
 /** What this peer answers as the standby of other hosts' VMs. */
-import { ok } from '../../../protocols/outcome.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
+import { waitFor } from '../../base/routine.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { START_HERE } from '../moves/start-here.ts'
 
 export const STANDBY = {
-  ...START_HERE,
+  ...fromCallbacks(START_HERE),
 
-  'pair.renew': ({ pairs }, { params, done }) => done(ok(pairs.standby.renew(params.leases))),
+  'pair.renew': ({ pairs }, { params }) => pairs.standby.renew(params.leases),
 
-  'pair.waive': ({ pairs }, { params, done }) =>
-    pairs.standby.waive(params, (outcome) => done(outcome.ok ? ok({ isWaived: outcome.value }) : outcome)),
+  *'pair.waive'({ pairs }, { params }) {
+    return { isWaived: yield* waitFor<boolean>((done) => pairs.standby.waive(params, done)) }
+  },
 
-  'pair.open': ({ pairs }, { params, done }) => pairs.standby.open(params, done),
+  'pair.open': ({ pairs }, { params }) => waitFor((done) => pairs.standby.open(params, done)),
 
-  'pair.settle': ({ pairs }, { params, done }) => pairs.copies.settle(params.vm, params.session, done),
-} satisfies HandlersCb
+  *'pair.settle'({ pairs }, { params }) {
+    return yield* waitFor((done) => pairs.copies.settle(params.vm, params.session, done))
+  },
+} satisfies Handlers

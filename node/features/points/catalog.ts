@@ -2,14 +2,15 @@
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { POINTS_LISTED_MAX, POINTS_PAGE } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { comparePoints, lineageAfter, type Point } from '../../../protocols/points.ts'
-import { all, firstFound } from '../../base/tasks.ts'
-import type { Holding } from './host/holdings.ts'
+import { compare } from '../../base/collections.ts'
+import { attempt, firstOf, parallel, type Routine } from '../../base/routine.ts'
+import type { Named } from '../../rpc/call.ts'
 import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
-import type { FoundVm, Named } from '../../rpc/call.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   find,
   findVm,
@@ -20,10 +21,10 @@ import {
   theOne,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
-import { outcomeOf, resolveVm } from '../../toolkit/old/resolver.ts'
-import { compare } from '../../base/collections.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { requireVm } from '../../toolkit/resolver.ts'
+import type { Holding } from './host/holdings.ts'
 import { askFreed } from './room.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
 
 export type Found = Summary & {
   /** This peer first. */
@@ -42,31 +43,24 @@ export type Catalog = {
 type OfVm = Catalog & { readonly vm: string }
 
 export const POINT_CATALOG = {
-  'point.list'(context, { params: { name, snapshots }, done }) {
-    findPointsCb(context, name, snapshots, (found) => {
-      if (!found.ok) return done(found)
-      const { missing, points } = found.value
-      const view = viewing(context, found.value)
-      const shown = points.filter(({ snapshot }) => !snapshots || snapshot !== undefined)
-      if (!snapshots) return done(ok({ points: shown.map(view), missing: [...missing] }))
-      askFreed(context, shown, (freed) => {
-        const counted = shown.map((each) => ({ ...view(each), freesBytes: freed.get(each.id) ?? null }))
-        done(ok({ points: counted, missing: [...missing] }))
-      })
-    })
+  *'point.list'(context, { params: { name, snapshots } }) {
+    const catalog = yield* findPoints(context, name, snapshots)
+    const view = viewing(context, catalog)
+    const missing = [...catalog.missing]
+    if (!snapshots) return { points: catalog.points.map(view), missing }
+    const shown = catalog.points.filter(({ snapshot }) => snapshot !== undefined)
+    const freed = yield* askFreed(context, shown)
+    const points = shown.map((each) => ({ ...view(each), freesBytes: freed.get(each.id) ?? null }))
+    return { points, missing }
   },
 
-  'point.show'(context, { params, done }) {
-    findPointsCb(context, params.name, false, (found) => {
-      const chosen = found.ok ? choose(found.value, params) : found
-      done(
-        found.ok && chosen.ok ? ok(viewing(context, found.value)(chosen.value)) : (chosen as Outcome<never>),
-      )
-    })
+  *'point.show'(context, { params }) {
+    const catalog = yield* findPoints(context, params.name, false)
+    return viewing(context, catalog)(must(choose(catalog, params)))
   },
 
   /** The newest point is part of every answer, because the VM's present state descends from it. */
-  'point.page'({ points: { holdings } }, { params: { after, name, snapshots }, done }) {
+  'point.page'({ points: { holdings } }, { params: { after, name, snapshots } }) {
     const vms = holdings.vms().filter((vm) => vm === name || holdings.of(vm).at(-1)?.point.name === name)
     const wanted = vms
       .flatMap((vm) =>
@@ -74,59 +68,52 @@ export const POINT_CATALOG = {
       )
       .filter(({ point }) => point.id > after)
       .toSorted((a, b) => compare(a.point.id, b.point.id))
-    done(ok({ points: wanted.slice(0, POINTS_PAGE).map(summaryOf), hasMore: wanted.length > POINTS_PAGE }))
+    return { points: wanted.slice(0, POINTS_PAGE).map(summaryOf), hasMore: wanted.length > POINTS_PAGE }
   },
 
-  'point.read'({ points }, { params: { id, name }, done }) {
+  'point.read'({ points }, { params: { id, name } }) {
     const holding = points.holdings.of(name).find(({ point }) => point.id === id)
-    done(
-      holding === undefined
-        ? failed({ code: 'NOT_FOUND', what: 'recovery point', name: id })
-        : ok(holding.point),
-    )
+    return holding?.point ?? refuse({ code: 'NOT_FOUND', what: 'recovery point', name: id })
   },
-} satisfies HandlersCb
+} satisfies Handlers
+
+export function* findPoint(context: Context, vm: string, choice: Choice): Routine<Found> {
+  return must(choose(yield* findPoints(context, vm, false), choice))
+}
 
 /**
  * A VM that no site has any more is found by the name in its points, or by its id.
  *
  * @param snapshots Only these, and the newest point of each holder.
  */
-export function findPointsCb(context: Context, typed: string, snapshots: boolean, done: Done<OfVm>): void {
+export function* findPoints(context: Context, typed: string, snapshots: boolean): Routine<OfVm> {
   // The holders know an id whatever its site says.
-  if (VM_ID.test(typed)) return askHolders(context, typed, findVm(context, typed), snapshots, done)
-  resolveVm(context, typed, (resolution) =>
-    askHolders(context, typed, outcomeOf(resolution), snapshots, done),
-  )
+  const vm = VM_ID.test(typed) ? findVm(context, typed) : yield* attempt(requireVm(context, typed))
+  if (!vm.ok && vm.failure.code !== 'NOT_FOUND') refuse(vm.failure)
+  const asked = vm.ok ? vm.value.id : splitName(typed).name
+  const { missing, points } = yield* askHolders(context, { name: asked, snapshots })
+  const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
+  if (!owner.ok) refuse(!vm.ok && owner.failure.code === 'NOT_FOUND' ? vm.failure : owner.failure)
+  const { id, name } = owner.value
+  return { vm: id, name, points: withLineages(points.filter((each) => each.vm === id)), missing }
 }
 
-function askHolders(
-  context: Context,
-  typed: string,
-  vm: Outcome<FoundVm>,
-  snapshots: boolean,
-  done: Done<OfVm>,
-): void {
-  const { config } = context
-  if (!vm.ok && vm.failure.code !== 'NOT_FOUND') return done(vm)
-  const asked = vm.ok ? vm.value.id : splitName(typed).name
-  const peers = [...new Set([config.identity.peer, ...context.observation.liveness.awake()])]
-  const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
-  const read = (peer: PeerId, next: (points: Summary[] | undefined) => void): void =>
-    connected.has(peer) ? readPages(context, peer, { name: asked, snapshots }, [], next) : next(undefined)
-  all(peers, read, (answers) => {
-    const held = peers.flatMap((peer, at) => answers[at]?.map((point) => ({ peer, point })) ?? [])
-    const points = [...Map.groupBy(held, ({ point }) => point.id).values()].map((same) => ({
-      ...(same[0]?.point as Summary),
-      holders: same.map(({ peer, point }) => ({ peer, role: point.role })),
-    }))
-    const missing = peers.flatMap((peer, at) => (answers[at] ? [] : [uniqueNameOf(context, peer)])).toSorted()
-    points.sort(comparePoints)
-    const one = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
-    if (!one.ok) return done(!vm.ok && one.failure.code === 'NOT_FOUND' ? vm : one)
-    const { id, name } = one.value
-    done(ok({ vm: id, name, points: withLineages(points.filter((each) => each.vm === id)), missing }))
+type Question = { readonly name: string; readonly snapshots: boolean }
+
+function* askHolders(context: Context, question: Question): Routine<Omit<Catalog, 'name'>> {
+  const { config, observation } = context
+  const peers = [...new Set([config.identity.peer, ...observation.liveness.awake()])]
+  const connected = new Set([config.identity.peer, ...observation.liveness.reached()])
+  const answers = yield* parallel(peers, function* (peer) {
+    return connected.has(peer) ? yield* readPages(context, peer, question) : undefined
   })
+  const held = peers.flatMap((peer, at) => answers[at]?.map((point) => ({ peer, point })) ?? [])
+  const points = [...Map.groupBy(held, ({ point }) => point.id).values()].map((same) => ({
+    ...(same[0]?.point as Summary),
+    holders: same.map(({ peer, point }) => ({ peer, role: point.role })),
+  }))
+  const missing = peers.flatMap((peer, at) => (answers[at] ? [] : [uniqueNameOf(context, peer)]))
+  return { points: points.toSorted(comparePoints), missing: missing.toSorted() }
 }
 
 /** Each VM once, under the name in its newest point. A VM that exists has been renamed since, and goes by its present name. */
@@ -149,20 +136,16 @@ function withLineages(points: readonly Found[]): Found[] {
 }
 
 /** Undefined if the peer does not answer. One of an earlier version holds none. */
-function readPages(
-  context: Context,
-  peer: PeerId,
-  asked: { readonly name: string; readonly snapshots: boolean },
-  earlier: readonly Summary[],
-  done: (points: Summary[] | undefined) => void,
-): void {
-  context.rpc.call(peer, 'point.page', { ...asked, after: earlier.at(-1)?.id ?? '' }, (page) => {
-    if (!page.ok) return done(page.failure.code === 'UNSUPPORTED' ? [] : undefined)
-    const points = [...earlier, ...page.value.points]
-    if (!page.value.hasMore) return done(points)
-    if (points.length >= POINTS_LISTED_MAX || points.length === earlier.length) return done(undefined)
-    readPages(context, peer, asked, points, done)
-  })
+function* readPages(context: Context, peer: PeerId, question: Question): Routine<Summary[] | undefined> {
+  const points: Summary[] = []
+  for (;;) {
+    const after = points.at(-1)?.id ?? ''
+    const page = yield* attempt(ask(context, peer, 'point.page', { ...question, after }))
+    if (!page.ok) return page.failure.code === 'UNSUPPORTED' ? [] : undefined
+    points.push(...page.value.points)
+    if (!page.value.hasMore) return points
+    if (points.length >= POINTS_LISTED_MAX || page.value.points.length === 0) return undefined
+  }
 }
 
 /** By name or id, by time, or the newest. */
@@ -186,17 +169,13 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
 }
 
 /** The whole point, from any of its holders. */
-export function readPointCb({ rpc }: Context, { holders, id, name, vm }: Found, done: Done<Point>): void {
-  firstFound(
-    holders,
-    ({ peer }, next: (point: Point | undefined) => void) =>
-      rpc.call(peer, 'point.read', { name: vm, id }, (outcome) =>
-        next(outcome.ok ? outcome.value : undefined),
-      ),
-    (point) =>
-      done(point === undefined ? failed({ code: 'NO_POINT', vm: name, which: `named ${id}` }) : ok(point)),
-  )
+export function* readPoint(context: Context, { holders, id, name, vm }: Found): Routine<Point> {
+  const point = yield* firstOf(holders, ({ peer }) => ask(context, peer, 'point.read', { name: vm, id }))
+  return point ?? refuse({ code: 'NO_POINT', vm: name, which: `named ${id}` })
 }
+
+export const otherHolders = ({ config }: Context, { holders }: Found): PeerId[] =>
+  holders.map(({ peer }) => peer).filter((peer) => peer !== config.identity.peer)
 
 export function viewing(context: Context, { points }: Catalog): (point: Found) => PointView {
   const snapshots = new Map(points.flatMap(({ id, snapshot }) => (snapshot ? [[id, snapshot]] : [])))
@@ -246,6 +225,5 @@ function summaryOf({ point, role }: Holding): Summary {
 
 const iso = (atMs: number): string => new Date(atMs).toISOString()
 
-export const findPoints = waitingFor(findPointsCb)
-
-export const readPoint = waitingFor(readPointCb)
+export const findPointsCb = callbackOf(findPoints)
+export const readPointCb = callbackOf(readPoint)

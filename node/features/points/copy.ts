@@ -3,69 +3,63 @@
  * That is the VM's host, or the peer at which the command is typed when the VM is gone or its host is unreachable.
  */
 import { POINTS } from '../../../protocols/features.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost, passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
+import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
+import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
 import { vmName, type VmSpec } from '../../vm/spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, SETTLE_MS } from '../../toolkit/old/forwarding.ts'
-import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { withWake } from '../placement/sleep-placement.ts'
 import { showVm } from '../vms/list.ts'
-import { choose, findPointsCb } from './catalog.ts'
-import {
-  cancelled,
-  captureSoon,
-  describePoint,
-  fetchPoint,
-  notStarted,
-  type PointJob,
-  runJob,
-  untilStarted,
-} from './point-jobs.ts'
+import { findPoint } from './catalog.ts'
+import { captureSoon, describePoint, fetchPoint, notStarted, untilStarted } from './point-jobs.ts'
 import { originOf } from './restore.ts'
-import { withWakeCb } from '../placement/sleep-placement.ts'
-import type { Answer } from '../../rpc/operations.ts'
 
-/** Of the point from which a VM is copied. The copy keeps its images by itself from then on. */
+/** How long the point stays from which a VM is cloned. The clone keeps its images by itself from then on. */
 const SOURCE_KEEP_MS = 3_600_000
 
 export const COPY = {
-  'vm.copy'(context, call) {
-    const { atMs, name, point } = call.params
-    if (point === undefined && atMs === undefined)
-      return atHost(context, call, ({ id, name: subject }) =>
-        begin(context, call, subject, (job, done) =>
-          captureSoon(context, job, id, { cause: 'copy', keepMs: SOURCE_KEEP_MS }, done),
-        ),
-      )
-    const vm = findVm(context, name)
-    if (vm.ok && context.observation.liveness.reaches(vm.value.host) && call.hops === 0)
-      return context.rpc.forward(
-        vm.value.host,
-        { ...call, params: { ...call.params, name: vm.value.id } },
-        SETTLE_MS,
-      )
-    findPointsCb(context, name, false, (found) => {
-      const chosen = found.ok ? choose(found.value, call.params) : found
-      if (!chosen.ok) return call.done(chosen)
-      begin(context, call, chosen.value.name, (job, done) => fetchPoint(context, job, chosen.value, done))
-    })
+  *'vm.copy'(context, call) {
+    const { hops, params } = call
+    if (params.point === undefined && params.atMs === undefined) {
+      const { id, name } = yield* atHost(context, call)
+      const order = { cause: 'copy', keepMs: SOURCE_KEEP_MS } as const
+      return yield* startClone(context, name, params, (job) => captureSoon(context, job, id, order))
+    }
+    const vm = findVm(context, params.name)
+    if (vm.ok && context.observation.liveness.reaches(vm.value.host) && hops === 0)
+      return yield* passTo(context, vm.value.host, withParams(call, { name: vm.value.id }), SETTLE_MS)
+    const found = yield* findPoint(context, params.name, params)
+    return yield* startClone(context, found.name, params, (job) => fetchPoint(context, job, found))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-function begin(
+type NewVm = Pick<Params<'vm.copy'>, 'as' | 'isolated' | 'start'> & {
+  /** The VM goes to this host if it fits there. The default is this peer. */
+  readonly host?: string
+  /** Its guest is the same machine as that of the point. */
+  readonly isTwin?: boolean
+  readonly replaces?: string
+}
+
+function* startClone(
   context: Context,
-  { done, params }: CallOfCb<'vm.copy'>,
   subject: string,
-  get: (job: PointJob, done: Done<Point>) => void,
-): void {
-  const refused = context.agreement.site.lacks(POINTS) ?? whyNotNamed(context, params.as)
-  if (refused !== undefined) return done(failed(refused))
-  runJob(context, { kind: 'copy', subject }, done, (job) =>
-    get(job, (point) => (point.ok ? createFrom(context, job, point.value, params) : job.end(point))),
-  )
+  clone: NewVm,
+  getPoint: (job: Job) => Routine<Point>,
+): Routine<{ job: string }> {
+  refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotNamed(context, clone.as))
+  return yield* startJob(context, { kind: 'copy', subject }, function* (job) {
+    return yield* createFrom(context, job, yield* getPoint(job), clone)
+  })
 }
 
 export function whyNotNamed({ agreement }: Context, name: string) {
@@ -75,65 +69,48 @@ export function whyNotNamed({ agreement }: Context, name: string) {
   return isTaken ? ({ code: 'NAME_TAKEN', what: 'vm', name } as const) : undefined
 }
 
-/** Ends the job once the new VM runs, or exists if it is not to start. It goes to `host` or this peer if it fits there, and its host downloads what it lacks. */
-export function createFrom(
+/** Returns once the new VM runs, or exists if it is not to start. Its host downloads what it lacks of the point. */
+export function* createFrom(
   context: Context,
-  job: PointJob,
+  job: Job,
   point: Point,
-  {
-    as,
-    host,
-    isolated,
-    isTwin = false,
-    start,
-    replaces,
-  }: Pick<CallOfCb<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & {
-    readonly host?: string
-    /** Its guest is the same machine as that of the point. */
-    readonly isTwin?: boolean
-    readonly replaces?: string
-  },
+  { as, host, isolated, isTwin = false, start, replaces }: NewVm,
   spec = copiedSpec(specOf(point), as, isolated),
-): void {
-  const { agreement, config, rpc } = context
-  if (job.isCancelled()) return job.end(cancelled(`the copy of ${point.name}`))
+): Routine<JobResult & { id: string; on: string }> {
+  job.endIfCancelled(`the copy of ${point.name}`)
   const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
   const terms = {
     spec: writeSpec(spec),
     ...(replaces && { replaces }),
     disks: point.disks,
-    host: host ?? config.identity.peer,
+    host: host ?? context.config.identity.peer,
     start,
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }
   job.phase('starting')
-  const create = (answer: Done<Answer<'vm.create-from'>>): void =>
-    rpc.callLocal('vm.create-from', { ...terms, ...(isTwin && { twinOf: point.vm }) }, (created) => {
-      // A leader of an older version gives it an id like any other.
-      if (isTwin && !created.ok && created.failure.code === 'UNSUPPORTED')
-        rpc.callLocal('vm.create-from', terms, answer)
-      else answer(created)
-    })
-  withWakeCb(context, create, (created) => {
-    if (!created.ok) return job.end(created)
-    const { id } = created.value
-    let isSeen = false
-    untilStarted(context, job, as, () => {
-      const vm = agreement.site.state.vms[id]
-      if (vm === undefined) return isSeen ? failed({ code: 'NOT_FOUND', what: 'vm', name: as }) : undefined
-      isSeen = true
-      const { state, why } = showVm(context, vm)
-      if (state === 'failed') return failed(notStarted(as, why))
-      if (vm.wanted === 'running' && state !== 'running') return undefined
-      const renamed = renamedVolumes(spec, specOf(vm)).join('; ')
-      return ok({
-        ...describePoint(point),
-        copy: as,
-        id,
-        on: uniqueNameOf(context, vm.host),
-        ...(renamed && { renamed }),
-      })
-    })
+  const { id } = yield* withWake(context, function* () {
+    if (isTwin) {
+      const twin = yield* attempt(askHere(context, 'vm.create-from', { ...terms, twinOf: point.vm }))
+      // A leader of an older version knows no twins, and gives the VM an id like any other.
+      if (twin.ok || twin.failure.code !== 'UNSUPPORTED') return must(twin)
+    }
+    return yield* askHere(context, 'vm.create-from', terms)
+  })
+  const vm = yield* untilCreated(context, id, as)
+  const on = uniqueNameOf(context, vm.host)
+  const renamed = renamedVolumes(spec, specOf(vm)).join('; ')
+  return { ...describePoint(point), copy: as, id, on, ...(renamed && { renamed }) }
+}
+
+function untilCreated(context: Context, id: VmId, name: string): Routine<SiteVm> {
+  let isSeen = false
+  return untilStarted(name, () => {
+    const vm = context.agreement.site.state.vms[id]
+    if (vm === undefined) return isSeen ? refuse({ code: 'NOT_FOUND', what: 'vm', name }) : undefined
+    isSeen = true
+    const { state, why } = showVm(context, vm)
+    if (state === 'failed') refuse(notStarted(name, why))
+    return vm.wanted === 'running' && state !== 'running' ? undefined : vm
   })
 }
 

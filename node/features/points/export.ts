@@ -3,23 +3,26 @@ import { zstdDecompressSync } from 'node:zlib'
 import { POINTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import { inOrder } from '../../base/tasks.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import { cancellable, waitFor } from '../../base/routine.ts'
 import { withMachine } from '../../placement/new-machine.ts'
-import { readBytesCb, storeBytesCb } from './host/attachments.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { startJob } from '../../toolkit/jobs/runner.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { withKernel } from '../../vm/kernel-disc.ts'
+import { sharesKernel } from '../../vm/runtimes.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
-import { choose, findPointsCb, type Found, readPointCb } from './catalog.ts'
-import { captureSoon, describePoint, fetchPoint, runJob } from './point-jobs.ts'
-import { checkedDisks } from '../vms/creation.ts'
 import { latestLayout } from '../placement/host-abilities.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
-import { sharesKernel } from '../../vm/runtimes.ts'
-import { withKernel } from '../../vm/kernel-disc.ts'
+import { checkedDisks } from '../vms/creation.ts'
+import { findPoint, otherHolders, readPoint } from './catalog.ts'
+import { readBytes, storeBytes } from './host/attachments.ts'
+import { captureSoon, describePoint, fetchPoint } from './point-jobs.ts'
 
 /** As long as the command waits for the export of a disk. */
 const POINT_KEEP_MS = 24 * 3_600_000
@@ -27,131 +30,70 @@ const POINT_KEEP_MS = 24 * 3_600_000
 const VARIABLES_KEEP_MS = 3_600_000
 
 export const VM_EXPORT = {
-  'vm.export': (context, call) =>
-    atHost(context, call, ({ id, name }) =>
-      runJob(context, { kind: 'export', subject: name }, call.done, (job) =>
-        captureSoon(context, job, id, { cause: 'export', keepMs: POINT_KEEP_MS }, (made) =>
-          job.end(made.ok ? ok(describePoint(made.value)) : made),
-        ),
-      ),
-    ),
-
-  'point.contents': (context, { done, params }) =>
-    withPoint(context, params, done, (found) =>
-      readPointCb(context, found, (read) =>
-        read.ok ? contentsOf(context, found, read.value, done) : done(read),
-      ),
-    ),
-
-  'point.export'(context, { done, params: { format, path, slot, ...named } }) {
-    const { jobs, ports } = context
-    withPoint(context, named, done, (found) =>
-      runJob(context, { kind: 'export', subject: found.name }, done, (job) =>
-        fetchPoint(context, job, found, (point) => {
-          if (!point.ok) return job.end(point)
-          const disk = point.value.disks[slot]
-          if (disk === undefined)
-            return job.end(failed({ code: 'NOT_FOUND', what: 'disk', name: String(slot) }))
-          ports.manifests.get(disk.image, (manifest) => {
-            if (!manifest.ok) return job.end(manifest)
-            let isRunning = true
-            const writing = ports.images.export(
-              manifest.value,
-              { path, format },
-              (doneBytes, totalBytes) => jobs.progress(job.id, { phase: 'exporting', doneBytes, totalBytes }),
-              (written) => {
-                isRunning = false
-                job.end(written.ok ? ok(describePoint(point.value)) : written)
-              },
-            )
-            job.atEnd(() => void (isRunning && writing.cancel()))
-          })
-        }),
-      ),
-    )
+  *'vm.export'(context, call) {
+    const { id, name } = yield* atHost(context, call)
+    return yield* startJob(context, { kind: 'export', subject: name }, function* (job) {
+      return describePoint(yield* captureSoon(context, job, id, { cause: 'export', keepMs: POINT_KEEP_MS }))
+    })
   },
 
-  'vm.import'(context, { done, params }) {
-    const { agreement, config, ports, retention, rpc } = context
-    const off = agreement.site.lacks(POINTS)
-    if (off !== undefined) return done(failed(off))
+  *'point.contents'(context, { params }) {
+    const found = yield* findPoint(context, params.name, params)
+    const point = yield* readPoint(context, found)
+    const holders = otherHolders(context, found)
+    const images = contentOf([], { variables: point.variables, userData: point.userData } as Point)
+    const uses = images.map(({ image }) => context.retention.use(image))
+    try {
+      if (images.length > 0) yield* waitFor((done) => context.pull({ images, holders }, () => {}, done))
+      const variables = Buffer.from((yield* readBytes(context.ports, point.variables)) ?? [])
+      const userData = Buffer.from((yield* readBytes(context.ports, point.userData)) ?? [])
+      const spec = withoutDiskHistory(specOf(point))
+      const own = isWithheld(spec) && { cloudInit: { ...spec.cloudInit, userData: String(userData) } }
+      return { spec: JSON.stringify({ ...spec, ...own }), variables: variables.toString('base64') }
+    } finally {
+      for (const use of uses) use.release()
+    }
+  },
+
+  *'point.export'(context, { params }) {
+    const { format, path, slot } = params
+    const { images, manifests } = context.ports
+    const found = yield* findPoint(context, params.name, params)
+    return yield* startJob(context, { kind: 'export', subject: found.name }, function* (job) {
+      const point = yield* fetchPoint(context, job, found)
+      const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
+      const manifest = yield* waitFor<Manifest>((done) => manifests.get(disk.image, done))
+      const progress = (doneBytes: number, totalBytes: number): void =>
+        job.progress({ phase: 'exporting', doneBytes, totalBytes })
+      yield* cancellable(job.signal, (done) => images.export(manifest, { path, format }, progress, done))
+      return describePoint(point)
+    })
+  },
+
+  *'vm.import'(context, { params }) {
+    const { agreement, config, ports, retention } = context
+    refuseIf(agreement.site.lacks(POINTS))
     if (sharesKernel(params.spec)) {
       const why =
         'a host does not mount imported disks, so an exported container comes back only as a small VM'
-      return done(failed({ code: 'USAGE', why }))
+      refuse({ code: 'USAGE', why })
     }
     const written = withKernel(withoutDiskHistory(params.spec))
     const disks = checkedDisks(context, written).map(({ image, bytes }) => ({ image, bytes }))
     const spec = writeSpec(withMachine(written, reachableHosts(context), latestLayout(context)))
-    storeBytesCb(ports, checkedVariables(params.variables), (stored) => {
-      if (!stored.ok) return done(stored)
-      const variables = stored.value
-      const use = variables && retention.use(variables.image)
-      ports.clock.after(VARIABLES_KEEP_MS, () => use?.release())
-      if (variables !== undefined) ports.directory.provide(variables.image)
-      const origin = {
-        id: newUlid(ports.clock.wallMs(), ports.dice),
-        lineage: [],
-        ...(variables && { variables }),
-      }
-      rpc.callLocal(
-        'vm.create-from',
-        { spec, disks, origin, host: config.identity.peer, start: params.start },
-        done,
-      )
-    })
+    const variables = yield* storeBytes(ports, checkedVariables(params.variables))
+    const use = variables && retention.use(variables.image)
+    ports.clock.after(VARIABLES_KEEP_MS, () => use?.release())
+    if (variables !== undefined) ports.directory.provide(variables.image)
+    const origin = {
+      id: newUlid(ports.clock.wallMs(), ports.dice),
+      lineage: [],
+      ...(variables && { variables }),
+    }
+    const host = config.identity.peer
+    return yield* askHere(context, 'vm.create-from', { spec, disks, origin, host, start: params.start })
   },
-} satisfies HandlersCb
-
-function withPoint(
-  context: Context,
-  { name, point }: { readonly name: string; readonly point: string },
-  done: Done<never>,
-  then: (found: Found) => void,
-): void {
-  findPointsCb(context, name, false, (all) => {
-    const chosen = all.ok ? choose(all.value, { point }) : all
-    if (chosen.ok) then(chosen.value)
-    else done(chosen)
-  })
-}
-
-function contentsOf(
-  context: Context,
-  found: Found,
-  point: Point,
-  answer: Done<{ spec: string; variables: string }>,
-): void {
-  const images = contentOf([], { variables: point.variables, userData: point.userData } as Point)
-  const uses = images.map(({ image }) => context.retention.use(image))
-  const done: typeof answer = (outcome) => {
-    for (const use of uses) use.release()
-    answer(outcome)
-  }
-  const read = (): void =>
-    inOrder(
-      [point.variables, point.userData],
-      (image, next: Done<Uint8Array | undefined>) => readBytesCb(context.ports, image, next),
-      (files) => {
-        if (!files.ok) return done(files)
-        const [variables, userData] = files.value.map((bytes) => Buffer.from(bytes ?? []))
-        const spec = withoutDiskHistory(specOf(point))
-        const own = isWithheld(spec) && { cloudInit: { ...spec.cloudInit, userData: String(userData) } }
-        done(
-          ok({ spec: JSON.stringify({ ...spec, ...own }), variables: variables?.toString('base64') ?? '' }),
-        )
-      },
-    )
-  if (images.length === 0) return read()
-  const holders = found.holders
-    .map(({ peer }) => peer)
-    .filter((peer) => peer !== context.config.identity.peer)
-  context.pull(
-    { images, holders },
-    () => {},
-    (pulled) => (pulled.ok ? read() : done(pulled)),
-  )
-}
+} satisfies Handlers
 
 function checkedVariables(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'base64')

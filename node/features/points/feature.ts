@@ -1,26 +1,28 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Recovery points: snapshots and replicas, and the restores, clones and exports that use them. Start with catalog.ts, which finds a point,
+ * and restore.ts. host/ has what a peer does for its points without being asked.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { POINT_CATALOG } from './catalog.ts'
-import { POINT_FILES } from './files.ts'
 import { COPY } from './copy.ts'
+import { VM_EXPORT } from './export.ts'
+import { POINT_FILES } from './files.ts'
 import { REPLICAS } from './replicas.ts'
 import { RESTORE } from './restore.ts'
 import { POINT_ROOM } from './room.ts'
 import { SITE_RULE } from './site-rule.ts'
 import { SNAPSHOTS } from './snapshots.ts'
-import { VM_EXPORT } from './export.ts'
 
 export const POINTS_FEATURE = {
   handlers: {
-    ...fromCallbacks(POINT_CATALOG),
-    ...fromCallbacks(POINT_FILES),
-    ...fromCallbacks(COPY),
-    ...fromCallbacks(REPLICAS),
-    ...fromCallbacks(RESTORE),
-    ...fromCallbacks(POINT_ROOM),
-    ...fromCallbacks(SITE_RULE),
-    ...fromCallbacks(SNAPSHOTS),
-    ...fromCallbacks(VM_EXPORT),
+    ...POINT_CATALOG,
+    ...POINT_FILES,
+    ...COPY,
+    ...REPLICAS,
+    ...RESTORE,
+    ...POINT_ROOM,
+    ...SITE_RULE,
+    ...SNAPSHOTS,
+    ...VM_EXPORT,
   },
 } satisfies Feature

@@ -1,29 +1,18 @@
-/** What the jobs on recovery points share: their record, the download of a point, and the waits for a VM's disks and for its start. */
-import type { Failure } from '../../../protocols/errors.ts'
-import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+/** What the jobs on recovery points share: the capture and the download of a point, and the wait for a VM's start. */
+import { type Failure, failureOf } from '../../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import { until } from '../../base/tasks.ts'
+import { cancellable, poll, type Routine, sleep, suspend } from '../../base/routine.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { SETTLE_MS } from '../../toolkit/forwarding.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { isContainer } from '../../vm/runtimes.ts'
+import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
+import { type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesIn } from './host/holdings.ts'
-import { answering } from '../../rpc/call.ts'
-import type { JobView } from '../../rpc/views.ts'
-import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { SETTLE_MS } from '../../toolkit/old/forwarding.ts'
-import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { type Found, readPointCb } from './catalog.ts'
-import { isContainer } from '../../vm/runtimes.ts'
-
-export type PointJob = {
-  readonly id: string
-  /** Whether an operator has cancelled it. It ends at its next step. */
-  readonly isCancelled: () => boolean
-  /** Called at its end, and when it is cancelled. */
-  readonly atEnd: (undo: () => void) => void
-  readonly phase: (phase: string) => void
-  readonly end: Done<JobView['result']>
-}
 
 /** A start, a shutdown or the hand-over of a move takes less, and so does the capture of a disk that has changed much. */
 const BUSY_MS = 30 * 60_000
@@ -31,100 +20,68 @@ const AGAIN_MS = 250
 /** Each step of a start has a shorter deadline. Another host may have to download the point first. */
 const START_MS = 40 * SETTLE_MS
 
-/** Answers with the id of a new job once that is on disk, then runs `work`. A GodwitError that it throws ends the job. */
-export function runJob(
-  { jobs, ports }: Context,
-  { kind, subject }: Pick<JobView, 'kind' | 'subject'>,
-  done: Done<{ job: string }>,
-  work: (job: PointJob) => void,
-): void {
-  const id = newUlid(ports.clock.wallMs(), ports.dice)
-  const undos: (() => void)[] = []
-  const undo = (): void => undos.splice(0).forEach((each) => each())
-  let isCancelled = false
-  const end: PointJob['end'] = (outcome) => {
-    jobs.end(id, outcome.ok ? undefined : outcome.failure, outcome.ok ? { result: outcome.value } : {})
-    undo()
-  }
-  jobs.begin(id, kind, subject, () => {
-    isCancelled = true
-    undo()
-  })
-  jobs.accept(id, undefined, () => {
-    done(ok({ job: id }))
-    const phase = (name: string): void => jobs.progress(id, { phase: name, step: null })
-    answering(end, () =>
-      work({ id, isCancelled: () => isCancelled, atEnd: (each) => undos.push(each), phase, end }),
-    )
-  })
-}
-
-export const cancelled = (what: string): Parameters<Done<never>>[0] => failed({ code: 'CANCELLED', what })
-
 /** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
-export function captureSoon(
+export function* captureSoon(
   { points, ports, vms }: Context,
-  job: Pick<PointJob, 'isCancelled' | 'phase'>,
+  job: Job | undefined,
   vm: VmId,
   order: Order,
-  done: Done<Point>,
-): void {
+): Routine<Point> {
   const endMs = ports.clock.nowMs() + BUSY_MS
   const grant = vms.grantOf(vm)
-  const name = grant?.name
-  // A container needs no agent for that, and its unsynced files would be missing.
+  // A container is always frozen: it needs no agent for that, and its unsynced files would be missing.
   const freezes = grant !== undefined && isContainer(specOf(grant))
-  const attempt = (): void => {
-    if (job.isCancelled()) return done(cancelled('the recovery point'))
-    points.capturer.capture(vm, { ...(freezes && { moment: { freeze: true } }), ...order }, (outcome) => {
-      const isBusy = !outcome.ok && outcome.failure.code === 'BUSY' && ports.clock.nowMs() < endMs
-      if (isBusy) ports.clock.after(AGAIN_MS, attempt)
-      else if (outcome.ok || outcome.failure.code !== 'NOT_GRANTED' || name === undefined) done(outcome)
-      else
-        done(
-          failed({
-            code: 'BUSY',
-            vm: name,
-            by: 'a move or deletion, which has taken it from its host meanwhile',
-          }),
-        )
-    })
+  const terms = { ...(freezes && { moment: { freeze: true } }), ...order }
+  job?.phase('capturing')
+  for (;;) {
+    job?.endIfCancelled('the recovery point')
+    const made = yield* suspend<Outcome<Point>>((done) => points.capturer.capture(vm, terms, done))
+    if (made.ok) return made.value
+    if (made.failure.code === 'NOT_GRANTED' && grant !== undefined) {
+      const by = 'a move or deletion, which has taken it from its host meanwhile'
+      refuse({ code: 'BUSY', vm: grant.name, by })
+    }
+    if (made.failure.code !== 'BUSY' || ports.clock.nowMs() >= endMs) refuse(made.failure)
+    yield* sleep(AGAIN_MS)
   }
-  job.phase('capturing')
-  attempt()
 }
 
 /** Brings all of a point to this peer, where it stays until the job ends. */
-export function fetchPoint(context: Context, job: PointJob, found: Found, done: Done<Point>): void {
-  const holders = found.holders
-    .map(({ peer }) => peer)
-    .filter((peer) => peer !== context.config.identity.peer)
-  readPointCb(context, found, (read) =>
-    read.ok ? pullPoint(context, job, read.value, holders, done) : done(read),
+export function* fetchPoint(context: Context, job: Job, found: Found): Routine<Point> {
+  const point = yield* readPoint(context, found)
+  yield* pullPoint(context, job, point, otherHolders(context, found))
+  return point
+}
+
+/** Downloads the images of a point. They stay until the job ends. */
+export function* pullPoint(context: Context, job: Job, point: Point, holders: PeerId[]): Routine {
+  job.endIfCancelled('the download of the recovery point')
+  usePoint(context, job, point)
+  yield* cancellable(job.signal, (done) =>
+    context.pull(
+      { images: contentOf(point.disks, point), onWait: job.onWait, holders, purpose: 'replicas' },
+      (cost) => job.progress({ ...cost, phase: 'pulling' }),
+      done,
+    ),
   )
 }
 
-/** The same from peers that have its images. */
-export function pullPoint(
-  context: Context,
-  job: PointJob,
-  point: Point,
-  holders: PeerId[],
-  done: Done<Point>,
-): void {
-  const { jobs, retention } = context
-  if (job.isCancelled()) return done(cancelled('the download of the recovery point'))
+/** Protects the images of a point from deletion until the job ends. */
+export function usePoint({ retention }: Context, job: Job, point: Point): void {
   for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
-  let isRunning = true
-  const download = context.pull(
-    { images: contentOf(point.disks, point), onWait: jobs.onWait(job.id), holders, purpose: 'replicas' },
-    (cost) => jobs.progress(job.id, { ...cost, phase: 'pulling' }),
-    (pulled) => {
-      isRunning = false
-      done(pulled.ok ? ok(point) : pulled)
-    },
-  )
-  job.atEnd(() => void (isRunning && download.cancel()))
+}
+
+/** Runs a step of a job for which something outside the job waits. `listener` gets its outcome, also after a bug. */
+export function* reportingTo<T>(listener: Done<T>, step: Routine<T>): Routine<T> {
+  let result: T
+  try {
+    result = yield* step
+  } catch (error) {
+    listener(failed(failureOf(error)))
+    throw error
+  }
+  listener(ok(result))
+  return result
 }
 
 /** Refuses a point whose spec has a key that this version does not know. */
@@ -133,30 +90,24 @@ export function whyUnsupported(point: Point, kind: 'backup' | 'point' = 'point')
   return key === undefined ? undefined : { code: 'UNSUPPORTED', what: `${key} in the spec of the ${kind}` }
 }
 
-/** How the start of a VM has ended; undefined while it goes on. */
-type Start = Outcome<JobView['result']> | undefined
-
-/** Ends the job with the first result of `look`. */
-export function untilStarted({ ports }: Context, job: PointJob, name: string, look: () => Start): void {
+/** Returns the first result of `look`, which returns undefined while the VM is starting, and throws if the start has failed. */
+export function* untilStarted<T>(name: string, look: () => T | undefined): Routine<T> {
+  const started = yield* poll(START_MS, look)
   const next = `godwit vm show ${name}`
-  const late = failed({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
-  until(ports.clock, START_MS, look, (outcome) => job.end(outcome ?? late))
+  return started ?? refuse({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
 }
 
-/** The start of a VM on this host, under the grant with that origin. */
-export function startHere(
+/** A `look` for a VM that starts on this host, under the grant with that origin. */
+export function startedHere(
   context: Context,
   { id, name }: { readonly id: VmId; readonly name: string },
   origin: string,
-  result: JobView['result'],
-): Start {
+): JobResult | undefined {
   const { config, vms } = context
   if (vms.grantOf(id)?.origin?.id !== origin) return undefined
   const view = vms.view(id)
-  if (view?.state === 'failed') return failed(notStarted(name, view.why))
-  return vms.isAsGranted(id)
-    ? ok({ ...result, id, on: uniqueNameOf(context, config.identity.peer) })
-    : undefined
+  if (view?.state === 'failed') refuse(notStarted(name, view.why))
+  return vms.isAsGranted(id) ? { id, on: uniqueNameOf(context, config.identity.peer) } : undefined
 }
 
 /** A start that fails undoes nothing, and an operator must not think that the VM is as it was. */
@@ -167,7 +118,7 @@ export const notStarted = (vm: string, why: string): Failure => ({
 })
 
 /** For the result of a job. */
-export const describePoint = ({ atMs, id, snapshot }: Point): JobView['result'] => ({
+export const describePoint = ({ atMs, id, snapshot }: Point): JobResult => ({
   point: id,
   ...(snapshot && { snapshot }),
   time: new Date(atMs).toISOString(),

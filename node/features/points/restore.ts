@@ -7,8 +7,10 @@
  * Invariant: the guest runs until all of the point is on its host. After the commit nothing depends on the job.
  */
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { POINTS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import {
   attachedTo,
   lineageAfter,
@@ -16,57 +18,82 @@ import {
   type Point,
   withoutMemory,
 } from '../../../protocols/points.ts'
-import { until } from '../../base/tasks.ts'
-import { whyNotResumed } from '../moves/host/live-checks.ts'
-import type { JobView } from '../../rpc/views.ts'
-import { restoredSpec } from '../../vm/changed-spec.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/old/forwarding.ts'
-import { choose, findPointsCb } from './catalog.ts'
-import {
-  cancelled,
-  describePoint,
-  fetchPoint,
-  notStarted,
-  type PointJob,
-  runJob,
-  whyUnsupported,
-} from './point-jobs.ts'
-import { POINTS } from '../../../protocols/features.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import { silentIn } from '../../state/recovery.ts'
-import type { SiteVm } from '../../state/site.ts'
-import { retryOutdated } from '../../state/basis.ts'
 import { transition } from '../../state/site-commands/transitions.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import type { SiteVm } from '../../state/site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
+import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
+import { restoredSpec } from '../../vm/changed-spec.ts'
 import { unknownFolderFailure } from '../../vm/disks-folder.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { whyNotResumed } from '../moves/host/live-checks.ts'
+import { findPoint } from './catalog.ts'
+import { describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000
 
 export const RESTORE = {
-  'vm.restore'(context, call) {
-    const { done, params } = call
-    atHost(context, call, ({ id, name }) => {
-      const refused = context.agreement.site.lacks(POINTS) ?? moving(context, id, name)
-      if (refused !== undefined) return done(failed(refused))
-      findPointsCb(context, id, false, (found) => {
-        const chosen = found.ok ? choose(found.value, params) : found
-        if (!chosen.ok) return done(chosen)
-        runJob(context, { kind: 'restore', subject: name }, done, (job) =>
-          fetchPoint(context, job, chosen.value, (point) =>
-            point.ok
-              ? commit(context, job, params.memory ? point.value : withoutMemory(point.value))
-              : job.end(point),
-          ),
-        )
-      })
+  *'vm.restore'(context, call) {
+    const vm = yield* atHost(context, call)
+    refuseIf(context.agreement.site.lacks(POINTS) ?? whyBusy(context, vm))
+    const found = yield* findPoint(context, vm.id, call.params)
+    return yield* startJob(context, { kind: 'restore', subject: vm.name }, function* (job) {
+      const point = yield* fetchPoint(context, job, found)
+      return yield* restore(context, job, call.params.memory ? point : withoutMemory(point))
     })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** Without the point's memory, which fits only the VM that it is of. */
+function* restore(context: Context, job: Job, point: Point): Routine<JobResult> {
+  job.endIfCancelled(`the restore of ${point.name}`)
+  const { epoch, id: vm, name } = restorableVm(context, point)
+  const origin = { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) }
+  job.phase('starting')
+  yield* proposePoint(context, point, { kind: 'vm-restore', vm, epoch, origin })
+  context.vms.resetFailures(vm)
+  context.ports.events.record('vm-restored', { vm, name, point: point.snapshot ?? point.id, job: job.id })
+  const result = yield* poll(FINISH_MS, () => resultOf(context, job, point, epoch))
+  return result ?? refuse({ code: 'TIMEOUT', what: `the restore of ${name}`, afterMs: FINISH_MS })
+}
+
+/** Reads the VM again, because it may have moved or changed during the download. */
+function restorableVm(context: Context, point: Point): SiteVm {
+  const { agreement, config, vms } = context
+  const vm = agreement.site.state.vms[point.vm]
+  if (vm?.host !== config.identity.peer)
+    refuse({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' })
+  // A recovered log may still name this host, although it has given the VM to one that is silent since. One that was removed never reports.
+  const isPassedOn = vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined
+  if (isPassedOn && silentIn(agreement.site.state).some((host) => !isRemoved(agreement.mesh.state, host))) {
+    const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
+    refuse({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` })
+  }
+  refuseIf(whyUnsupported(point) ?? whyBusy(context, vm) ?? whyMemoryNotLoaded(context, point, vm))
+  return vm
+}
+
+function whyBusy({ moves }: Context, { id, name }: SiteVm): Failure | undefined {
+  const moveId = moves.activeMove(id)
+  return moveId === undefined ? undefined : { code: 'BUSY', vm: name, by: `move ${moveId}` }
+}
+
+function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failure | undefined {
+  const { engine, id, memory, snapshot = id } = point
+  if (memory === undefined || engine === undefined) return undefined
+  const why = specOf(vm).devices
+    ? 'the VM has got devices since'
+    : whyNotResumed(engine, ports.drivers.of(vm.id).transfer?.platform(specOf(point).arch))
+  if (why === '') return undefined
+  const next = `godwit vm snapshot restore ${vm.name} ${snapshot} --no-memory`
+  return { code: 'USAGE', why: `the host of ${vm.name} cannot load the memory of ${snapshot}: ${why}`, next }
+}
+
+/** Leaves out the point's memory, which fits only the VM that it was saved from. */
 export const originOf = (id: string, point: Point): Origin => ({
   id,
   lineage: lineageAfter(point),
@@ -79,99 +106,34 @@ type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
 )
 
 /** Gives the VM the disks and hardware of the point. If its spec changes meanwhile, the entry is made again, so that both count. */
-export function proposePoint(context: Context, point: Point, step: PointStep, done: Done<unknown>): void {
+export function* proposePoint(context: Context, point: Point, step: PointStep): Routine {
   const { agreement } = context
   const { disks, name, revision } = point
   const folder = context.ports.drivers.disks.unknownFolder?.()
-  if (folder !== undefined) return done(failed(unknownFolderFailure(folder)))
-  retryOutdated(done, (ended) => {
-    const read = agreement.site.state.vms[step.vm]
-    if (read === undefined) return ended(failed({ code: 'NOT_FOUND', what: 'vm', name }))
+  if (folder !== undefined) refuse(unknownFolderFailure(folder))
+  yield* retryOutdated(function* () {
+    const read = agreement.site.state.vms[step.vm] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name })
     const spec = writeSpec(restoredSpec(specOf(read), specOf(point)))
-    agreement.proposeSite(
-      transition(agreement.site, { ...step, spec, disks }, { read, revision }),
-      (outcome) => {
-        if (outcome.ok || outcome.failure.code !== 'STALE') ended(outcome)
-        else withCurrent(context, ['site'], () => ended(outcome))
-      },
-    )
-  })
-}
-
-function moving({ moves }: Context, vm: VmId, name: string) {
-  const m = moves.activeMove(vm)
-  return m === undefined ? undefined : ({ code: 'BUSY', vm: name, by: `move ${m}` } as const)
-}
-
-function whyNotLoaded(
-  { ports }: Context,
-  { engine, id, memory, snapshot = id, spec, vm }: Point,
-  record: SiteVm,
-) {
-  const { name } = record
-  if (memory === undefined || engine === undefined) return undefined
-  const why = specOf(record).devices
-    ? 'the VM has got devices since'
-    : whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform(specOf({ spec }).arch))
-  const next = `godwit vm snapshot restore ${name} ${snapshot} --no-memory`
-  return why === ''
-    ? undefined
-    : ({
-        code: 'USAGE',
-        why: `the host of ${name} cannot load the memory of ${snapshot}: ${why}`,
-        next,
-      } as const)
-}
-
-function commit(context: Context, job: PointJob, point: Point): void {
-  const { agreement, config, ports, vms } = context
-  const vm = agreement.site.state.vms[point.vm]
-  if (job.isCancelled()) return job.end(cancelled(`the restore of ${point.name}`))
-  if (vm?.host !== config.identity.peer)
-    return job.end(
-      failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' }),
-    )
-  // A recovered log may still name this host, although it has given the VM to one that is silent since. One that was removed never reports.
-  const isPassedOn = vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined
-  if (isPassedOn && silentIn(agreement.site.state).some((host) => !isRemoved(agreement.mesh.state, host))) {
-    const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
-    return job.end(failed({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` }))
-  }
-  const refused = whyUnsupported(point) ?? moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm)
-  if (refused !== undefined) return job.end(failed(refused))
-  const terms = {
-    vm: vm.id,
-    epoch: vm.epoch,
-    origin: { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) },
-  }
-  job.phase('starting')
-  proposePoint(context, point, { kind: 'vm-restore', ...terms }, (outcome) => {
-    if (!outcome.ok) return job.end(outcome)
-    vms.resetFailures(vm.id)
-    ports.events.record('vm-restored', {
-      vm: vm.id,
-      name: vm.name,
-      point: point.snapshot ?? point.id,
-      job: job.id,
-    })
-    const late = failed({ code: 'TIMEOUT', what: `the restore of ${vm.name}`, afterMs: FINISH_MS })
-    const look = (): Outcome<JobView['result']> | undefined => resultOf(context, job, point, terms.epoch)
-    until(ports.clock, FINISH_MS, look, (result) => job.end(result ?? late))
+    const command = transition(agreement.site, { ...step, spec, disks }, { read, revision })
+    const outcome = yield* attempt(proposeSite(context, command))
+    if (!outcome.ok && outcome.failure.code === 'STALE') yield* tryToCatchUp(context, 'site')
+    return must(outcome)
   })
 }
 
 /** Undefined until the guest runs, if it is to, and the earlier state is a point. @param replaced The epoch before the restore. */
 function resultOf(
   { agreement, points, vms }: Context,
-  job: PointJob,
+  job: Job,
   point: Point,
   replaced: Epoch,
-): Outcome<JobView['result']> | undefined {
+): JobResult | undefined {
   const { name, vm } = point
-  const [record, grant, view] = [agreement.site.state.vms[vm], vms.grantOf(vm), vms.view(vm)]
-  if (record === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
+  const record = agreement.site.state.vms[vm] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name })
+  const grant = vms.grantOf(vm)
+  const view = vms.view(vm)
   if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined
-  if (view?.state === 'failed') return failed(notStarted(record.name, view.why))
+  if (view?.state === 'failed') refuse(notStarted(record.name, view.why))
   if (!vms.isAsGranted(vm)) return undefined
   points.kept.update()
   const conversion = points.kept.conversionOf(vm)
@@ -182,9 +144,9 @@ function resultOf(
     .findLast((each) => each.point.cause === 'replaced' && compareEpochs(each.point.epoch, replaced) === 0)
     ?.point.snapshot
   const before = conversion === undefined ? snapshot : `a kept copy, because ${conversion.why}`
-  return ok({
+  return {
     ...describePoint(point),
     ...(point.memory && { memory: record.wanted === 'running' ? 'resumed' : 'resumed at its next start' }),
     ...(before && { before }),
-  })
+  }
 }

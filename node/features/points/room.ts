@@ -1,11 +1,11 @@
 /** What peers ask each other about the room that points take, and about where they belong. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
-import { all, inOrder } from '../../base/tasks.ts'
-import { freedBytesCb } from './host/freed-bytes.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { freedBytes } from './host/freed-bytes.ts'
 import { type Holding, imagesIn } from './host/holdings.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost } from '../../toolkit/old/forwarding.ts'
 
 /** Snapshots of one holder, on each side, that a snapshot is compared with. */
 const NEIGHBOURS = 8
@@ -13,14 +13,13 @@ const NEIGHBOURS = 8
 const COUNT_MS = 10_000
 
 export const POINT_ROOM = {
-  'point.follow'(context, call) {
-    atHost(context, call, ({ id }) => {
-      context.points.following.take(id, call.params.holder, call.params.ids)
-      call.done(ok({}))
-    })
+  *'point.follow'(context, call) {
+    const { id } = yield* atHost(context, call)
+    context.points.following.take(id, call.params.holder, call.params.ids)
+    return {}
   },
 
-  'point.frees'({ points, ports, retention, vms }, { params: { name: vm }, done }) {
+  *'point.frees'({ points, ports, retention, vms }, { params: { name: vm } }) {
     const holdings = points.holdings.of(vm)
     const used = [...imagesOf(vms.grantOf(vm)?.disks ?? []), ...ports.drivers.disks.neededImages(vm)]
     const owners = retention.references()
@@ -28,40 +27,36 @@ export const POINT_ROOM = {
       owners.get(image)?.some(({ kind, name }) => kind !== 'point' || name !== point.name) === true ||
       holdings.some((other) => other.point !== point && imagesIn(other.point).includes(image))
     const snapshots = holdings.filter(({ point }) => point.snapshot !== undefined)
-    const count = (holding: Holding, next: Done<[string, number]>): void => {
-      const [at, among] = [holdings.indexOf(holding), snapshots.indexOf(holding)]
+    const freed: Record<string, number> = {}
+    for (const [among, holding] of snapshots.entries()) {
+      const at = holdings.indexOf(holding)
       const near = [
         holdings[at - 1],
         holdings[at + 1],
         ...snapshots.slice(Math.max(0, among - NEIGHBOURS), among + NEIGHBOURS + 1),
       ]
       const others = near.flatMap((each) => (each && each !== holding ? imagesIn(each.point) : []))
-      inOrder(
-        imagesIn(holding.point).filter((image) => !isShared(image, holding)),
-        (image, counted: Done<number>) => freedBytesCb(ports, image, [...others, ...used], counted),
-        (sizes) =>
-          next(sizes.ok ? ok([holding.point.id, sizes.value.reduce((sum, size) => sum + size, 0)]) : sizes),
-      )
+      let bytes = 0
+      for (const image of imagesIn(holding.point).filter((each) => !isShared(each, holding)))
+        bytes += yield* freedBytes(ports, image, [...others, ...used])
+      freed[holding.point.id] = bytes
     }
-    inOrder(snapshots, count, (counted) => done(counted.ok ? ok(Object.fromEntries(counted.value)) : counted))
+    return freed
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** By the id of each snapshot, the sum over its holders. It lacks those that no holder has counted in time. */
-export function askFreed(
-  { rpc }: Context,
+export function* askFreed(
+  context: Context,
   snapshots: readonly { readonly vm: string; readonly holders: readonly { readonly peer: string }[] }[],
-  done: (freed: Map<string, number>) => void,
-): void {
+): Routine<Map<string, number>> {
   const holders = new Set(snapshots.flatMap((each) => each.holders.map(({ peer }) => peer)))
   const freed = new Map<string, number>()
-  const ask = (peer: string, next: () => void): void => {
-    const answered: Done<Record<string, number>> = (outcome) => {
-      for (const [id, bytes] of Object.entries(outcome.ok ? outcome.value : {}))
-        freed.set(id, bytes + (freed.get(id) ?? 0))
-      next()
-    }
-    rpc.call(peer, 'point.frees', { name: snapshots[0]?.vm ?? '' }, answered, { timeoutMs: COUNT_MS })
-  }
-  all(holders, ask, () => done(freed))
+  const name = snapshots[0]?.vm ?? ''
+  yield* parallel(holders, function* (peer) {
+    const counted = yield* attempt(ask(context, peer, 'point.frees', { name }, { timeoutMs: COUNT_MS }))
+    for (const [id, bytes] of Object.entries(counted.ok ? counted.value : {}))
+      freed.set(id, bytes + (freed.get(id) ?? 0))
+  })
+  return freed
 }

@@ -8,20 +8,23 @@
  */
 import type { Clock, Timer } from '../../../protocols/clock.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Done, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { all } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine, sleep } from '../../base/routine.ts'
 import { type Stage, STAGES } from '../../drivers/moment.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { atHost, refuse } from '../../toolkit/old/forwarding.ts'
-import { withVms } from '../../toolkit/old/resolver.ts'
-import { cancelled, type PointJob, runJob } from './point-jobs.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { atHost } from '../../toolkit/forwarding.ts'
+import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
+import { requireVm } from '../../toolkit/resolver.ts'
 
 /** Without a question for so long, the leading peer is dead or cut off. */
 const SILENT_MS = 10_000
 /** Between questions: short while guests are frozen or held. */
 const ASK_MS = { held: 10, free: 100 }
+const ABANDONED = failed({ code: 'CANCELLED', what: 'the snapshot of several VMs' })
 
 type Progress = Answer<'point.meet'>
 
@@ -47,7 +50,7 @@ export class Member {
   /** A capture that begins again after a stage was passed would have another moment. */
   readonly meet = (stage: Stage, go: Done<void>): void => {
     const index = STAGES.indexOf(stage)
-    if (this.#isAbandoned || index < this.#passed) return go(cancelled('the snapshot of several VMs'))
+    if (this.#isAbandoned || index < this.#passed) return go(ABANDONED)
     this.#reached = index + 1
     this.#go = go
   }
@@ -77,7 +80,7 @@ export class Member {
 
   #abandon(): void {
     this.#isAbandoned = true
-    this.#continue(cancelled('the snapshot of several VMs'))
+    this.#continue(ABANDONED)
   }
 
   #continue(outcome: Outcome<void>): void {
@@ -87,79 +90,67 @@ export class Member {
   }
 }
 
-const members = new WeakMap<Context['points'], Map<string, Member>>()
+/** The key is the id of the VM and that of its group. */
+const membersOf = memory(() => new Map<string, Member>())
 
-export function join({ points, ports }: Context, vm: VmId, group: string): Member {
-  const known = members.get(points) ?? new Map<string, Member>()
-  const member = new Member(ports.clock, {
-    forgotten: () => void known.delete(`${vm} ${group}`),
-    unwanted: (point) => points.holdings.remove(vm, [point], () => {}),
+export function join(context: Context, vm: VmId, group: string): Member {
+  const members = membersOf(context)
+  const member = new Member(context.ports.clock, {
+    forgotten: () => void members.delete(`${vm} ${group}`),
+    unwanted: (point) => context.points.holdings.remove(vm, [point], () => {}),
   })
-  members.set(points, known.set(`${vm} ${group}`, member))
+  members.set(`${vm} ${group}`, member)
   return member
 }
 
 export const SHARED_MOMENT = {
-  'vm.snapshot.group'(context, { params: { names, ...terms }, done }) {
-    withVms(context, names, done, (vms) => {
-      const twice = vms.find(({ id }, at) => vms.findIndex((each) => each.id === id) < at)
-      if (twice !== undefined) refuse({ code: 'USAGE', why: `${twice.name} is named twice` })
-      const time = new Date(context.ports.clock.wallMs()).toISOString()
-      const { snapshot = `snap-${time.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}` } = terms
-      const subject = vms.map(({ name }) => name).join(',')
-      runJob(context, { kind: 'snapshot', subject: subject.slice(0, 200) }, done, (job) =>
-        lead(context, job, vms, { ...terms, snapshot, group: job.id }, (led) =>
-          job.end(led.ok ? ok({ snapshot, guests: led.value }) : led),
-        ),
-      )
+  *'vm.snapshot.group'(context, { params: { names, ...terms } }) {
+    const vms = yield* parallel(names, (name) => requireVm(context, name))
+    const twice = vms.find(({ id }, at) => vms.findIndex((each) => each.id === id) < at)
+    if (twice !== undefined) refuse({ code: 'USAGE', why: `${twice.name} is named twice` })
+    const time = new Date(context.ports.clock.wallMs()).toISOString()
+    const { snapshot = `snap-${time.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}` } = terms
+    const subject = vms.map(({ name }) => name).join(',')
+    return yield* startJob(context, { kind: 'snapshot', subject: subject.slice(0, 200) }, function* (job) {
+      return { snapshot, guests: yield* lead(context, job, vms, { ...terms, snapshot }) }
     })
   },
 
-  'point.meet'(context, call) {
-    const { done, params } = call
-    atHost(context, call, ({ id, name }) => {
-      const member = members.get(context.points)?.get(`${id} ${params.group}`)
-      done(member?.ask(params) ?? cancelled(`the snapshot of ${name}, by a move or a restart of its peer,`))
-    })
+  *'point.meet'(context, call) {
+    const { id, name } = yield* atHost(context, call)
+    const member = membersOf(context).get(`${id} ${call.params.group}`)
+    if (member === undefined)
+      refuse({ code: 'CANCELLED', what: `the snapshot of ${name}, by a move or a restart of its peer,` })
+    return must(member.ask(call.params))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** `done` with the state of each guest, for people. */
-function lead(
-  { ports, rpc }: Context,
-  job: PointJob,
+/** @returns The state of each guest, as a text for the operator. */
+function* lead(
+  context: Context,
+  job: Job,
   vms: readonly { readonly id: VmId; readonly name: string }[],
-  terms: Omit<Params<'vm.snapshot'>, 'name'> & { readonly group: string },
-  done: Done<string>,
-): void {
-  const askAll = (passed: number, isAborted: boolean, then: (answers: Outcome<Progress>[]) => void): void =>
-    all(
-      vms,
-      ({ id }, next: Done<Progress>) =>
-        rpc.callLocal('point.meet', { name: id, group: terms.group, passed, isAborted }, next),
-      then,
-    )
-  const abort = (outcome: Outcome<never>): void => askAll(0, true, () => done(outcome))
-  const round = (passed: number): void =>
-    askAll(passed, false, (answers) => {
-      const failure = job.isCancelled() ? cancelled('the snapshot') : answers.find((each) => !each.ok)
-      if (failure !== undefined) return abort(failure)
-      const seen = answers.map(must)
-      if (seen.every(({ guest }) => guest !== undefined))
-        return done(ok(vms.map(({ name }, at) => `${name} ${seen[at]?.guest}`).join(', ')))
-      const reached = Math.min(...seen.map((each) => each.reached))
-      if (reached > passed) return round(reached)
-      const isFree = passed === 0 || passed === STAGES.length
-      ports.clock.after(isFree ? ASK_MS.free : ASK_MS.held, () => round(passed))
-    })
+  terms: Omit<Params<'vm.snapshot'>, 'name'>,
+): Routine<string> {
+  const askAll = (passed: number, isAborted: boolean): Routine<Progress[]> =>
+    parallel(vms, ({ id }) => askHere(context, 'point.meet', { name: id, group: job.id, passed, isAborted }))
   job.phase('capturing')
-  all(
-    vms,
-    ({ id }, next: Done<unknown>) => rpc.callLocal('vm.snapshot', { ...terms, name: id }, next),
-    (started) => {
-      const failure = started.find((each) => !each.ok)
-      if (failure === undefined) round(0)
-      else abort(failure)
-    },
-  )
+  try {
+    yield* parallel(vms, ({ id }) => askHere(context, 'vm.snapshot', { ...terms, group: job.id, name: id }))
+    let passed = 0
+    for (;;) {
+      const answers = yield* attempt(askAll(passed, false))
+      job.endIfCancelled('the snapshot')
+      const seen = must(answers)
+      if (seen.every(({ guest }) => guest !== undefined))
+        return vms.map(({ name }, at) => `${name} ${seen[at]?.guest}`).join(', ')
+      const reached = Math.min(...seen.map((each) => each.reached))
+      const isFree = passed === 0 || passed === STAGES.length
+      if (reached > passed) passed = reached
+      else yield* sleep(isFree ? ASK_MS.free : ASK_MS.held)
+    }
+  } catch (error) {
+    yield* attempt(askAll(0, true))
+    throw error
+  }
 }

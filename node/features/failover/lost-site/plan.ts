@@ -5,36 +5,36 @@
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { NAME_LENGTH_MAX } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../../protocols/raft/quorum.ts'
 import { compare } from '../../../base/collections.ts'
-import { all } from '../../../base/tasks.ts'
-import { withBridges } from '../../moves/host/bridge-map.ts'
+import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Host, Logs } from '../../../placement/filters.ts'
-import { hostsOf, requestOf } from '../../../placement/hosts.ts'
 import { boundTo, type Circumstances, placeMember, tiedAt } from '../../../placement/groups.ts'
+import { hostsOf, requestOf } from '../../../placement/hosts.ts'
 import { whyPortTaken } from '../../../placement/taken-ports.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import type { RecoveryPlan, VmRecovery } from '../../../rpc/operations/lost-site.ts'
 import type { PointView } from '../../../rpc/operations/points.ts'
+import { homeOf } from '../../../state/mesh.ts'
 import type { SiteState } from '../../../state/site.ts'
-import { inStartOrder } from '../../../vm/start-order.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { canAsk, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { choose, findPointsCb, readPointCb, viewing } from '../../points/catalog.ts'
-import { whyUnsupported } from '../../points/point-jobs.ts'
+import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
+import { inStartOrder } from '../../../vm/start-order.ts'
+import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { showSites } from '../../mesh/show.ts'
-import { learnAbilitiesCb } from '../../placement/host-abilities.ts'
+import { withBridges } from '../../moves/host/bridge-map.ts'
+import { learnAbilities } from '../../placement/host-abilities.ts'
 import { reachableHosts } from '../../placement/reachable-hosts.ts'
-import { checkNoTwinRuns } from '../../../toolkit/old/resolver.ts'
-import { recoveredVms } from './recovered.ts'
-import { findRemainsCb, type KnownVm, type Remains } from './remains.ts'
-import { homeOf } from '../../../state/mesh.ts'
 import { findSleeper } from '../../placement/sleep-placement.ts'
+import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
+import { whyUnsupported } from '../../points/point-jobs.ts'
+import { recoveredVms } from './recovered.ts'
+import { findRemains, type KnownVm, type Remains } from './remains.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
@@ -54,35 +54,18 @@ const SEARCHES_AT_ONCE = 4
 const DOUBT_MS = 30_000
 const NO_PLAN = { why: '', as: '', to: '', toId: '', point: null, lostMs: null }
 
-export function planRecovery(context: Context, order: Order, done: Done<Plan>): void {
-  findRemainsCb(context, order.site.id, (remains) => {
-    const refused = order.drill ? undefined : whyNotLost(context, order.site, remains)
-    if (refused !== undefined) return done(failed(refused))
-    const heardMs =
-      remains.answers === '' && remains.silentMs !== undefined
-        ? context.ports.clock.wallMs() - remains.silentMs
-        : undefined
-    const vms = remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
-    const search = (vm: KnownVm, next: Done<Replica>): void =>
-      findReplica(context, order, vm, (replica) => {
-        if (!replica.ok || order.drill) return next(replica)
-        checkNoTwinRuns(context, vm, (alone) => next(alone.ok ? replica : alone))
-      })
-    all(
-      vms,
-      search,
-      (replicas) =>
-        learnAbilitiesCb(context, (abilities) => {
-          const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
-          done(
-            ok(
-              planOf(context, order, { remains, heardMs, found, hosts: reachableHosts(context, abilities) }),
-            ),
-          )
-        }),
-      SEARCHES_AT_ONCE,
-    )
-  })
+export function* planRecovery(context: Context, order: Order): Routine<Plan> {
+  const remains = yield* findRemains(context, order.site.id)
+  if (!order.drill) refuseIf(whyNotLost(context, order.site, remains))
+  const heardMs =
+    remains.answers === '' && remains.silentMs !== undefined
+      ? context.ports.clock.wallMs() - remains.silentMs
+      : undefined
+  const vms = remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
+  const replicas = yield* parallel(vms, (vm) => attempt(findReplica(context, order, vm)), SEARCHES_AT_ONCE)
+  const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
+  const hosts = reachableHosts(context, yield* learnAbilities(context))
+  return planOf(context, order, { remains, heardMs, found, hosts })
 }
 
 function whyNotLost(
@@ -96,27 +79,21 @@ function whyNotLost(
   return isLost ? undefined : { code: 'SITE_JUST_SILENT', site, retryAfterMs: DOUBT_MS }
 }
 
-function findReplica(context: Context, { site }: Order, vm: KnownVm, done: Done<Replica>): void {
-  if (!vm.hasReplica)
-    return done(failed({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' }))
-  findPointsCb(context, vm.id, false, (found) => {
-    if (!found.ok) return done(found)
-    // During a drill the site's own hosts answer too.
-    const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
-      context.agreement.mesh.state.peers[peer]?.site !== site.id
-    const points = found.value.points
-      .map((point) => ({ ...point, holders: point.holders.filter(isElsewhere) }))
-      .filter(({ holders }) => holders.length > 0)
-    const chosen = choose({ ...found.value, points }, {})
-    if (!chosen.ok) return done(chosen)
-    readPointCb(context, chosen.value, (read) => {
-      if (!read.ok) return done(read)
-      const refused = whyUnsupported(read.value)
-      if (refused !== undefined) return done(failed(refused))
-      const holders = chosen.value.holders.map(({ peer }) => peer)
-      done(ok({ point: read.value, view: viewing(context, found.value)(chosen.value), holders }))
-    })
-  })
+function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
+  if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
+  const catalog = yield* findPoints(context, vm.id, false)
+  // During a drill the site's own hosts answer too.
+  const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
+    context.agreement.mesh.state.peers[peer]?.site !== site.id
+  const points = catalog.points
+    .map((point) => ({ ...point, holders: point.holders.filter(isElsewhere) }))
+    .filter(({ holders }) => holders.length > 0)
+  const newest = must(choose({ ...catalog, points }, {}))
+  const point = yield* readPoint(context, newest)
+  refuseIf(whyUnsupported(point))
+  const view = viewing(context, catalog)(newest)
+  if (!drill) yield* checkNoTwinRuns(context, vm)
+  return { point, view, holders: newest.holders.map(({ peer }) => peer) }
 }
 
 type Findings = {
@@ -141,7 +118,8 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
   const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
   const planned = inStartOrder(ready).map(({ holders, id, name, point, start, view, ...stored }): Step => {
-    const [as, { devices, ...old }] = [names.get(name) ?? name, specOf(stored)]
+    const as = names.get(name) ?? name
+    const { devices, ...old } = specOf(stored)
     const spec = writeSpec({
       ...old,
       name: as,
@@ -170,34 +148,15 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
   })
   const first = order.drill ? undefined : whatComesFirst(context, order.site)
   const vms: VmRecovery[] = [
-    ...earlier.map(({ host, id, lostMs, name: as, start, was }) => ({
-      ...NO_PLAN,
-      ...({
-        id,
-        name: was,
-        state: 'recovered',
-        as,
-        to: uniqueNameOf(context, host),
-        toId: host,
-        start,
-        lostMs,
-      } as const),
-    })),
+    ...earlier.map(({ host, id, lostMs, name: as, start, was }): VmRecovery => {
+      const to = uniqueNameOf(context, host)
+      return { ...NO_PLAN, id, name: was, state: 'recovered', as, to, toId: host, start, lostMs }
+    }),
     ...planned.map(({ vm }) => vm),
-    ...found.flatMap(({ vm: { id, name, start }, replica }) =>
-      replica.ok
-        ? []
-        : [
-            {
-              ...NO_PLAN,
-              id,
-              name,
-              start,
-              state: 'impossible',
-              why: describeFailure(replica.failure),
-            } as const,
-          ],
-    ),
+    ...found.flatMap(({ vm: { id, name, start }, replica }): VmRecovery[] => {
+      if (replica.ok) return []
+      return [{ ...NO_PLAN, id, name, start, state: 'impossible', why: describeFailure(replica.failure) }]
+    }),
   ]
   const view = {
     site: order.site.name,

@@ -1,14 +1,14 @@
 /** What the peers of other sites have of a site that may be lost: when they last heard it, replicas of its VMs, and copies of its log. */
-import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
 import { SITE_VMS_MAX, WATCH_MS } from '../../../../protocols/limits.ts'
-import { ok } from '../../../../protocols/outcome.ts'
-import { all, firstFound } from '../../../base/tasks.ts'
+import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { homeOf, peersOfSite } from '../../../state/mesh.ts'
-import type { Context, HandlersCb } from '../../../toolkit/context.ts'
+import { ask } from '../../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { connectedOf, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { plainCallbackOf } from '../../../toolkit/old/bridge.ts'
 import { showVms } from '../../vms/list.ts'
-import { suspending } from '../../../toolkit/old/bridge.ts'
 
 type Report = Answer<'recovery.remains'>
 export type KnownVm = {
@@ -34,23 +34,14 @@ export type Remains = {
 const PROBE_MS = 3_000
 
 export const REMAINS = {
-  'recovery.remains'(context, { params: { site }, done }) {
-    const probe = (peer: PeerId, next: (name: string | undefined) => void): void =>
-      context.rpc.call(
-        peer,
-        'host.abilities',
-        {},
-        (outcome) =>
-          next(
-            outcome.ok || outcome.failure.code === 'UNSUPPORTED' ? uniqueNameOf(context, peer) : undefined,
-          ),
-        { timeoutMs: PROBE_MS },
-      )
-    firstFound(connectedOf(context, site), probe, (answers = '') =>
-      done(ok({ answers, ...heldOf(context, site) })),
-    )
+  *'recovery.remains'(context, { params: { site } }) {
+    const answers = yield* firstOf(connectedOf(context, site), function* (peer) {
+      const probe = yield* attempt(ask(context, peer, 'host.abilities', {}, { timeoutMs: PROBE_MS }))
+      return probe.ok || probe.failure.code === 'UNSUPPORTED' ? uniqueNameOf(context, peer) : undefined
+    })
+    return { answers: answers ?? '', ...heldOf(context, site) }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** About how long membership takes to notice that a site is gone. */
 const NOTICED_MS = 2 * WATCH_MS
@@ -62,11 +53,8 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   // A quiet site publishes nothing for hours, and is still there as long as membership says so.
   const missed = peersOfSite(state, site).flatMap((peer) => {
     const sinceMs = observation.liveness.silent.get(peer)
-    return observation.liveness.reachability(peer).reachable
-      ? 0
-      : sinceMs === undefined
-        ? []
-        : ports.clock.wallMs() - sinceMs
+    if (observation.liveness.reachability(peer).reachable) return 0
+    return sinceMs === undefined ? [] : ports.clock.wallMs() - sinceMs
   })
   const ages = [observation.digest(site)?.ageMs, ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS)]
   // A peer has heard nothing from before its start.
@@ -86,28 +74,26 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   }
 }
 
-export function findRemainsCb(context: Context, site: string, done: (remains: Remains) => void): void {
-  const { agreement, config, rpc } = context
+export function* findRemains(context: Context, site: string): Routine<Remains> {
+  const { agreement, config } = context
   const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const peers = Object.values(agreement.mesh.state.peers).flatMap((peer) =>
     peer.site === site || context.observation.liveness.isAsleep(peer.id) ? [] : [peer.id],
   )
-  const ask = (peer: PeerId, next: (report: Report | undefined) => void): void => {
-    if (!connected.has(peer)) return next(undefined)
-    rpc.call(peer, 'recovery.remains', { site }, (outcome) => next(outcome.ok ? outcome.value : undefined), {
-      timeoutMs: 3 * PROBE_MS,
-    })
-  }
-  all(peers, ask, (answered) => {
-    const reports = answered.filter((each) => each !== undefined)
-    const silences = reports.flatMap(({ silentMs }) => silentMs ?? [])
-    done({
-      answers: reports.find(({ answers }) => answers !== '')?.answers ?? '',
-      silentMs: silences.length === 0 ? undefined : Math.min(...silences),
-      ...vmsOf(context, site, reports),
-      missing: peers.flatMap((peer, at) => (answered[at] ? [] : [uniqueNameOf(context, peer)])).toSorted(),
-    })
+  const answered = yield* parallel(peers, function* (peer) {
+    if (!connected.has(peer)) return undefined
+    const timeoutMs = 3 * PROBE_MS
+    const report = yield* attempt(ask(context, peer, 'recovery.remains', { site }, { timeoutMs }))
+    return report.ok ? report.value : undefined
   })
+  const reports = answered.filter((each) => each !== undefined)
+  const silences = reports.flatMap(({ silentMs }) => silentMs ?? [])
+  return {
+    answers: reports.find(({ answers }) => answers !== '')?.answers ?? '',
+    silentMs: silences.length === 0 ? undefined : Math.min(...silences),
+    ...vmsOf(context, site, reports),
+    missing: peers.flatMap((peer, at) => (answered[at] ? [] : [uniqueNameOf(context, peer)])).toSorted(),
+  }
 }
 
 /** Replicas outlive their VM, so they count alone only where neither a digest nor a copy of the log lists the site's VMs. */
@@ -141,4 +127,4 @@ function vmsOf(
   return { isListed, vms: [...vms.values()].filter(({ id }) => homeOf(state, id).site === site) }
 }
 
-export const findRemains = suspending(findRemainsCb)
+export const findRemainsCb = plainCallbackOf(findRemains)

@@ -1,13 +1,14 @@
 /** What the removal of hosts has left behind, for `godwit status`: groups that can elect no leader, and sites without a host. */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
-import type { Known, LostGroup } from '../../monitoring/problems/row.ts'
+import type { Routine } from '../../../base/routine.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { connectedOf, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { findKeepersCb } from '../../mesh/log-holders.ts'
-import { suspending } from '../../../toolkit/old/bridge.ts'
+import { plainCallbackOf } from '../../../toolkit/old/bridge.ts'
+import { findKeepers } from '../../mesh/log-holders.ts'
+import type { Known, LostGroup } from '../../monitoring/problems/row.ts'
 
 export function leftByRemovals(
   context: Context,
@@ -31,31 +32,24 @@ export function leftByRemovals(
   return { lostGroups, abandonedSites, unledSites }
 }
 
-/** Judges by the newest log that any peer has. @param done Gets no group if it is not lost, and undefined if that is unknown. */
-export function askIfLostCb(
-  context: Context,
-  name: string,
-  done: (lost: LostGroup[] | undefined) => void,
-): void {
-  findKeepersCb(context, siteGroupOf({ siteName: name }), (keepers, unheard) => {
-    const { peers, sites } = context.agreement.mesh.state
-    const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
-    const isHost = (peer: PeerId): boolean => siteOf(peer) === name
-    const silent = unheard.map((peer) => uniqueNameOf(context, peer))
-    const [newest] = keepers
-    if (newest !== undefined && !lacksMajority(context, newest.voters)) return done([])
-    // A host that has not answered may lead the site, with other voters than a copy knows of.
-    if (unheard.some(isHost) && !keepers.some(({ peer }) => isHost(peer))) return done(undefined)
-    // A host also has the entries that it has not applied yet.
-    const best =
-      keepers.find(
-        ({ generation, index, peer }) =>
-          isHost(peer) && generation === newest?.generation && index === newest.index,
-      ) ?? newest
-    done([
-      { name, silent, keeper: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } },
-    ])
-  })
+/** Judges by the newest log that any peer has. @returns No group if it is not lost, and undefined if that is unknown. */
+export function* askIfLost(context: Context, name: string): Routine<LostGroup[] | undefined> {
+  const { keepers: holders, silent: unheard } = yield* findKeepers(context, siteGroupOf({ siteName: name }))
+  const { peers, sites } = context.agreement.mesh.state
+  const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
+  const isHost = (peer: PeerId): boolean => siteOf(peer) === name
+  const silent = unheard.map((peer) => uniqueNameOf(context, peer))
+  const [newest] = holders
+  if (newest !== undefined && !lacksMajority(context, newest.voters)) return []
+  // A host that has not answered may lead the site, with other voters than a log copy knows of.
+  if (unheard.some(isHost) && !holders.some(({ peer }) => isHost(peer))) return undefined
+  // A host also has the entries that it has not applied yet.
+  const best =
+    holders.find(
+      ({ generation, index, peer }) =>
+        isHost(peer) && generation === newest?.generation && index === newest.index,
+    ) ?? newest
+  return [{ name, silent, keeper: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } }]
 }
 
 const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
@@ -89,7 +83,7 @@ function lostGroupOf(
   const isLost =
     voters.length > 0 ? lacksMajority(context, voters) : needed.length > 0 && needed.every(isGone)
   if (!isLost) return []
-  // The log of a host of the site is newer than a copy elsewhere.
+  // The log of a host of the site is newer than a log copy elsewhere.
   if (author !== undefined && !isGone(author))
     return [{ name, keeper: { site: name, name: nameOfPeer(context, author) } }]
   return [
@@ -97,4 +91,4 @@ function lostGroupOf(
   ]
 }
 
-export const askIfLost = suspending(askIfLostCb)
+export const askIfLostCb = plainCallbackOf(askIfLost)

@@ -3,10 +3,10 @@
  * `web.outcome`, `web.detail`, `web.on`, `web.time`, `web.lostMs` and `web.tookMs`.
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
-import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import type { VmRecovery } from '../../../rpc/operations/lost-site.ts'
 import type { Context } from '../../../toolkit/context.ts'
-import { cancelled, type PointJob } from '../../points/point-jobs.ts'
+import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { showVms } from '../../vms/list.ts'
 import type { Plan } from './plan.ts'
 
@@ -16,14 +16,14 @@ const NAMES_MAX = 16
 
 export class Report {
   readonly #context: Context
-  readonly #job: PointJob
+  readonly #job: Job
   readonly #site: string
   readonly #beganMs: number
   readonly #result: Record<string, string> = {}
   readonly #failed = new Set<string>()
 
   /** A VM without a replica was not protected, so it is listed, but fails nothing. */
-  constructor(context: Context, job: PointJob, { view }: Plan) {
+  constructor(context: Context, job: Job, { view }: Plan) {
     this.#context = context
     this.#job = job
     this.#site = view.site
@@ -52,15 +52,12 @@ export class Report {
     this.#set(vm, 'ok', outcome.value)
   }
 
-  end(): void {
-    const [job, site] = [this.#job, this.#site]
-    if (job.isCancelled()) return job.end(cancelled(`the recovery of ${site}`))
+  /** Returns the result of the job, or throws its failure. */
+  conclude(): JobResult {
+    this.#job.endIfCancelled(`the recovery of ${this.#site}`)
     const names = [...this.#failed].slice(0, NAMES_MAX)
-    job.end(
-      names.length === 0
-        ? ok(this.#result)
-        : failed({ code: 'RECOVERY_INCOMPLETE', site, names, job: job.id }),
-    )
+    if (names.length > 0) refuse({ code: 'RECOVERY_INCOMPLETE', site: this.#site, names, job: this.#job.id })
+    return this.#result
   }
 
   #set({ as, lostMs, name, point, to }: VmRecovery, outcome: 'ok' | 'failed' | 'left', detail: string): void {
@@ -75,6 +72,6 @@ export class Report {
     for (const [key, value] of Object.entries(fields))
       if (value !== null && value !== undefined && value !== '') this.#result[`${name}.${key}`] = `${value}`
     if (outcome === 'failed') this.#failed.add(name)
-    this.#context.jobs.progress(this.#job.id, { result: { ...this.#result } })
+    this.#job.progress({ result: { ...this.#result } })
   }
 }

@@ -1,7 +1,7 @@
 /** What waits for a monthly budget, what does not, and how it goes on. Site bb is metered, and only bb-2 knows its budget. */
 import test from 'ava'
 import { alertConditions, VmStarts } from '../../../../node/features/monitoring/alert-facts.ts'
-import { backupsOf } from '../../../../node/features/backups/backup-jobs.ts'
+import { repositoryAt } from '../../../../node/features/backups/repository.ts'
 import { parseBudget } from '../../../../node/base/config/quota.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
 import { budgetState } from '../../../../node/state/budgets.ts'
@@ -187,7 +187,9 @@ long('a backup to a bucket is counted, interrupted and repeated, unless the buck
     onWait: (site: string) => waits.push(site),
   }
   const save = (place: string): void =>
-    backupsOf(context).save(place, {} as never, task, (end) => ends.push(end))
+    context.bugs
+      .runner('backup')
+      .run(repositoryAt(context, place).save({} as never, task), (end) => ends.push(end))
   save('s3://198.51.100.1')
   mesh.run(5_000)
   t.deepEqual([waits, ends], [['bb'], []])

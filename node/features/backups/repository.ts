@@ -1,0 +1,48 @@
+/** The repository at one place: the port of storage/backup/backups.ts as routines. */
+import { type Done, refuse } from '../../../protocols/outcome.ts'
+import type {
+  Backup,
+  Listing,
+  Named,
+  Opened,
+  Opening,
+  Order,
+  Task,
+  Verified,
+} from '../../../storage/backup/backups.ts'
+import type { Drill } from '../../../storage/backup/repository.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { transferOutside } from '../../toolkit/outside-transfers.ts'
+
+/** @throws GodwitError UNSUPPORTED on a peer without that port. */
+export function repositoryAt(context: Context, place: string) {
+  const port = context.ports.backups ?? refuse({ code: 'UNSUPPORTED', what: 'backups on this peer' })
+
+  /** At a metered site, the tasks on a bucket wait for the budget. */
+  function* metered<T>(task: Task, work: (task: Task, done: Done<T>) => void): Routine<T> {
+    if (!context.budgets.isMetered() || !place.startsWith('s3://'))
+      return yield* waitFor<T>((done) => work(task, done))
+    const url = (yield* waitFor<string | undefined>((done) => port.endpoint(place, done))) ?? ''
+    const start = (count: (bytes: number) => void, done: Done<T>): { cancel(): void } => {
+      const attempt = new AbortController()
+      work({ ...task, count, signal: attempt.signal }, done)
+      return { cancel: () => attempt.abort() }
+    }
+    const { onWait = () => {}, signal } = task
+    return yield* transferOutside(context, { url, purpose: 'replicas', onWait, signal, start })
+  }
+
+  return {
+    open: (opening: Opening) => waitFor<Opened>((done) => port.open(place, opening, done)),
+    list: (vm?: string) => waitFor<Listing>((done) => port.list(place, vm, done)),
+    save: (order: Order, task: Task) => metered<Backup>(task, (...rest) => port.save(place, order, ...rest)),
+    load: (backup: Backup, task: Task) => metered<void>(task, (...rest) => port.load(place, backup, ...rest)),
+    verify: (backups: readonly Backup[], task: Task) =>
+      metered<Verified>(task, (...rest) => port.verify(place, backups, ...rest)),
+    forget: (backups: readonly Named[]) => waitFor((done) => port.forget(place, backups, done)),
+    sweep: (task: Task) => metered<number | undefined>(task, (...rest) => port.sweep(place, ...rest)),
+    lastDrill: (vm: string) => waitFor<Drill | undefined>((done) => port.lastDrill(place, vm, done)),
+    noteDrill: (vm: string, drill: Drill) => waitFor((done) => port.noteDrill(place, vm, drill, done)),
+  }
+}

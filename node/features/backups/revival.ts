@@ -1,0 +1,83 @@
+/** Brings back a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of it (node/vm/twins.ts). */
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import { macOf } from '../../drivers/network/mac.ts'
+import { networkConfig } from '../../drivers/network/network-config.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { siteNamed } from '../../state/mesh.ts'
+import { whyNoReplicas } from '../../state/replica-targets.ts'
+import { askSite, type Site } from '../../toolkit/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
+import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
+import { findPeer } from '../../toolkit/lookup.ts'
+import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { revivedSpec } from '../../vm/revived-spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { createFrom, whyNotNamed } from '../points/copy.ts'
+import { describePoint, pullPoint } from '../points/point-jobs.ts'
+import { whyNotRestored } from './backup-jobs.ts'
+
+/** If the site is another one, a peer of that site downloads the point from this peer and creates the VM. */
+export function* reviveAt(
+  context: Context,
+  job: Job,
+  point: Point,
+  site: Site,
+  { ifGone, start, to }: Params<'backup.restore'>,
+): Routine<JobResult> {
+  const { identity } = context.config
+  if (site.id === identity.site) return yield* reviveHere(context, job, point, start)
+  job.phase('starting')
+  const order = { holder: identity.peer, point, start }
+  const check = `godwit vm show ${site.name}/${point.name}`
+  const started = yield* attempt(askSite(context, site, 'backup.revive', order, { check }))
+  if (started.ok) return yield* awaitJob(context, job, started.value.peer, started.value.job)
+  if (started.failure.code !== 'UNSUPPORTED' || to !== undefined || ifGone) refuse(started.failure)
+  // A site of older peers cannot create it. One VM then comes back here, as those peers would do it, and can be moved.
+  return yield* reviveHere(context, job, point, start)
+}
+
+export const BACKUP_REVIVAL = {
+  *'backup.revive'(context, { params: { holder, point, start } }) {
+    const { name, vm: id } = point
+    refuseIf(whyNotRestored(context, point) ?? whyNotNamed(context, name))
+    const started = yield* startJob(context, { kind: 'backup-restore', subject: name }, function* (job) {
+      yield* pullPoint(context, job, point, [holder])
+      // Another command may have brought the VM back during the download.
+      yield* checkNoTwinRuns(context, { id, name })
+      return yield* reviveHere(context, job, point, start)
+    })
+    return { ...started, peer: context.config.identity.peer }
+  },
+} satisfies Handlers
+
+function* reviveHere(context: Context, job: Job, point: Point, start: boolean): Routine<JobResult> {
+  const { dropped, spec } = specHere(context, point)
+  const twin = { as: point.name, isolated: false, isTwin: true, start }
+  const { id, on, renamed } = yield* createFrom(context, job, point, twin, spec)
+  return {
+    ...describePoint(point),
+    id,
+    vmSite: context.config.identity.siteName,
+    on,
+    ...(renamed && { renamed }),
+    ...(dropped.length > 0 && { without: dropped.join(', ') }),
+  }
+}
+
+/** The spec of the point, without its references to VMs, sites and peers that do not exist here. */
+export function specHere(context: Context, point: Point): ReturnType<typeof revivedSpec> {
+  const before = specOf(point)
+  return revivedSpec(point.vm, before, {
+    macOf: (index) => macOf(point.vm, index),
+    hadSeed: before.cloudInit !== undefined || networkConfig(point.vm, before) !== undefined,
+    hasVm: (name) => Object.values(context.agreement.site.state.vms).some((vm) => vm.name === name),
+    hasSite: (name) => siteNamed(context.agreement.mesh.state, name) !== undefined,
+    hasHolder: (name) =>
+      whyNoReplicas(context.agreement.mesh.state, context.config.identity, { replicas: [name] }) ===
+      undefined,
+    hasPeer: (name) => findPeer(context, name).ok,
+  })
+}
