@@ -3,34 +3,34 @@
  * journal names the peers that asked for a change, also when it was refused.
  */
 import type { Clock } from '../../protocols/clock.ts'
-import type { Border } from './signers/border.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUESTS_NOTED_MAX } from '../../protocols/limits.ts'
+import { refuseIf } from '../../protocols/outcome.ts'
+import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Asked } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
-import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Events } from '../base/events/event-log.ts'
-import { isRemoved, type MeshState } from '../state/mesh.ts'
-import { type MeshCommand, meshCommand, MESH, refusesMeshProposal } from '../state/mesh-machine.ts'
-import { type SiteCommand, siteCommand, refusesSiteProposal, SITE } from '../state/site-machine.ts'
-import type { SiteState } from '../state/site.ts'
+import type { Routine } from '../base/routine.ts'
 import type { Proposed } from '../cluster/agreement/agreement.ts'
-import { MESH_GROUP } from '../state/genesis.ts'
 import type { Group } from '../cluster/raft/group.ts'
-import type { Asked as Request } from '../toolkit/closed-guests.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
-import { fullName } from '../state/peer-names.ts'
 import { rowFor } from '../state/commands.ts'
+import { type GroupName, MESH_GROUP } from '../state/genesis.ts'
+import { MESH, meshCommand, type MeshCommand, refusesMeshProposal } from '../state/mesh-machine.ts'
+import { isRemoved, type MeshState } from '../state/mesh.ts'
+import { fullName } from '../state/peer-names.ts'
+import { refusesSiteProposal, SITE, siteCommand, type SiteCommand } from '../state/site-machine.ts'
+import type { SiteState } from '../state/site.ts'
+import type { Asked as Request } from '../toolkit/closed-guests.ts'
+import type { Border } from './signers/border.ts'
 
 type Dependencies = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
   readonly site: Pick<Group<SiteState, SiteCommand>, 'isMember' | 'state'>
   /** The site of a group; undefined if it is unknown. */
   readonly siteOf: (group: string) => string | undefined
-  /** Calls `run` once this peer has caught up with the mesh's log, or cannot. */
-  readonly withCurrentMesh: (run: () => void) => void
-  readonly withCurrentSite: (run: () => void) => void
+  readonly tryToCatchUp: (group: GroupName) => Routine
   readonly vmName: (vm: string) => string | undefined
   readonly border: Pick<Border, 'disowns' | 'isClosed' | 'refusesCommand' | 'refusesPeer'>
   readonly refusesEntry: (request: Request) => Failure | undefined
@@ -61,15 +61,9 @@ export class Guard {
   }
 
   /** Refuses a request only after this peer has caught up with the mesh's log: its copy may lack the peer's admission or site. */
-  question(
-    from: PeerId,
-    method: string,
-    params: unknown,
-    done: (refused: Failure | undefined) => void,
-    hops: number,
-  ): void {
+  *question(from: PeerId, method: string, params: unknown, hops: number): Routine {
     const request = { from, isPassedOn: hops > 1, method, params }
-    const { border, mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#deps()
+    const { border, mesh, refusesEntry, site, vmName } = this.#deps()
     const { name = '' } = params as { name?: string }
     const look = (): Failure | undefined => {
       const isDestination = site.state.vms[name]?.move?.host === from
@@ -80,16 +74,15 @@ export class Guard {
         (asker.site === this.#site ? undefined : border.refusesPeer(from, method, params))
       )
     }
-    const end = (refusal: Failure | undefined): void => {
-      const refused = refusal && this.#named(refusal)
-      if (refused !== undefined || isNoted(method)) this.#note(from, method, vmName(name) ?? name, refused)
-      done(refused)
+    let refusal = look()
+    const lagging = logThatMayLag(refusal, method)
+    if (lagging !== undefined) {
+      yield* this.#deps().tryToCatchUp(lagging)
+      refusal = look()
     }
-    const refused = look()
-    if (refused?.code === 'FORBIDDEN' || refused?.code === 'GUESTS_CLOSED') withCurrentMesh(() => end(look()))
-    else if (refused?.code === 'SIGNATURE_NEEDED' && INVITED.has(method))
-      this.#deps().withCurrentSite(() => end(look()))
-    else end(refused)
+    const refused = refusal && this.#named(refusal)
+    if (refused !== undefined || isNoted(method)) this.#note(from, method, vmName(name) ?? name, refused)
+    refuseIf(refused)
   }
 
   /** Why a proposal may not enter the log. @throws GodwitError if its command is unreadable. */
@@ -192,4 +185,10 @@ export class Guard {
     const line = `${text} by ${this.#nameOf(from)}${end}${more}`
     this.#ports.events.record('peer-request', { subject: subject || what, text: line })
   }
+}
+
+/** The log whose newest entries could lift a refusal. */
+function logThatMayLag(refusal: Failure | undefined, method: string): GroupName | undefined {
+  if (refusal?.code === 'FORBIDDEN' || refusal?.code === 'GUESTS_CLOSED') return 'mesh'
+  return refusal?.code === 'SIGNATURE_NEEDED' && INVITED.has(method) ? 'site' : undefined
 }

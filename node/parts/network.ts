@@ -1,16 +1,16 @@
 /** This peer among the peers of its mesh: which of them it knows, what they may ask and propose, and what it asks them. */
-import type { Agreement } from '../cluster/agreement/agreement.ts'
-import { Border } from '../api/signers/border.ts'
-import { refusesEntry } from '../toolkit/closed-guests.ts'
-import type { Context } from '../toolkit/context.ts'
+import type { Identity } from '../../storage/records.ts'
 import { handlers } from '../api/dispatch.ts'
-import { PeerRequests } from '../rpc/peer-requests.ts'
 import { Guard } from '../api/permission-check.ts'
-import { withCurrent } from '../toolkit/old/logs.ts'
+import { Border } from '../api/signers/border.ts'
+import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { KnownPeers } from '../cluster/peers/known-peers.ts'
 import { Removal } from '../cluster/peers/removal.ts'
-import type { Identity } from '../../storage/records.ts'
 import type { Ports } from '../ports.ts'
+import { type CheckPermission, PeerRequests } from '../rpc/peer-requests.ts'
+import { refusesEntry } from '../toolkit/closed-guests.ts'
+import type { Context } from '../toolkit/context.ts'
+import { tryToCatchUp } from '../toolkit/logs.ts'
 
 type Dependencies = {
   /** Made last; no operation is performed before. */
@@ -40,16 +40,21 @@ export class Network {
       mesh: agreement().mesh,
       site: agreement().site,
       siteOf: (group) => deps.groups().siteOf(group),
-      withCurrentMesh: (run) => withCurrent({ agreement: agreement(), rpc: this.rpc, ports }, ['mesh'], run),
-      withCurrentSite: (run) => withCurrent({ agreement: agreement(), rpc: this.rpc, ports }, ['site'], run),
+      tryToCatchUp: (group) => tryToCatchUp(deps.context(), group),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
       border: this.border,
       refusesEntry: (request) => refusesEntry(deps.context(), request),
     }))
+    const checkPermission: CheckPermission = (from, method, params, done, hops) => {
+      const runner = deps.context().bugs.runner(method)
+      runner.run(this.permissions.question(from, method, params, hops), (outcome) =>
+        done(outcome.ok ? undefined : outcome.failure),
+      )
+    }
     this.rpc = new PeerRequests(
       ports.transport,
       handlers(deps.context, () => refusal ?? this.removal.failure()),
-      (...question) => this.permissions.question(...question),
+      checkPermission,
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
     )
   }

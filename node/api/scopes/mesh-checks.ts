@@ -1,31 +1,34 @@
 /** Checks of requests that name what the mesh's log has: a site, a peer, a network, a fleet, an operator or a token. */
-import { must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { termsOf } from '../../features/fleets/rules/render.ts'
+import type { RevisionFile } from '../../features/fleets/rules/revision-file.ts'
+import { showTokens } from '../../features/mesh/show.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { TokenView } from '../../rpc/views.ts'
 import { fleetNamed, fleetsOf } from '../../state/mesh-fleets.ts'
 import { networksOf } from '../../state/networks.ts'
 import { covers, type Scope } from '../../state/rights.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { showTokens } from '../../features/mesh/show.ts'
-import { findSite } from '../../toolkit/old/ask-site.ts'
-import { type Check, demand, deny, ownerOf, plain, type Request } from './request.ts'
+import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
 import { checkSpec } from './vm-checks.ts'
 
 type Named = { name: string }
 
-export const wholeMesh = plain((request) => demand(request, {}))
+export const wholeMesh = (request: Request): void => demand(request, {})
 
 /** For what the projects of a site share. */
-export const allProjects = plain(
-  (request) => request.rights.project === undefined || deny(request, 'it concerns all projects'),
-)
+export function allProjects(request: Request): void {
+  if (request.rights.project !== undefined) deny(request, 'it concerns all projects')
+}
 
 /** For what spans sites. */
-export const allSites = plain(
-  (request) => request.rights.site === undefined || deny(request, 'it concerns all sites'),
-)
+export function allSites(request: Request): void {
+  if (request.rights.site !== undefined) deny(request, 'it concerns all sites')
+}
 
 function demandSite(request: Request, name: string, next?: string): void {
   if (request.rights.site !== undefined) demand(request, { ...request.rights, site: name }, next)
@@ -34,131 +37,93 @@ function demandSite(request: Request, name: string, next?: string): void {
 export const demandProject = (request: Request, of: Scope, next?: string): void =>
   demand(request, { ...request.rights, project: ownerOf(of) }, next)
 
-export const thisSite = plain((request) =>
+export const thisSite: Check = (request) =>
   demandSite(
     request,
     request.context.config.identity.siteName,
     `the same command with a --peer of ${request.rights.site}`,
-  ),
-)
+  )
 
-export const site = plain<{ site?: string | undefined }>((request) =>
+export const site: Check<{ site?: string | undefined }> = (request) =>
   demandSite(
     request,
     findSite(request.context, request.params.site).name,
     `name your own: --site ${request.rights.site}`,
-  ),
-)
-
-export const peer = plain<Named>((request) =>
-  demandSite(request, must(findPeer(request.context, request.params.name)).site),
-)
-
-export const project = plain<Scope>((request) =>
-  demandProject(request, request.params, `name your own: --project ${request.rights.project}`),
-)
-
-/** It may have been created a moment ago. */
-function withFound<T>({ after, context }: Request, look: () => Outcome<T>, run: (found: T) => void): void {
-  withCurrent(context, look().ok ? [] : ['mesh'], () => after(run)(look()))
-}
-
-export const network: Check<Named> = (request, pass) => {
-  const { context, params } = request
-  withFound(
-    request,
-    () => findInMesh('network', params.name, networksOf(context.agreement.mesh.state)),
-    (found) => {
-      demandProject(request, found)
-      params.name = found.id
-      pass()
-    },
   )
+
+export const peer: Check<Named> = (request) =>
+  demandSite(request, must(findPeer(request.context, request.params.name)).site)
+
+export const project: Check<Scope> = (request) =>
+  demandProject(request, request.params, `name your own: --project ${request.rights.project}`)
+
+/** What this peer's copy of the mesh's log lacks may have been created a moment ago. */
+function* findCurrent<T>(context: Context, look: () => Outcome<T>): Routine<T> {
+  if (!look().ok) yield* tryToCatchUp(context, 'mesh')
+  return must(look())
 }
 
-export const checkedNetwork: Check<Params<'network.check'>> = (request, pass) => {
+export function* network(request: Request<Named>): Routine {
+  const { context, params } = request
+  const look = () => findInMesh('network', params.name, networksOf(context.agreement.mesh.state))
+  const found = yield* findCurrent(context, look)
+  demandProject(request, found)
+  params.name = found.id
+}
+
+export function* checkedNetwork(request: Request<Params<'network.check'>>): Routine {
   const name = request.params.network ?? deny(request, 'it would search all networks', 'add --network NAME')
-  network({ ...request, params: { name } }, pass)
+  yield* network({ ...request, params: { name } })
 }
 
-export const fleet: Check<Named> = (request, pass) => {
-  const {
-    context,
-    params: { name },
-  } = request
-  const look = () =>
-    theOne(
-      'fleet',
-      name,
-      [fleetsOf(context.agreement.mesh.state).filter((each) => each.name === name)],
-      () => name,
-    )
-  withFound(request, look, (found) => {
-    demandProject(request, found)
-    pass()
-  })
+export function* fleet(request: Request<Named>): Routine {
+  const { context } = request
+  const { name } = request.params
+  const named = () => fleetsOf(context.agreement.mesh.state).filter((each) => each.name === name)
+  const found = yield* findCurrent(context, () => theOne('fleet', name, [named()], () => name))
+  demandProject(request, found)
 }
 
 /** The mesh's log refuses a revision for a fleet of another project. */
-export const fleetIfAny = plain<Named>((request) => {
+export const fleetIfAny: Check<Named> = (request) => {
   const found = fleetNamed(request.context.agreement.mesh.state, request.params.name)
   if (found !== undefined) demandProject(request, found)
-})
+}
 
 /** The command repeats its request while the images travel, and a table may have thousands of rows. */
 const lastPassed = new WeakMap<Request['rights'], string>()
 
 /** Each site's VM has to be one that the operator could create. */
-export const revision: Check<Params<'fleet.publish'>> = (request, pass) => {
-  const {
-    after,
-    context,
-    params: { file },
-    rights,
-  } = request
-  if (lastPassed.get(rights) === file.image) return pass()
-  context.revisions.read(
-    { file, keepers: [] },
-    after((read) => {
-      for (const name of Object.keys(read.revision.sites))
-        checkSpec(request, must(termsOf(read.revision, name)).spec, name)
-      lastPassed.set(rights, file.image)
-      pass()
-    }),
-  )
+export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
+  const { context, rights } = request
+  const { file } = request.params
+  if (lastPassed.get(rights) === file.image) return
+  const read = yield* waitFor<RevisionFile>((done) => context.revisions.read({ file, keepers: [] }, done))
+  for (const name of Object.keys(read.revision.sites))
+    checkSpec(request, must(termsOf(read.revision, name)).spec, name)
+  lastPassed.set(rights, file.image)
 }
 
 /** An admin gives rights only within its own scope. */
-export const newOperator = plain<Params<'token.create-operator'>>((request) =>
-  demand(request, request.params.rights ?? {}, 'name your own --project and --site'),
-)
+export const newOperator: Check<Params<'token.create-operator'>> = (request) =>
+  demand(request, request.params.rights ?? {}, 'name your own --project and --site')
 
-export const operator: Check<Named & { scope?: Scope | undefined }> = (request, pass) => {
-  const { after, context, params } = request
-  const look = after(() => {
-    const found = must(
-      findInMesh('operator', params.name, Object.values(context.agreement.mesh.state.operators ?? {})),
-    )
-    demand(request, found.rights ?? {})
-    if (params.scope !== undefined) demand(request, params.scope)
-    params.name = found.id
-    pass()
-  })
-  withCurrent(context, ['mesh'], () => look(ok(undefined)))
+export function* operator(request: Request<Named & { scope?: Scope | undefined }>): Routine {
+  const { context, params } = request
+  yield* tryToCatchUp(context, 'mesh')
+  const { operators = {} } = context.agreement.mesh.state
+  const found = must(findInMesh('operator', params.name, Object.values(operators)))
+  demand(request, found.rights ?? {})
+  if (params.scope !== undefined) demand(request, params.scope)
+  params.name = found.id
 }
 
 export const hasToken = (request: Request, { rights }: TokenView): boolean =>
   covers(request.rights, rights ?? {})
 
-export const token: Check<Named> = (request, pass) => {
+export function* token(request: Request<Named>): Routine {
   const { context, params } = request
-  withFound(
-    request,
-    () => findInMesh('token', params.name, showTokens(context)),
-    (found) => {
-      demand(request, found.rights ?? {})
-      params.name = found.id
-      pass()
-    },
-  )
+  const found = yield* findCurrent(context, () => findInMesh('token', params.name, showTokens(context)))
+  demand(request, found.rights ?? {})
+  params.name = found.id
 }

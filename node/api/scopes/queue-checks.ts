@@ -1,10 +1,12 @@
 /** Checks of commands that wait for a site. That site refuses one whose VM is not in the project that the command names. */
 import { must } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
+import { commandOf } from '../../features/queue/orders.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
+import { askHere } from '../../toolkit/ask.ts'
 import { changeSpec } from '../../vm/changed-spec.ts'
 import { vmSpec } from '../../vm/spec-checks.ts'
-import { commandOf } from '../../features/queue/orders.ts'
-import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
+import { demand, deny, ownerOf, type Request } from './request.ts'
 import { checkSpec, ownJob } from './vm-checks.ts'
 
 export function ownQueue(request: Request, answer: Answer<'queue.look'>): Answer<'queue.look'> {
@@ -15,24 +17,21 @@ export function ownQueue(request: Request, answer: Answer<'queue.look'>): Answer
   return answer
 }
 
-export const queued: Check<Params<'queue.add'>> = (request, pass) => {
-  const { after, context, params: order } = request
+export function* queued(request: Request<Params<'queue.add'>>): Routine {
+  const { context, params: order } = request
   const { images = [], project, site, vm } = order
   const { method, params } = commandOf(order)
   demand(request, order)
-  const look = after((answer: Answer<'queue.look'>) => {
-    const { detail, images: found = [] } = ownQueue(request, answer).waiting ?? {}
-    for (const { bytes, image, name } of images)
-      if (!found.some((each) => each.image === image && each.bytes === bytes))
-        deny(request, `image ${name} is not as a catalog has it`, 'the same command again')
-    if (method === 'vm.create') checkSpec(request, params.spec, site)
-    if (method !== 'vm.set') return pass()
-    // A VM whose creation waits too has no spec to see, so all of the change counts as new.
-    const before = detail?.spec ?? vmSpec.parse({ name: vm, project, disks: [{ sizeMiB: 1 }] })
-    const { health: _, ...changes } = params.changes
-    checkSpec(request, must(changeSpec(before, detail ? params.changes : changes)), site, before)
-    pass()
-  })
   const named = method === 'vm.create' && { images: images.map(({ name }) => name) }
-  context.rpc.callLocal('queue.look', { name: `${site}/${vm}`, ifQueued: false, ...named }, look)
+  const answer = yield* askHere(context, 'queue.look', { name: `${site}/${vm}`, ifQueued: false, ...named })
+  const { detail, images: found = [] } = ownQueue(request, answer).waiting ?? {}
+  for (const { bytes, image, name } of images)
+    if (!found.some((each) => each.image === image && each.bytes === bytes))
+      deny(request, `image ${name} is not as a catalog has it`, 'the same command again')
+  if (method === 'vm.create') checkSpec(request, params.spec, site)
+  if (method !== 'vm.set') return
+  // A VM whose creation waits too has no spec to see, so all of the change counts as new.
+  const before = detail?.spec ?? vmSpec.parse({ name: vm, project, disks: [{ sizeMiB: 1 }] })
+  const { health: _, ...changes } = params.changes
+  checkSpec(request, must(changeSpec(before, detail ? params.changes : changes)), site, before)
 }

@@ -1,10 +1,10 @@
 /** A request of an operator whose role holds only in a project or at a site, and the form of the rules for it (table.ts). */
-import type { Done } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
 
 export type Request<P = unknown> = {
   readonly context: Context
@@ -14,12 +14,10 @@ export type Request<P = unknown> = {
   readonly params: P
   /** Ids of the jobs that this operator has started through this peer. */
   readonly started: ReadonlySet<string>
-  /** For a check that waits: a failure, or a GodwitError that `run` throws, ends the request. */
-  readonly after: <T>(run: (value: T) => void) => Done<T>
 }
 
-/** Calls `pass`, or throws a GodwitError. */
-export type Check<P = unknown> = (request: Request<P>, pass: () => void) => void
+/** Refuses a request by throwing a GodwitError. A check that waits is a routine. */
+export type Check<P = unknown> = (request: Request<P>) => Routine<unknown> | void
 
 export const deny = (
   { method, rights }: Pick<Request, 'method' | 'rights'>,
@@ -44,25 +42,10 @@ export const hasProject = ({ rights }: Request, of: Scope): boolean =>
 /** Whatever its project. */
 export const hasSite = ({ rights }: Request, { site }: Scope): boolean => covers(rights, { ...rights, site })
 
-export const plain =
-  <P>(look: (request: Request<P>) => unknown): Check<P> =>
-  (request, pass) => {
-    look(request)
-    pass()
-  }
-
 /** Refuses options that reach beyond any scope. */
-export const without = <Key extends string>(...keys: Key[]): Check<{ [K in Key]?: unknown }> =>
-  plain((request) => {
+export const without =
+  <Key extends string>(...keys: Key[]): Check<{ [K in Key]?: unknown }> =>
+  (request) => {
     for (const key of keys)
       if (request.params[key]) deny(request, `with ${key} it needs a role in the whole mesh`)
-  })
-
-export function inTurn<P>(
-  request: Request<P>,
-  [first, ...rest]: readonly Check<P>[],
-  pass: () => void,
-): void {
-  if (first === undefined) pass()
-  else first(request, () => inTurn(request, rest, pass))
-}
+  }

@@ -3,12 +3,13 @@
  * rule, which test/node/api/scopes.test.ts checks. The table of docs/ACCESS.md is printed from this.
  */
 import { isDeepStrictEqual } from 'node:util'
+import type { Routine } from '../../base/routine.ts'
 import type { Answer, Method, Params } from '../../rpc/operations.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { covers } from '../../state/rights.ts'
-import * as cut from './answers.ts'
-import * as mesh from './mesh-checks.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
+import { askHere } from '../../toolkit/ask.ts'
 import { ownQueue, queued } from './queue-checks.ts'
 import {
   type Check,
@@ -17,14 +18,13 @@ import {
   hasProject,
   hasSite,
   hasVm,
-  inTurn,
   ownerOf,
-  plain,
   type Request,
   without,
 } from './request.ts'
+import * as cut from './answers.ts'
+import * as mesh from './mesh-checks.ts'
 import * as vm from './vm-checks.ts'
-import { findSite } from '../../toolkit/old/ask-site.ts'
 
 type Rule = {
   /** For the docs. */
@@ -56,42 +56,39 @@ const admins = rules('that of the other operator; for admins', { isForAdmins: tr
 const meshAdmins = rules('the whole mesh; for admins', { isForAdmins: true })
 
 /** The disks of VMs are images too, which have ids and no names. */
-const namedImage = plain<{ name: string }>(
-  (request) =>
-    IMAGE_ID.test(request.params.name.split('/').at(-1) ?? '') &&
-    deny(request, 'an id may be a disk of any VM', 'give the name of the image'),
-)
+const namedImage: Check<{ name: string }> = (request) => {
+  if (IMAGE_ID.test(request.params.name.split('/').at(-1) ?? ''))
+    deny(request, 'an id may be a disk of any VM', 'give the name of the image')
+}
 
-const ownUsage = plain<Params<'usage'>>((request) => {
+const ownUsage: Check<Params<'usage'>> = (request) => {
   const { params, rights } = request
   params.project ??= rights.project
   params.site ??= rights.site
   demand(request, params)
-})
+}
 
 /** `vm create --replica` reads the rule. */
-const siteRule: Check<Params<'site.protect'>> = (request, pass) => {
+const siteRule: Check<Params<'site.protect'>> = (request) => {
   const { changes } = request.params
-  const checks = Object.hasOwn(changes ?? {}, 'backups') ? [mesh.wholeMesh] : [mesh.allProjects]
-  inTurn(request, isDeepStrictEqual(changes, {}) ? [] : checks, pass)
+  if (Object.hasOwn(changes ?? {}, 'backups')) mesh.wholeMesh(request)
+  else if (!isDeepStrictEqual(changes, {})) mesh.allProjects(request)
 }
 
 /** It takes VMs by their names, of whichever project. */
-const adoption: Check<Params<'fleet.order'>> = (request, pass) =>
-  inTurn(request, request.params.order === 'adopt' ? [mesh.allProjects] : [], pass)
+const adoption: Check<Params<'fleet.order'>> = (request) => {
+  if (request.params.order === 'adopt') mesh.allProjects(request)
+}
 
-const newVolume = plain<Params<'volume.create'>>((request) => {
+const newVolume: Check<Params<'volume.create'>> = (request) => {
   const { context, params } = request
   demand(request, { project: ownerOf(params), site: findSite(context, params.site).name })
-})
+}
 
-const volume: Check<Params<'volume.show'>> = (request, pass) => {
+function* volume(request: Request<Params<'volume.show'>>): Routine {
   const { name, site } = request.params
-  const look = request.after(({ project, site }: Answer<'volume.show'>) => {
-    demand(request, { project, site })
-    pass()
-  })
-  request.context.rpc.callLocal('volume.show', { name, site }, look)
+  const shown = yield* askHere(request.context, 'volume.show', { name, site })
+  demand(request, { project: shown.project, site: shown.site })
 }
 
 export const RULES: readonly Rule[] = [
@@ -120,7 +117,7 @@ export const RULES: readonly Rule[] = [
   ),
   anyone(
     ['project.show'],
-    [plain((request) => mesh.demandProject(request, { project: request.params.name }))],
+    [(request) => mesh.demandProject(request, { project: request.params.name })],
     cut.ownSites,
   ),
   anyone(['operator.list'], [], ({ rights }, all) => all.filter((each) => covers(rights, each))),
@@ -191,7 +188,7 @@ export const RULES: readonly Rule[] = [
   wholeSite(['peer.sleep'], [without('step'), mesh.allProjects, mesh.peer]),
   wholeSite(
     ['peer.drain'],
-    [mesh.allProjects, mesh.peer, plain((request) => vm.checkTarget(request, request.params.moveTo))],
+    [mesh.allProjects, mesh.peer, (request) => vm.checkTarget(request, request.params.moveTo)],
   ),
   wholeSite(['policy.show', 'policy.apply', 'policy.rollback', 'policy.test'], [mesh.allProjects, mesh.site]),
   wholeSite(['balance.plan', 'balance.start', 'site.prices'], [mesh.allProjects, mesh.site]),

@@ -1,7 +1,11 @@
 /** Checks of requests that name a VM, its points or its jobs, or that bring a spec. */
 import { isDeepStrictEqual } from 'node:util'
-import { must } from '../../../protocols/outcome.ts'
+import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import { choose, findPoints, readPoint } from '../../features/points/catalog.ts'
+import { siteAsked } from '../../features/vms/create-away.ts'
+import { showVms } from '../../features/vms/list.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
@@ -9,78 +13,52 @@ import { homeOf } from '../../state/mesh.ts'
 import { networkNamed } from '../../state/networks.ts'
 import { projectOf } from '../../state/projects.ts'
 import { covers } from '../../state/rights.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import { find, findTarget } from '../../toolkit/lookup.ts'
 import { changeSpec } from '../../vm/changed-spec.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
-import type { NewSpec, VmSpec } from '../../vm/spec.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { find, findTarget } from '../../toolkit/lookup.ts'
-import { choose, findPointsCb, readPointCb } from '../../features/points/catalog.ts'
-import { siteAsked } from '../../features/vms/create-away.ts'
-import { showVms } from '../../features/vms/list.ts'
-import {
-  type Check,
-  demand,
-  deny,
-  hasProject,
-  hasSite,
-  hasVm,
-  inTurn,
-  ownerOf,
-  plain,
-  type Request,
-} from './request.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
+import type { NewSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { type Check, demand, deny, hasProject, hasSite, hasVm, ownerOf, type Request } from './request.ts'
 
 type Named = { name: string }
 
 export const vmsOf = (request: Request): VmView[] =>
   showVms(request.context).filter((each) => hasVm(request, each))
 
-/** A name means a VM of the scope first. Its site is asked, because a digest may be minutes old. */
-function withVm(
-  request: Request<Named>,
-  run: (shown: Answer<'vm.show'>) => void,
-  ifMissing?: () => void,
-): void {
-  const { after, context, params } = request
+/**
+ * Refuses a VM outside the scope, and returns the failure if the VM cannot be shown. A name means a VM of the scope first. Its site is
+ * asked, because a digest may be minutes old.
+ */
+function* lookUpVm(request: Request<Named>): Routine<Outcome<Answer<'vm.show'>>> {
+  const { context, params } = request
   const own = find('vm', params.name, vmsOf(request), context.config.identity.siteName)
   if (own.ok || own.failure.code === 'AMBIGUOUS') params.name = must(own).id
-  const look = after((shown: Answer<'vm.show'>) => {
-    demand(request, { project: ownerOf(shown.spec), site: shown.vm.site })
-    params.name = shown.vm.id
-    run(shown)
-  })
-  context.rpc.callLocal('vm.show', { name: params.name }, (shown) =>
-    shown.ok || ifMissing === undefined ? look(shown) : ifMissing(),
-  )
+  const shown = yield* attempt(askHere(context, 'vm.show', { name: params.name }))
+  if (shown.ok) {
+    demand(request, { project: ownerOf(shown.value.spec), site: shown.value.vm.site })
+    params.name = shown.value.vm.id
+  }
+  return shown
 }
 
-export const vm: Check<Named> = withVm
+export function* vm(request: Request<Named>): Routine<Answer<'vm.show'>> {
+  return must(yield* lookUpVm(request))
+}
 
-export const vms: Check<{ names: string[] }> = (request, pass) => {
+export function* vms(request: Request<{ names: string[] }>): Routine {
   const named = request.params.names.map((name) => ({ name }))
-  inTurn(
-    request,
-    named.map(
-      (params): Check =>
-        (_, next) =>
-          withVm({ ...request, params }, next),
-    ),
-    () => {
-      request.params.names = named.map(({ name }) => name)
-      pass()
-    },
-  )
+  for (const params of named) yield* vm({ ...request, params })
+  request.params.names = named.map(({ name }) => name)
 }
 
-export const changedVm: Check<Params<'vm.set'>> = (request, pass) =>
-  withVm(request, ({ protect, spec, vm: { site } }) => {
-    checkSpec(request, must(changeSpec(spec, request.params.changes)), site, { ...spec, protect })
-    pass()
-  })
+export function* changedVm(request: Request<Params<'vm.set'>>): Routine {
+  const { protect, spec, vm: shown } = yield* vm(request)
+  checkSpec(request, must(changeSpec(spec, request.params.changes)), shown.site, { ...spec, protect })
+}
 
-export const newVm = plain<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>>((request) => {
+export const newVm: Check<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>> = (request) => {
   const { context, params } = request
   const away = siteAsked(context, params)
   checkSpec(
@@ -88,7 +66,7 @@ export const newVm = plain<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>>(
     params.spec,
     away === 'auto' ? undefined : (away?.name ?? context.config.identity.siteName),
   )
-})
+}
 
 /** @param before What it has may stay: an operator with wider rights gave it. */
 export function checkSpec(request: Request, spec: NewSpec, site: string | undefined, before?: NewSpec): void {
@@ -128,70 +106,49 @@ export function checkTarget(request: Request, to: string | undefined): void {
     deny(request, `${to} may lead out of the site`, `name ${rights.site} or one of its hosts`)
 }
 
-export const target = plain<{ to: string }>((request) => checkTarget(request, request.params.to))
+export const target: Check<{ to: string }> = (request) => checkTarget(request, request.params.to)
 
-function withPoint(
-  { after, context, params }: Request<Named>,
-  choice: Choice,
-  run: (point: Point) => void,
-): void {
-  findPointsCb(
-    context,
-    params.name,
-    false,
-    after((found) => readPointCb(context, must(choose(found, choice)), after(run))),
-  )
+function* chosenPoint({ context, params }: Request<Named>, choice: Choice): Routine<Point> {
+  const found = yield* findPoints(context, params.name, false)
+  return yield* readPoint(context, must(choose(found, choice)))
 }
 
-/** A VM that was deleted, or whose site is silent, belongs where its newest point says. */
-function withOwner(request: Request<Named>, run: (shown?: Answer<'vm.show'>) => void): void {
-  withVm(request, run, () =>
-    withPoint(request, {}, (newest) => {
-      const { state } = request.context.agreement.mesh
-      demand(request, { project: projectOf(newest), site: state.sites[homeOf(state, newest.vm).site]?.name })
-      request.params.name = newest.vm
-      run()
-    }),
-  )
+/** A VM that was deleted, or whose site is silent, belongs where its newest point says. Any other VM is returned. */
+export function* points(request: Request<Named>): Routine<Answer<'vm.show'> | undefined> {
+  const shown = yield* lookUpVm(request)
+  if (shown.ok) return shown.value
+  const newest = yield* chosenPoint(request, {})
+  const { state } = request.context.agreement.mesh
+  demand(request, { project: projectOf(newest), site: state.sites[homeOf(state, newest.vm).site]?.name })
+  request.params.name = newest.vm
+  return undefined
 }
-
-export const points: Check<Named> = withOwner
 
 /** A point from the VM's time in another project stays closed. */
-export const point: Check<Named & Pick<Params<'point.show'>, 'atMs' | 'point'>> = (request, pass) =>
-  withOwner(request, () =>
-    withPoint(request, request.params, (chosen) => {
-      demand(request, { ...request.rights, project: projectOf(chosen) })
-      pass()
-    }),
-  )
+export function* point(request: Request<Named & Pick<Params<'point.show'>, 'atMs' | 'point'>>): Routine {
+  yield* points(request)
+  const chosen = yield* chosenPoint(request, request.params)
+  demand(request, { ...request.rights, project: projectOf(chosen) })
+}
 
-/** It gets the cards that it had then. */
-export const restored: Check<Params<'vm.restore'>> = (request, pass) =>
-  withVm(request, ({ spec, vm: { site } }) =>
-    withPoint(request, request.params, (chosen) => {
-      const { nics, project } = specOf(chosen)
-      checkSpec(request, { ...spec, nics, project }, site, spec)
-      pass()
-    }),
-  )
+/** A restored VM gets the NICs that it had at the point. */
+export function* restored(request: Request<Params<'vm.restore'>>): Routine {
+  const { spec, vm: shown } = yield* vm(request)
+  const { nics, project } = specOf(yield* chosenPoint(request, request.params))
+  checkSpec(request, { ...spec, nics, project }, shown.site, spec)
+}
 
-/** The copy is made at the VM's host, or here if that is out of reach. */
-export const copied: Check<Params<'vm.copy'>> = (request, pass) =>
-  withOwner(request, (shown) => {
-    const { context, params } = request
-    const site =
-      shown && context.observation.liveness.reaches(shown.vm.hostId)
-        ? shown.vm.site
-        : context.config.identity.siteName
-    const look = (spec: VmSpec): void => {
-      checkSpec(request, copiedSpec(spec, params.as, params.isolated), site, { ...spec, nics: [] })
-      pass()
-    }
-    if ((params.point ?? params.atMs) !== undefined)
-      withPoint(request, params, (chosen) => look(specOf(chosen)))
-    else look(shown?.spec ?? refuse({ code: 'NOT_FOUND', what: 'vm', name: params.name }))
-  })
+/** The clone is made at the VM's host, or here if that is unreachable. */
+export function* copied(request: Request<Params<'vm.copy'>>): Routine {
+  const { context, params } = request
+  const shown = yield* points(request)
+  const isReachable = shown !== undefined && context.observation.liveness.reaches(shown.vm.hostId)
+  const site = isReachable ? shown.vm.site : context.config.identity.siteName
+  const isOfPoint = (params.point ?? params.atMs) !== undefined
+  const spec = isOfPoint ? specOf(yield* chosenPoint(request, params)) : shown?.spec
+  if (spec === undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: params.name })
+  checkSpec(request, copiedSpec(spec, params.as, params.isolated), site, { ...spec, nics: [] })
+}
 
 const JOBS_OF_VMS: ReadonlySet<JobView['kind']> = new Set([
   'move',
@@ -222,14 +179,8 @@ export function jobsIn(request: Request, all: readonly JobView[]): JobView[] {
 export const ownJob = (request: Request, shown: JobView): JobView =>
   jobsIn(request, [shown])[0] ?? deny(request, 'it concerns a job of others')
 
-export const job: Check<Named> = (request, pass) => {
-  const { after, context, params } = request
-  context.rpc.callLocal(
-    'job.show',
-    { name: params.name },
-    after((shown) => {
-      params.name = ownJob(request, shown).id
-      pass()
-    }),
-  )
+export function* job(request: Request<Named>): Routine {
+  const { context, params } = request
+  const shown = yield* askHere(context, 'job.show', { name: params.name })
+  params.name = ownJob(request, shown).id
 }

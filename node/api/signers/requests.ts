@@ -3,15 +3,15 @@
  * nothing, any other operation needs a signature of the same request, and a question between peers is refused.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
 import { digestOf } from '../../../protocols/signatures.ts'
+import { jobsNamed } from '../../features/jobs/show-and-cancel.ts'
 import { isMethod, type Method, type Params, type RequestName } from '../../rpc/operations.ts'
+import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
 import { mayAsk } from '../../rpc/roles.ts'
 import { homeOf } from '../../state/mesh.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { jobsNamed } from '../../features/jobs/show-and-cancel.ts'
+import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
 import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
-import { invitationOf, isHere, isInvited } from '../../toolkit/old/invitations.ts'
 
 /** What a signer has asked for. */
 export type Typed = { [M in Method]: { readonly method: M; readonly params: Params<M> } }[Method]

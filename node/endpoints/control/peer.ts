@@ -3,7 +3,7 @@ import type { Done } from '../../../protocols/outcome.ts'
 import type { HostShutdown } from '../../reconcile/power.ts'
 import type { Method, Params } from '../../rpc/operations.ts'
 import type { EventView } from '../../rpc/views.ts'
-import type { Operators } from '../../features/mesh/operators.ts'
+import type { Operators } from '../../api/operators.ts'
 import type { Access } from '../../features/mesh/viewer-tokens.ts'
 
 /**

@@ -3,26 +3,21 @@
  * round trips.
  */
 import { PROPOSE_MS } from '../../../protocols/limits.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { type Cut, cutsOf } from '../../../protocols/roles/cuts.ts'
 import { listed } from '../../base/text.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
 import type { CutView } from '../../rpc/views.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 
 export const CUTS = {
-  'raft.cuts'(context, { done, hops }) {
-    const { agreement, rpc } = context
-    const { leader, name, role } = agreement.mesh
-    if (role !== 'leader') {
-      if (leader === '' || hops > 1) return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-      return rpc.call(leader, 'raft.cuts', {}, done, {
-        hops,
-        timeoutMs: PROPOSE_MS,
-      })
-    }
-    done(ok(cutsOfMesh(context).map(viewOf)))
+  *'raft.cuts'(context, { hops }) {
+    const { leader, name, role } = context.agreement.mesh
+    if (role === 'leader') return cutsOfMesh(context).map(viewOf)
+    if (leader === '' || hops > 1) refuse({ code: 'NO_LEADER', group: name, afterMs: 0 })
+    return yield* ask(context, leader, 'raft.cuts', {}, { hops, timeoutMs: PROPOSE_MS })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** At the leader of the mesh's group; elsewhere there are none. */
 export function cutsOfMesh({ agreement, meshVoters }: Pick<Context, 'agreement' | 'meshVoters'>): Cut[] {

@@ -2,12 +2,12 @@
  * Asks other peers whether they can connect to this one, for an operator. Only connected peers of the mesh are asked, and they
  * are given only the addresses that this peer announces (protocols/reach/messages.ts).
  */
-import { ok } from '../../../protocols/outcome.ts'
-import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
-import type { DialBack } from '../../rpc/views.ts'
 import { readable } from '../../../protocols/features.ts'
-import { all } from '../../base/tasks.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
+import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
+import { parallel, type Routine, suspend } from '../../base/routine.ts'
+import type { DialBack } from '../../rpc/views.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 
 /** One of each site first: those of other sites are outside of this peer's firewall. */
 const ASKED_MAX = 4
@@ -15,7 +15,7 @@ const ASKED_MAX = 4
 const ANSWER_MS = 7_000
 
 export const DIAL_BACKS = {
-  'peer.dial-backs'({ agreement, config, observation, ports }, { done }) {
+  *'peer.dial-backs'({ agreement, config, observation, ports }) {
     const { peers, sites } = agreement.mesh.state
     const { transport } = ports
     const connected = observation.liveness.reached(0).flatMap((id) => peers[id] ?? [])
@@ -26,16 +26,17 @@ export const DIAL_BACKS = {
     // Those through relays reach this peer in any case.
     const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
     const addresses = own.slice(0, ADDRESSES_MAX)
-    const ask = ({ id, name, site }: (typeof asked)[number], answered: (answer: DialBack) => void): void =>
-      transport.request(id, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, (outcome) => {
-        const answer = outcome.ok ? readable(reachAnswer, outcome.value) : undefined
-        answered({
-          peer: name,
-          site: sites[site]?.name ?? site,
-          reached: answer?.dialled ?? null,
-          addresses: addresses.map((address) => address.replace(/\/p2p\/.*/, '')),
-        })
-      })
-    all(asked, ask, (answers) => done(ok(answers)))
+    return yield* parallel(asked, function* ({ id, name, site }): Routine<DialBack> {
+      const outcome = yield* suspend<Outcome<Uint8Array>>((resume) =>
+        transport.request(id, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, resume),
+      )
+      const answer = outcome.ok ? readable(reachAnswer, outcome.value) : undefined
+      return {
+        peer: name,
+        site: sites[site]?.name ?? site,
+        reached: answer?.dialled ?? null,
+        addresses: addresses.map((address) => address.replace(/\/p2p\/.*/, '')),
+      }
+    })
   },
-} satisfies HandlersCb
+} satisfies Handlers

@@ -1,32 +1,34 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * The members of the mesh: its peers, sites and operators, the tokens that admit them, and the health of their Raft groups.
+ * Start with join-tokens.ts for how a peer joins, and with show.ts for what the lists contain.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
-import { SIGNER_HANDLERS } from './signers.ts'
 import { CUTS } from './cuts.ts'
 import { DIAL_BACKS } from './dial-back.ts'
 import { JOIN_TOKENS } from './join-tokens.ts'
 import { OPERATORS } from './operators.ts'
 import { SITE_OVERDRAFT } from './overdraw.ts'
-import { SITE_WITNESS } from './site-witness.ts'
-import { VIEWER_TOKENS } from './viewer-tokens.ts'
 import { RAFT } from './raft-handlers.ts'
 import { ROUND_TRIPS } from './round-trips.ts'
 import { LINKS } from './show-links.ts'
 import { VIEWS } from './show.ts'
+import { SIGNER_HANDLERS } from './signers.ts'
+import { SITE_WITNESS } from './site-witness.ts'
+import { VIEWER_TOKENS } from './viewer-tokens.ts'
 
 export const MESH_FEATURE = {
   handlers: {
-    ...fromCallbacks(SIGNER_HANDLERS),
-    ...fromCallbacks(CUTS),
-    ...fromCallbacks(DIAL_BACKS),
-    ...fromCallbacks(JOIN_TOKENS),
-    ...fromCallbacks(OPERATORS),
-    ...fromCallbacks(SITE_OVERDRAFT),
-    ...fromCallbacks(SITE_WITNESS),
-    ...fromCallbacks(VIEWER_TOKENS),
-    ...fromCallbacks(RAFT),
-    ...fromCallbacks(ROUND_TRIPS),
-    ...fromCallbacks(LINKS),
-    ...fromCallbacks(VIEWS),
+    ...SIGNER_HANDLERS,
+    ...CUTS,
+    ...DIAL_BACKS,
+    ...JOIN_TOKENS,
+    ...OPERATORS,
+    ...SITE_OVERDRAFT,
+    ...SITE_WITNESS,
+    ...VIEWER_TOKENS,
+    ...RAFT,
+    ...ROUND_TRIPS,
+    ...LINKS,
+    ...VIEWS,
   },
 } satisfies Feature

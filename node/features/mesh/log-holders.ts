@@ -1,47 +1,45 @@
 /** Finds the peers that have a site's log, when its hosts cannot tell: they are silent, or have joined after its voters were lost. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { compare } from '../../base/collections.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { askPeers } from '../../toolkit/old/ask-peers.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { suspend } from '../../base/routine.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 
-export type Keeper = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
+export type LogHolder = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
 
-export const LOG_KEEPERS = {
-  'raft.kept'({ agreement, copies }, { params: { group }, done }) {
+export const LOG_HOLDERS = {
+  'raft.kept'({ agreement, copies }, { params: { group } }) {
     const log = group === agreement.siteGroup ? agreement.site : copies.get(group)
-    if (log === undefined) return done(ok({}))
+    if (log === undefined) return {}
     const voters = votersOf(log.status().configuration).map(peerOf)
+    if (log.appliedIndex > 0) return { log: { generation: log.generation, index: log.appliedIndex, voters } }
     // A log with voters is not empty: its peer is starting, or has just founded the group.
-    if (log.appliedIndex === 0)
-      return done(voters.length === 0 ? ok({}) : failed({ code: 'NO_LEADER', group, afterMs: 0 }))
-    done(ok({ log: { generation: log.generation, index: log.appliedIndex, voters } }))
+    return voters.length === 0 ? {} : refuse({ code: 'NO_LEADER', group, afterMs: 0 })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /**
  * The peer with the newest log comes first, and it is the same one wherever this is asked. A peer of an older version does not know the
  * question, and counts as silent.
  */
-export function findKeepersCb(
+export function* findKeepers(
   context: Context,
   group: string,
-  done: (keepers: Keeper[], silent: PeerId[]) => void,
-): void {
-  askPeers(context, 'raft.kept', { group }, undefined, ({ answers }) => {
-    const keepers = [...answers].flatMap(([peer, { log }]) => (log ? { ...log, peer } : []))
-    done(
-      keepers.toSorted((a, b) => b.generation - a.generation || b.index - a.index || compare(a.peer, b.peer)),
-      Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer)),
-    )
-  })
+): Routine<{ keepers: LogHolder[]; silent: PeerId[] }> {
+  const { answers } = yield* askPeers(context, 'raft.kept', { group })
+  const holders = [...answers].flatMap(([peer, { log }]) => (log ? { ...log, peer } : []))
+  holders.sort((a, b) => b.generation - a.generation || b.index - a.index || compare(a.peer, b.peer))
+  const silent = Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer))
+  return { keepers: holders, silent }
 }
 
-export const findKeepers = (context: Context, group: string) =>
-  suspend<{ keepers: Keeper[]; silent: PeerId[] }>((resume) =>
-    findKeepersCb(context, group, (keepers, silent) => resume({ keepers, silent })),
-  )
+export const findKeepersCb = (
+  context: Context,
+  group: string,
+  done: (keepers: LogHolder[], silent: PeerId[]) => void,
+): void => plainCallbackOf(findKeepers)(context, group, ({ keepers, silent }) => done(keepers, silent))

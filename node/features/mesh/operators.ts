@@ -2,26 +2,23 @@
  * Operators at machines that run no peer: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
  * operator may use every peer.
  */
-import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import { basedOn, retryOutdated } from '../../state/basis.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
-import type { Answer } from '../../rpc/operations.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
-import { agreedAge } from './show.ts'
-import type { OperatorView } from '../../rpc/operations/operators.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { OPERATOR_PORT_ABOVE } from '../../base/config/config-keys.ts'
-import { answering } from '../../rpc/call.ts'
-import { type MeshState, siteNamed } from '../../state/mesh.ts'
+import type { Routine } from '../../base/routine.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
+import type { OperatorView } from '../../rpc/operations/operators.ts'
+import { basedOn } from '../../state/basis.ts'
+import { siteNamed } from '../../state/mesh.ts'
 import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
+import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
+import { agreedAge } from './show.ts'
 import { expiryText, newToken } from './viewer-tokens.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import type { Asking } from '../../api/scopes/gate.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
@@ -30,8 +27,8 @@ export type Place = Answer<'operator.places'>[number]
 export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
 
 export const OPERATORS = {
-  'token.create-operator'(context, { params: { expiryMs, rights }, done }) {
-    const { agreement, config } = context
+  *'token.create-operator'(context, { params: { expiryMs, rights } }) {
+    const { config } = context
     const { mesh } = config.identity
     if (config.operatorPort === 0)
       refuse({
@@ -41,71 +38,64 @@ export const OPERATORS = {
     checkScope(context, rights)
     const { secret, ...made } = newToken(context, expiryMs)
     const { expiresMs, id, issuer } = made
-    const command = {
-      kind: 'token-create' as const,
+    yield* proposeMesh(context, {
+      kind: 'token-create',
       ...made,
       siteName: '',
       makesRoom: true,
       operator: true,
       ...withRights(rights),
-    }
-    agreement.proposeMesh(command, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
-        .filter(({ id: each }) => each === issuer)
-        .flatMap((place) => place.addresses)
-      const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
-      done(ok({ token: token.replace(/^gw1\./, OPERATOR_PREFIX), id, expiresAt: expiryText(expiresMs) }))
     })
+    const addresses = placesOf(context).find((place) => place.id === issuer)?.addresses ?? []
+    const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
+    return { token: token.replace(/^gw1\./, OPERATOR_PREFIX), id, expiresAt: expiryText(expiresMs) }
   },
 
-  /** What it does not name stays. */
-  'operator.set'(context, call) {
-    const { dryRun, name, ...asked } = call.params
-    const { agreement, ports } = context
-    const set = (done: typeof call.done): void => {
-      const { project, role, site, ...known } = must(findInMesh('operator', name, showOperators(context)))
-      checkScope(context, asked.scope)
-      const rights = {
-        role: asked.role ?? role,
-        ...(asked.scope ?? { ...(project && { project }), ...(site && { site }) }),
-      }
-      const answer = ok({ ...known, ...rights })
-      const off = agreement.mesh.lacks(FLEETS)
-      if (dryRun) return done(off === undefined ? answer : failed(off))
-      agreement.proposeMesh(
-        {
-          kind: 'operator-set',
-          operator: known.id,
-          ...withRights(rights),
-          ...basedOn(agreement.mesh, agreement.mesh.state.operators?.[known.id]?.rights),
-        },
-        (outcome) => {
-          if (!outcome.ok) return done(outcome)
-          ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
-          caughtUp(context, 'mesh', () => done(answer))
-        },
-      )
-    }
-    retryOutdated(call.done, (done) => caughtUp(context, 'mesh', () => answering(done, () => set(done))))
+  'operator.set': (context, { params }) => retryOutdated(() => setRights(context, params)),
+
+  *'operator.remove'(context, { params }) {
+    const operator = yield* findOperator(context, params.name)
+    yield* proposeMesh(context, { kind: 'operator-remove', operator: operator.id })
+    return operator
   },
 
-  'operator.remove'(context, { params, done }) {
-    // This peer may not have applied the admission yet.
-    caughtUp(context, 'mesh', () => {
-      const found = findInMesh('operator', params.name, showOperators(context))
-      if (!found.ok) return done(found)
-      context.agreement.proposeMesh({ kind: 'operator-remove', operator: found.value.id }, (outcome) =>
-        done(outcome.ok ? found : outcome),
-      )
-    })
-  },
+  'operator.list': showOperators,
+  'operator.places': placesOf,
+} satisfies Handlers
 
-  'operator.list': (context, { done }) => done(ok(showOperators(context))),
+export function* admitOperator(context: Context, operator: PeerId, login: Login): Routine<Welcome> {
+  const { config, ports } = context
+  const { name, secret, tokenId } = login
+  const secretHash = ports.secrets.hash(Buffer.from(secret, 'hex'))
+  const nowMs = ports.clock.wallMs()
+  yield* proposeMesh(context, { kind: 'operator-admit', tokenId, secretHash, nowMs, operator, name })
+  return { mesh: config.identity.mesh, peers: placesOf(context) }
+}
 
-  'operator.places': ({ agreement, config }, { done }) =>
-    done(ok(placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort))),
-} satisfies HandlersCb
+/** The operator keeps its role or its scope if the request names none. */
+function* setRights(context: Context, asked: Params<'operator.set'>): Routine<OperatorView> {
+  const { mesh } = context.agreement
+  const { project, role, site, ...known } = yield* findOperator(context, asked.name)
+  checkScope(context, asked.scope)
+  const rights = {
+    role: asked.role ?? role,
+    ...(asked.scope ?? { ...(project && { project }), ...(site && { site }) }),
+  }
+  if (asked.dryRun) refuseIf(mesh.lacks(FLEETS))
+  else {
+    const basis = basedOn(mesh, mesh.state.operators?.[known.id]?.rights)
+    yield* proposeMesh(context, { kind: 'operator-set', operator: known.id, ...withRights(rights), ...basis })
+    context.ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
+    yield* tryToCatchUp(context, 'mesh')
+  }
+  return { ...known, ...rights }
+}
+
+function* findOperator(context: Context, name: string): Routine<OperatorView> {
+  // This peer may not have applied the admission yet.
+  yield* tryToCatchUp(context, 'mesh')
+  return must(findInMesh('operator', name, showOperators(context)))
+}
 
 /** @throws GodwitError NOT_FOUND */
 function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope = {}): void {
@@ -119,7 +109,8 @@ function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope =
 const OPERATOR_PREFIX = 'gwop1.'
 
 /** Of this peer the port is known; that of others is the usual one. */
-function placesOf({ peers, sites }: MeshState, self: PeerId, ownPort: number): Place[] {
+function placesOf({ agreement, config }: Context): Place[] {
+  const { peers, sites } = agreement.mesh.state
   return Object.values(peers).map(({ addresses, id, name, site }) => ({
     id,
     name,
@@ -130,65 +121,12 @@ function placesOf({ peers, sites }: MeshState, self: PeerId, ownPort: number): P
           const [, kind, host = '', port] =
             /^\/(ip4|ip6|dns[46]?)\/([^/]+)\/tcp\/(\d+)(?:\/p2p\/[^/]+)?$/.exec(address) ?? []
           if (port === undefined) return []
-          const at = id === self ? ownPort : Number(port) + OPERATOR_PORT_ABOVE
+          const at = id === config.identity.peer ? config.operatorPort : Number(port) + OPERATOR_PORT_ABOVE
           return [kind === 'ip6' ? `[${host}]:${at}` : `${host}:${at}`]
         }),
       ),
     ].slice(0, 8),
   }))
-}
-
-/** For the port at which operators connect. */
-export type Operators = {
-  /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */
-  isWanted(): boolean
-  /** Undefined for a stranger, and for one who was removed. */
-  nameOf(id: PeerId): string | undefined
-  /** In words. */
-  rightsOf?(id: PeerId): string
-  login(id: PeerId, login: Login, done: Done<Welcome>): void
-  /** Answers as far as its rights go. */
-  ask(id: PeerId, asking: Asking): void
-  /** For guests that are closed to other sites (node/toolkit/closed-guests.ts). */
-  refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
-}
-
-export function operatorsOf(context: Context): Operators {
-  const { agreement, config, ports } = context
-  const state = (): MeshState => agreement.mesh.state
-  const { peer: self } = config.identity
-  return {
-    isWanted: () =>
-      Object.keys(state().operators ?? {}).length > 0 ||
-      Object.values(state().tokens).some(
-        ({ expiresMs, issuer, operator }) =>
-          operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
-      ),
-    nameOf: (id) => state().operators?.[id]?.name,
-    rightsOf: (id) => describeRights(state().operators?.[id]?.rights ?? ALL_RIGHTS),
-    ask(id, asking) {
-      const { done, params, send } = asking
-      const known = state().operators?.[id]
-      if (known === undefined) return done(failed({ code: 'OPERATOR_UNKNOWN' }))
-      const { rights } = known
-      if (rights === undefined) return send(params, done)
-      import('../../api/scopes/gate.ts')
-        .then(({ askWith }) => askWith(context, rights, asking))
-        .catch((error: unknown) => done(failed(failureOf(error))))
-    },
-    login(id, { name, secret, tokenId }, done) {
-      const secretHash = ports.secrets.hash(Buffer.from(secret, 'hex'))
-      const nowMs = ports.clock.wallMs()
-      const command = { kind: 'operator-admit' as const, tokenId, secretHash, nowMs, operator: id, name }
-      agreement.proposeMesh(command, (outcome) =>
-        done(
-          outcome.ok
-            ? ok({ mesh: config.identity.mesh, peers: placesOf(state(), self, config.operatorPort) })
-            : outcome,
-        ),
-      )
-    },
-  }
 }
 
 function showOperators(context: Context): OperatorView[] {

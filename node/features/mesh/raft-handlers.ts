@@ -2,26 +2,30 @@
  * `raft health`, `transfer` and `snapshot save`, and reads that are current. Requests for a group of another site go to a peer there,
  * and those that only the leader can answer go to the leader.
  */
-import { GodwitError } from '../../../protocols/errors.ts'
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PROPOSE_MS } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { membersOf, votersOf } from '../../../protocols/raft/configuration.ts'
 import { firstIndex } from '../../../protocols/raft/genesis.ts'
 import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../../storage/snapshot-file.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
-import { isRemoved, peersOfSite, siteNamed } from '../../state/mesh.ts'
-import type { CallCb } from '../../rpc/call.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { type GroupName, MESH_GROUP } from '../../state/genesis.ts'
-import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { findKeepersCb, type Keeper, LOG_KEEPERS } from './log-holders.ts'
-import type { CallOfCb } from '../../rpc/operations.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Call } from '../../rpc/call.ts'
+import type { Params } from '../../rpc/operations.ts'
 import type { HealthView, TransferView } from '../../rpc/views.ts'
+import { type GroupName, MESH_GROUP } from '../../state/genesis.ts'
+import { isRemoved, peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { answerOf, passTo, withParams } from '../../toolkit/forwarding.ts'
+import { catchUp } from '../../toolkit/logs.ts'
+import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { findKeepers, LOG_HOLDERS, type LogHolder } from './log-holders.ts'
+
+type GroupCall = Call<{ readonly group: string }>
 
 /** A leadership transfer: catching up and an election. */
 const TRANSFER_MS = 6_000
@@ -29,74 +33,66 @@ const TRANSFER_MS = 6_000
 const BEHIND_ENTRIES = 64
 
 export const RAFT = {
-  ...LOG_KEEPERS,
+  ...LOG_HOLDERS,
 
-  'raft.transfer'(context, call) {
-    atGroup(context, call, (which) => atLeaderOf(context, which, call, () => transfer(context, which, call)))
+  *'raft.transfer'(context, call) {
+    const which = yield* atGroupLeader(context, call)
+    return yield* transfer(context, which, call.params)
   },
 
   /** Answers a position of the group's log that holds everything that was acknowledged before the question. */
-  'raft.read'(context, call) {
-    const { done, hops } = call
-    atGroup(context, call, (which) =>
-      atLeaderOf(context, which, call, () => {
-        const { agreement, succession } = context
-        const raft = agreement[which]
-        // Other peers are not led by a generation that may yet lose to a rival.
-        if (hops > 0 && !succession.isSettled(raft.name))
-          return done(failed({ code: 'NO_LEADER', group: raft.name, afterMs: 0 }))
-        raft.read((outcome) =>
-          done(outcome.ok ? ok({ index: raft.appliedIndex, generation: raft.generation }) : outcome),
-        )
-      }),
-    )
+  *'raft.read'(context, call) {
+    const { agreement, succession } = context
+    const which = yield* atGroupLeader(context, call)
+    const group = agreement[which]
+    // Other peers are not led by a generation that may yet lose to a rival.
+    if (call.hops > 0 && !succession.isSettled(group.name))
+      refuse({ code: 'NO_LEADER', group: group.name, afterMs: 0 })
+    yield* waitFor((done) => group.read(done))
+    return { index: group.appliedIndex, generation: group.generation }
   },
 
-  /** As the leader sees its members; without a leader, as this peer does. */
-  'raft.health'(context, call) {
+  /** If no host of a site reports its members, the answer still names the peers on which the group can be recovered. */
+  *'raft.health'(context, call) {
     const { hops, params } = call
     const group = params.group === 'site' ? context.agreement.siteGroup : params.group
-    const done = hops === 0 && group !== MESH_GROUP ? orFromKeepers(context, group, call.done) : call.done
-    atGroup(context, { ...call, done }, (which) => {
-      const { contact, leader, name, role } = context.agreement[which]
-      const here = (): void => done(ok(healthOf(context, which)))
-      if (role === 'leader' || leader === '' || contact.missing().length > 0 || hops > 1) return here()
-      const answered: typeof done = (outcome) => (outcome.ok ? done(outcome) : here())
-      context.rpc.call(leader, 'raft.health', { group: name }, answered, { hops, timeoutMs: PROPOSE_MS })
-    })
+    const health = yield* attempt(answerOf(readHealth(context, call)))
+    const isUnknown = health.ok ? health.value.length === 0 : health.failure.code === 'PEER_UNREACHABLE'
+    if (!isUnknown || hops > 0 || group === MESH_GROUP) return must(health)
+    const { keepers: holders } = yield* findKeepers(context, group)
+    if (health.ok) return healthByHolders(context, group, holders)
+    // A site that is only cut off still has its quorum, so this stays a failure to reach it.
+    refuse({ ...health.failure, ...(holders.length > 0 && { next: recoveryAt(context, group, holders) }) })
   },
 
-  /** Writes this peer's copy to a file once it holds everything that the leader had committed at the request. */
-  'raft.snapshot.save'(context, { params: { group: typed, path }, done }) {
+  /** Writes this peer's copy of the log to a file once it holds everything that the leader had committed at the request. */
+  *'raft.snapshot.save'(context, { params: { group: typed, path } }) {
     const { agreement, config, ports } = context
     const which = ownGroup(context, typed)
     if (which === undefined)
-      return done(failed({ code: 'USAGE', why: `${typed} is kept by the peers of its site: save it there` }))
+      refuse({ code: 'USAGE', why: `${typed} is kept by the peers of its site: save it there` })
     const group = agreement[which]
-    caughtUp(context, which, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const captured = group.capture()
-      const bytes = encodeSnapshotFile({
-        format: 1,
-        cluster: config.identity.mesh,
-        group: group.name,
-        ...captured,
-        savedMs: ports.clock.wallMs(),
-        by: config.identity.peer,
-      })
-      ports.snapshots.save(path, bytes, (saved) => {
-        if (!saved.ok) return done(saved)
-        const { configuration, generation, index, term } = captured
-        const voters = namingPeers(context, { voters: votersOf(configuration).map(peerOf) })
-        const file = { bytes: bytes.length, path: shownPath(path) }
-        done(ok({ group: group.name, generation, index, term, ...voters, ...file }))
-      })
+    yield* catchUp(context, which)
+    const captured = group.capture()
+    const bytes = encodeSnapshotFile({
+      format: 1,
+      cluster: config.identity.mesh,
+      group: group.name,
+      ...captured,
+      savedMs: ports.clock.wallMs(),
+      by: config.identity.peer,
     })
+    yield* waitFor((done) => ports.snapshots.save(path, bytes, done))
+    const { configuration, generation, index, term } = captured
+    const voters = namingPeers(context, { voters: votersOf(configuration).map(peerOf) })
+    const file = { bytes: bytes.length, path: shownPath(path) }
+    return { group: group.name, generation, index, term, ...voters, ...file }
   },
 
-  'raft.electable': (context, { params, done }) =>
-    done(ok({ electable: isElectable(context, params.group, params.without) })),
-} satisfies HandlersCb
+  'raft.electable': (context, { params }) => ({
+    electable: isElectable(context, params.group, params.without),
+  }),
+} satisfies Handlers
 
 /** One of the two groups of this peer; undefined for the group of another site. @throws GodwitError NOT_FOUND */
 function ownGroup({ agreement }: Context, typed: string): GroupName | undefined {
@@ -104,30 +100,29 @@ function ownGroup({ agreement }: Context, typed: string): GroupName | undefined 
   if (typed === 'site' || typed === agreement.siteGroup) return 'site'
   const site = typed.startsWith('site/') ? siteNamed(agreement.mesh.state, typed.slice(5)) : undefined
   if (site !== undefined) return undefined
-  throw new GodwitError({ code: 'NOT_FOUND', what: 'group', name: typed })
+  refuse({ code: 'NOT_FOUND', what: 'group', name: typed })
 }
 
-/** Runs `here` if this peer is in the group; else forwards the request to a peer that is. */
-function atGroup(
-  context: Context,
-  call: CallCb<{ readonly group: string }>,
-  here: (which: GroupName) => void,
-): void {
+/** The handler continues only at a member of the group that the request names. */
+function* atGroup(context: Context, call: GroupCall): Routine<GroupName> {
   const { group: typed } = call.params
   const which = ownGroup(context, typed)
-  if (which !== undefined) return here(which)
+  if (which !== undefined) return which
   const [peer] = connectedOf(context, siteNamed(context.agreement.mesh.state, typed.slice(5))?.id ?? '')
-  if (peer === undefined) return call.done(failed({ code: 'PEER_UNREACHABLE', peer: typed, afterMs: 0 }))
-  context.rpc.forward(peer, call, TRANSFER_MS + PROPOSE_MS)
+  if (peer === undefined) refuse({ code: 'PEER_UNREACHABLE', peer: typed, afterMs: 0 })
+  return yield* passTo(context, peer, call, TRANSFER_MS + PROPOSE_MS)
 }
 
-function atLeaderOf({ agreement, rpc }: Context, which: GroupName, call: CallCb, here: () => void): void {
+/** The handler continues only at the leader of that group. */
+function* atGroupLeader(context: Context, call: GroupCall): Routine<GroupName> {
+  const { agreement } = context
+  const which = yield* atGroup(context, call)
   const { leader, name, role } = agreement[which]
-  if (role === 'leader') return here()
+  if (role === 'leader') return which
   // A follower may not have heard of a leader after the removed one.
   if (leader === '' || isRemoved(agreement.mesh.state, leader))
-    return call.done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-  rpc.forward(leader, { ...call, params: { ...call.params, group: name } }, TRANSFER_MS + PROPOSE_MS)
+    refuse({ code: 'NO_LEADER', group: name, afterMs: 0 })
+  return yield* passTo(context, leader, withParams(call, { group: name }), TRANSFER_MS + PROPOSE_MS)
 }
 
 function isElectable({ agreement, copies, succession }: Context, group: string, without: PeerId): boolean {
@@ -145,32 +140,29 @@ function isElectable({ agreement, copies, succession }: Context, group: string, 
   return votersOf(configuration).length > 0 && isQuorum(configuration, votes)
 }
 
-/** If no host of the site tells its members, the answer still names the peers on which the group can be recovered. */
-function orFromKeepers(context: Context, group: string, done: Done<HealthView[]>): Done<HealthView[]> {
-  return (told) => {
-    if (told.ok) {
-      if (told.value.length > 0) return done(told)
-      return findKeepersCb(context, group, (keepers) => done(ok(healthByKeepers(context, group, keepers))))
-    }
-    const { failure } = told
-    if (failure.code !== 'PEER_UNREACHABLE') return done(told)
-    // A site that is only cut off still has its quorum, so this stays a failure to reach it.
-    findKeepersCb(context, group, (keepers) =>
-      done(failed({ ...failure, ...(keepers.length > 0 && { next: recoveryAt(context, group, keepers) }) })),
-    )
-  }
+/** The members of a group as its leader sees them. Without a leader, any member answers. */
+function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
+  const { hops } = call
+  const which = yield* atGroup(context, call)
+  const { contact, leader, name: group, role } = context.agreement[which]
+  if (role === 'leader' || leader === '' || contact.missing().length > 0 || hops > 1)
+    return healthOf(context, which)
+  const answer = yield* attempt(
+    ask(context, leader, 'raft.health', { group }, { hops, timeoutMs: PROPOSE_MS }),
+  )
+  return answer.ok ? answer.value : healthOf(context, which)
 }
 
-function recoveryAt(context: Context, group: string, keepers: readonly Keeper[]): string {
-  const names = keepers.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
+function recoveryAt(context: Context, group: string, holders: readonly LogHolder[]): string {
+  const names = holders.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
   return `the same command when it is back. If it is lost for good, on ${names}, with that peer stopped: godwit raft recover --group ${group}`
 }
 
 /** The voters are those of the newest log. */
-function healthByKeepers(context: Context, group: string, keepers: readonly Keeper[]): HealthView[] {
-  const voters = keepers[0]?.voters ?? []
-  return [...new Set([...voters, ...keepers.map(({ peer }) => peer)])].map((peer) => {
-    const kept = keepers.find((each) => each.peer === peer)
+function healthByHolders(context: Context, group: string, holders: readonly LogHolder[]): HealthView[] {
+  const voters = holders[0]?.voters ?? []
+  return [...new Set([...voters, ...holders.map(({ peer }) => peer)])].map((peer) => {
+    const kept = holders.find((each) => each.peer === peer)
     return {
       ...healthOfCopy(context, peer),
       ...(kept && { reachable: true, verdict: 'well', match: kept.index }),
@@ -210,6 +202,12 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
     // `recentActive` does not serve here: the core resets it at every election timeout.
     const silent =
       !self && voters.has(member) && (leads ? group.contact.isSilent(peer) : missing.includes(peer))
+    const verdict = (): HealthView['verdict'] => {
+      if (!reachable) return seen === 'asleep' ? seen : 'unreachable'
+      if (silent) return 'silent'
+      if (leads && !isUnheard && (level ?? 0) < group.level) return 'halted'
+      return isBlank || isUnheard || (lag ?? 0) > BEHIND_ENTRIES ? 'behind' : 'well'
+    }
     return {
       group: group.name,
       ...namingPeers(context, { peer }),
@@ -223,26 +221,16 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
       lastContactMs: self ? 0 : roundedOrNull(group.contact.sinceMs(peer)),
       rttMs: self ? 0 : (ports.transport.rttMs(peer) ?? null),
       level,
-      verdict: !reachable
-        ? seen === 'asleep'
-          ? seen
-          : 'unreachable'
-        : silent
-          ? 'silent'
-          : leads && !isUnheard && (level ?? 0) < group.level
-            ? 'halted'
-            : isBlank || isUnheard || (lag ?? 0) > BEHIND_ENTRIES
-              ? 'behind'
-              : 'well',
+      verdict: verdict(),
       ageMs: Math.round(ageMs),
       stale,
     }
   })
   const { copies = [], witness } = which === 'site' ? agreement.site.state : {}
-  const keepers = [...new Set([...copies, ...(witness ? [witness] : [])])].filter(
+  const holders = [...new Set([...copies, ...(witness ? [witness] : [])])].filter(
     (peer) => !group.isMember(peer),
   )
-  return [...members, ...keepers.map((peer) => healthOfCopy(context, peer))]
+  return [...members, ...holders.map((peer) => healthOfCopy(context, peer))]
 }
 
 /** Its progress is known only to that peer itself, in `raft list`. */
@@ -281,46 +269,42 @@ function kindOf(
 }
 
 /** On the leader. Answers once the new leader is elected. */
-function transfer(
+function* transfer(
   context: Context,
   which: GroupName,
-  { params: { to, dryRun }, done }: CallOfCb<'raft.transfer'>,
-): void {
+  { to, dryRun }: Params<'raft.transfer'>,
+): Routine<TransferView> {
   const { agreement, config } = context
   const group = agreement[which]
-  const found = findPeer(context, to)
-  if (!found.ok) return done(found)
-  const heir = uniqueNameOf(context, found.value.id)
+  const { id } = must(findPeer(context, to))
+  const heir = uniqueNameOf(context, id)
   const { configuration, term } = group.status()
-  const member = votersOf(configuration).find((each) => peerOf(each) === found.value.id)
+  const member = votersOf(configuration).find((each) => peerOf(each) === id)
   if (member === undefined) {
     const choices = votersOf(configuration).map((each) => uniqueNameOf(context, peerOf(each)))
-    return done(failed({ code: 'NOT_VOTER', group: group.name, peer: heir, choices }))
+    refuse({ code: 'NOT_VOTER', group: group.name, peer: heir, choices })
   }
-  if (which === 'site' && agreement.site.state.witness === found.value.id) {
+  if (which === 'site' && agreement.site.state.witness === id) {
     const why = `${heir} is the witness of ${group.name} in another site, and does not lead it`
-    return done(failed({ code: 'USAGE', why, next: `godwit raft health --group ${group.name}` }))
+    refuse({ code: 'USAGE', why, next: `godwit raft health --group ${group.name}` })
   }
   const view = (): TransferView => ({
     group: group.name,
-    ...namingPeers(context, { from: config.identity.peer, to: found.value.id }),
+    ...namingPeers(context, { from: config.identity.peer, to: id }),
     term: group.status().term,
   })
-  if (dryRun || found.value.id === config.identity.peer) return done(ok({ ...view(), term }))
+  if (dryRun || id === config.identity.peer) return { ...view(), term }
   // Writes would wait for it, for nothing.
-  if (group.contact.isSilent(found.value.id)) {
-    const afterMs = Math.round(group.contact.sinceMs(found.value.id) ?? 0)
-    return done(failed({ code: 'PEER_UNREACHABLE', peer: heir, afterMs }))
+  if (group.contact.isSilent(id)) {
+    const afterMs = Math.round(group.contact.sinceMs(id) ?? 0)
+    refuse({ code: 'PEER_UNREACHABLE', peer: heir, afterMs })
   }
-  const late = timeout(`the transfer to ${heir}`)
-  group.transfer(member, (outcome) => {
-    if (!outcome.ok) return done(outcome.failure.code === 'TIMEOUT' ? late : outcome)
-    // Another voter may have won the election.
-    done(group.leader === found.value.id ? ok(view()) : late)
-  })
+  const outcome = yield* attempt(waitFor((done) => group.transfer(member, done)))
+  if (!outcome.ok && outcome.failure.code !== 'TIMEOUT') refuse(outcome.failure)
+  // Another voter may have won the election.
+  if (outcome.ok && group.leader === id) return view()
+  refuse({ code: 'TIMEOUT', what: `the transfer to ${heir}`, afterMs: TRANSFER_MS })
 }
-
-const timeout = (what: string): Outcome<never> => failed({ code: 'TIMEOUT', what, afterMs: TRANSFER_MS })
 
 /** The groups of this peer in which `peer` votes, and as `sole` those that would lose their quorum without it. */
 export function votesOf(

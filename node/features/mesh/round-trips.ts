@@ -3,55 +3,54 @@
  * for them. Of the peers of two sites the quickest pair counts, and the highest loss.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { askPeers } from '../../toolkit/old/ask-peers.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { showLinks } from './show-links.ts'
 import type { RoundTripView } from '../../rpc/views.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import type { Handlers } from '../../toolkit/context.ts'
+import { showLinks } from './show-links.ts'
 
 type Measured = Answer<'round-trips.read'>['peers'][string]
 
 export const ROUND_TRIPS = {
   /** For another peer: what this one has measured. */
-  'round-trips.read'({ observation, ports }, { done }) {
+  'round-trips.read'({ observation, ports }) {
     const { transport } = ports
     const peers = observation.liveness.reached().flatMap((peer): [PeerId, Measured][] => {
-      const [loss, rttMs] = [transport.packetLoss(peer), transport.rttMs(peer)]
+      const loss = transport.packetLoss(peer)
+      const rttMs = transport.rttMs(peer)
       return rttMs === undefined ? [] : [[peer, { rttMs, ...(loss !== undefined && { loss }) }]]
     })
-    done(ok({ peers: Object.fromEntries(peers) }))
+    return { peers: Object.fromEntries(peers) }
   },
 
-  'round-trips'(context, { done }) {
-    askPeers(context, 'round-trips.read', {}, undefined, ({ answers }) => {
-      const { peers, sites } = context.agreement.mesh.state
-      const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
-      const pairs = new Map<string, RoundTripView>()
-      for (const [peer, answer] of answers)
-        for (const [other, { loss, rttMs }] of Object.entries(answer.peers)) {
-          const [from, to] = inOrder(siteOf(peer), siteOf(other))
-          if (from === '' || from === to) continue
-          const known = pairs.get(`${from} ${to}`)
-          const losses = [known?.loss, loss].filter((each) => typeof each === 'number')
-          pairs.set(`${from} ${to}`, {
-            from,
-            to,
-            ms: Math.min(rttMs, known?.ms ?? Infinity),
-            loss: losses.length === 0 ? null : Math.max(...losses),
-          })
-        }
-      // Sites of which no peer has answered are described by what they have published.
-      for (const { a, b, loss, rttMs } of showLinks(context)) {
-        const [from, to] = inOrder(a, b)
-        if (rttMs !== null && !pairs.has(`${from} ${to}`))
-          pairs.set(`${from} ${to}`, { from, to, ms: rttMs, loss })
+  *'round-trips'(context) {
+    const { answers } = yield* askPeers(context, 'round-trips.read', {})
+    const { peers, sites } = context.agreement.mesh.state
+    const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
+    const pairs = new Map<string, RoundTripView>()
+    for (const [peer, answer] of answers)
+      for (const [other, { loss, rttMs }] of Object.entries(answer.peers)) {
+        const [from, to] = inOrder(siteOf(peer), siteOf(other))
+        if (from === '' || from === to) continue
+        const known = pairs.get(`${from} ${to}`)
+        const losses = [known?.loss, loss].filter((each) => typeof each === 'number')
+        pairs.set(`${from} ${to}`, {
+          from,
+          to,
+          ms: Math.min(rttMs, known?.ms ?? Infinity),
+          loss: losses.length === 0 ? null : Math.max(...losses),
+        })
       }
-      const shown = [...pairs.values()].map((pair) => ({ ...pair, ms: Math.round(pair.ms * 10) / 10 }))
-      done(ok(shown.toSorted((a, b) => compare(a.from, b.from) || compare(a.to, b.to))))
-    })
+    // Sites of which no peer has answered are described by what they have published.
+    for (const { a, b, loss, rttMs } of showLinks(context)) {
+      const [from, to] = inOrder(a, b)
+      if (rttMs !== null && !pairs.has(`${from} ${to}`))
+        pairs.set(`${from} ${to}`, { from, to, ms: rttMs, loss })
+    }
+    const shown = [...pairs.values()].map((pair) => ({ ...pair, ms: Math.round(pair.ms * 10) / 10 }))
+    return shown.toSorted((a, b) => compare(a.from, b.from) || compare(a.to, b.to))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 const inOrder = (a: string, b: string): [string, string] => (a < b ? [a, b] : [b, a])

@@ -5,21 +5,20 @@
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { isActive, matches } from '../../../protocols/rate/schedule.ts'
 import { joinLinks, type SiteLink } from '../../observation/link-meter.ts'
-import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { showSites } from './show.ts'
 import type { LinkView, SiteView } from '../../rpc/views.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import { withFreshLoad } from '../../toolkit/old/fresh-load.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { refreshLoad } from '../../toolkit/fresh-load.ts'
+import { showSites } from './show.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
 
 export const LINKS = {
-  links: (context, { done }) =>
-    withFreshLoad(context, Object.keys(context.agreement.mesh.state.sites), () =>
-      done(ok(showLinks(context))),
-    ),
-} satisfies HandlersCb
+  *links(context) {
+    yield* refreshLoad(context, Object.keys(context.agreement.mesh.state.sites))
+    return showLinks(context)
+  },
+} satisfies Handlers
 
 export function showLinks(context: Context): LinkView[] {
   const sites = showSites(context).filter(({ peers }) => peers > 0)

@@ -1,53 +1,53 @@
 /** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
-import { withBug, withFault, withUnknownFolder } from '../../observation/own-reports.ts'
-import { isUnaccepted } from './signers.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { FOLLOW_ADRIFT_MS, STALE_MS } from '../../../protocols/limits.ts'
-import { must, ok } from '../../../protocols/outcome.ts'
-import type { Digest } from '../../../protocols/telemetry/messages.ts'
+import { must } from '../../../protocols/outcome.ts'
 import { isVoter, votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
-import { isLoopback } from '../../base/config/loopback.ts'
-import { accessWith, expiryText } from './viewer-tokens.ts'
-import { peersOfSite, siteNamed, hasEnded } from '../../state/mesh.ts'
-import { reservedAt } from '../../state/pair-status.ts'
-import { agreedSpec } from '../../state/vm-spec.ts'
-import type { Group } from '../../cluster/raft/group.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
-import { describeHalt } from '../../cluster/raft/open-log.ts'
-import { rivalsOf } from '../../cluster/agreement/rival-generations.ts'
+import type { Digest } from '../../../protocols/telemetry/messages.ts'
 import { compare } from '../../base/collections.ts'
+import { isLoopback } from '../../base/config/loopback.ts'
+import { rivalsOf } from '../../cluster/agreement/rival-generations.ts'
+import type { Group } from '../../cluster/raft/group.ts'
+import { describeHalt } from '../../cluster/raft/open-log.ts'
+import { answerWith } from '../../observation/missed-digests.ts'
+import { withBug, withFault, withUnknownFolder } from '../../observation/own-reports.ts'
 import { countBy, totalsOf } from '../../observation/vm-facts.ts'
-import { showMetering } from './metering.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
 import type { GroupName } from '../../state/genesis.ts'
+import { hasEnded, peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { reservedAt } from '../../state/pair-status.ts'
 import { isWitness } from '../../state/site.ts'
-import { answerWith } from '../../observation/missed-digests.ts'
-import { withFreshLoad } from '../../toolkit/old/fresh-load.ts'
+import { agreedSpec } from '../../state/vm-spec.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { refreshLoad } from '../../toolkit/fresh-load.ts'
+import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
+import { showMetering } from './metering.ts'
+import { isUnaccepted } from './signers.ts'
+import { accessWith, expiryText } from './viewer-tokens.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
 const HEARING_MS = 30_000
 
 export const VIEWS = {
-  'peer.list': (context, { params, done }) =>
-    withFreshLoad(context, params.fresh ? Object.keys(context.agreement.mesh.state.sites) : [], () =>
-      done(ok(showPeers(context))),
-    ),
-  'site.list': (context, { done }) => done(ok(showSites(context))),
-  'token.list': (context, { done }) => done(ok(showTokens(context))),
-  'peer.show': (context, { params, done }) => {
-    const { id, siteId } = must(findPeer(context, params.name))
-    withFreshLoad(context, [siteId], () => done(ok(showPeer(context, id))))
+  *'peer.list'(context, { params }) {
+    yield* refreshLoad(context, params.fresh ? Object.keys(context.agreement.mesh.state.sites) : [])
+    return showPeers(context)
   },
-  'raft.list': (context, { done }) => done(ok([...showGroups(context), ...showCopies(context)])),
+  *'peer.show'(context, { params }) {
+    const { id, siteId } = must(findPeer(context, params.name))
+    yield* refreshLoad(context, [siteId])
+    return showPeer(context, id)
+  },
+  'site.list': showSites,
+  'token.list': showTokens,
+  'raft.list': (context) => [...showGroups(context), ...showCopies(context)],
   /** What the VMs of this host need to reach their wanted state. */
-  'vm.plan': ({ vms }, { done }) => done(ok(vms.plans())),
-  'digests.fresh': ({ observation }, { done }) => done(ok(answerWith(observation.freshDigest()))),
-  'digests.read': ({ observation }, { params, done }) =>
-    done(ok(answerWith(observation.forwardable(params.sites)))),
-} satisfies HandlersCb
+  'vm.plan': ({ vms }) => vms.plans(),
+  'digests.fresh': ({ observation }) => answerWith(observation.freshDigest()),
+  'digests.read': ({ observation }, { params }) => answerWith(observation.forwardable(params.sites)),
+} satisfies Handlers
 
 /** When a peer stopped answering, by the wall clock; undefined while it answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {

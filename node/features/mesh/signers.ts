@@ -1,21 +1,24 @@
 /** Takes signatures to the hosts that have asked for them, and shows the signers of all sites. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { fingerprintOf } from '../../../protocols/signatures.ts'
 import type { SignerView } from '../../rpc/operations/signers.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { passTo } from '../../toolkit/forwarding.ts'
+import { invite, isInvited } from '../../toolkit/invitations.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { invite, isInvited } from '../../toolkit/old/invitations.ts'
 
 /** A third site asks these for the command. */
 const OF_THIRD_SITES: ReadonlySet<string> = new Set(['move.permit', 'site-give-up'])
 
 export const SIGNER_HANDLERS = {
-  'signer.list': (context, { done }) => done(ok(showSigners(context))),
+  'signer.list': showSigners,
 
-  'signature.present'({ agreement, border, config: { identity }, rpc }, call) {
+  *'signature.present'(context, call) {
+    const { agreement, border } = context
+    const { identity } = context.config
     const { asker, host, mesh, question } = call.params.order
     const { peers } = agreement.mesh.state
     // A peer that was asked could answer with a challenge that it got elsewhere, to have that signed for itself.
@@ -23,23 +26,21 @@ export const SIGNER_HANDLERS = {
     const isOwn = askerSite === identity.site || OF_THIRD_SITES.has(question)
     if (mesh !== identity.mesh || (call.hops === 0 ? !isOwn : host !== identity.peer)) {
       const why = 'the signature was not sent: a peer of another site has asked for it'
-      return call.done(
-        failed({ code: 'USAGE', why, next: 'the same command again, if the VM has just moved' }),
-      )
+      refuse({ code: 'USAGE', why, next: 'the same command again, if the VM has just moved' })
     }
-    if (host !== identity.peer) return rpc.forward(host, call)
-    const refused = border.present(call.params)
-    call.done(refused ? failed(refused) : ok({}))
+    if (host !== identity.peer) return yield* passTo(context, host, call)
+    refuseIf(border.present(call.params))
+    return {}
   },
 
-  'move.permit'(context, { done, params: { checks, vm } }) {
-    // It needed no signature, so it must not prolong the invitation.
-    if (isInvited(context, vm, checks)) return done(ok({}))
-    invite(context, vm, (made) => done(made.ok ? ok({}) : made), checks)
+  *'move.permit'(context, { params: { checks, vm } }) {
+    // The request for an invited VM needed no signature, so it must not prolong the invitation.
+    if (!isInvited(context, vm, checks)) yield* invite(context, vm, checks)
+    return {}
   },
 
-  'site.hosts': ({ agreement }, { done }) => done(ok({ hosts: Object.keys(agreement.site.state.hosts) })),
-} satisfies HandlersCb
+  'site.hosts': ({ agreement }) => ({ hosts: Object.keys(agreement.site.state.hosts) }),
+} satisfies Handlers
 
 export function showSigners(context: Context): SignerView[] {
   const { state } = context.agreement.mesh

@@ -4,27 +4,25 @@
  */
 import { timingSafeEqual } from 'node:crypto'
 import { newUlid } from '../../../protocols/ids.ts'
-import { ok } from '../../../protocols/outcome.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { type MeshState, hasEnded } from '../../state/mesh.ts'
+import { hasEnded, type MeshState } from '../../state/mesh.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeMesh } from '../../toolkit/logs.ts'
 
 /** Names what it is to people and to programs that look for leaked secrets. */
 const PREFIX = 'gwview1.'
 const NAME_END = 6
 
 export const VIEWER_TOKENS = {
-  'token.create-viewer'(context, { params, done }) {
+  *'token.create-viewer'(context, { params }) {
     const { secret, ...made } = newToken(context, params.expiryMs)
     const { expiresMs, id } = made
     const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
-    context.agreement.proposeMesh({ kind: 'viewer-token-create', ...made, name }, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const token = PREFIX + Buffer.from(secret).toString('base64url')
-      done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
-    })
+    yield* proposeMesh(context, { kind: 'viewer-token-create', ...made, name })
+    const token = PREFIX + Buffer.from(secret).toString('base64url')
+    return { token, id, name, expiresAt: expiryText(expiresMs) }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
 export function newToken({ config, ports }: Context, expiryMs: number | undefined) {

@@ -1,6 +1,6 @@
 /** Projects in a simulated mesh: what each role may ask, and that quotas hold. */
 import test from 'ava'
-import { operatorsOf } from '../../../node/features/mesh/operators.ts'
+import { operatorsOf } from '../../../node/api/operators.ts'
 import { askWith } from '../../../node/api/scopes/gate.ts'
 import { RULES } from '../../../node/api/scopes/table.ts'
 import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'

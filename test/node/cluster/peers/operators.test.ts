@@ -1,6 +1,6 @@
 import test from 'ava'
-import type { Operators, Welcome } from '../../../../node/features/mesh/operators.ts'
-import { operatorsOf } from '../../../../node/features/mesh/operators.ts'
+import type { Welcome } from '../../../../node/features/mesh/operators.ts'
+import { type Operators, operatorsOf } from '../../../../node/api/operators.ts'
 import { emptyMesh, meshState } from '../../../../node/state/mesh.ts'
 import { type MeshCommand, meshCommand, applyMesh } from '../../../../node/state/mesh-machine.ts'
 import type { Code } from '../../../../protocols/errors.ts'

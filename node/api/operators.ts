@@ -1,0 +1,50 @@
+/** What the port for operators at other machines needs of its peer: it admits them, and holds their requests to their rights. */
+import { type Failure, failureOf } from '../../protocols/errors.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import { type Done, failed } from '../../protocols/outcome.ts'
+import { admitOperator, type Login, type Welcome } from '../features/mesh/operators.ts'
+import type { MeshState } from '../state/mesh.ts'
+import { ALL_RIGHTS, describeRights } from '../state/rights.ts'
+import type { Context } from '../toolkit/context.ts'
+import type { Asking } from './scopes/gate.ts'
+
+export type Operators = {
+  /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */
+  isWanted(): boolean
+  /** Undefined for a stranger, and for one who was removed. */
+  nameOf(id: PeerId): string | undefined
+  /** The operator's rights, in words. */
+  rightsOf?(id: PeerId): string
+  login(id: PeerId, login: Login, done: Done<Welcome>): void
+  /** Answers a request as far as the operator's rights allow. */
+  ask(id: PeerId, asking: Asking): void
+  /** For guests that are closed to other sites (node/toolkit/closed-guests.ts). */
+  refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
+}
+
+export function operatorsOf(context: Context): Operators {
+  const { agreement, bugs, config, ports } = context
+  const state = (): MeshState => agreement.mesh.state
+  const { peer: self } = config.identity
+  return {
+    isWanted: () =>
+      Object.keys(state().operators ?? {}).length > 0 ||
+      Object.values(state().tokens).some(
+        ({ expiresMs, issuer, operator }) =>
+          operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
+      ),
+    nameOf: (id) => state().operators?.[id]?.name,
+    rightsOf: (id) => describeRights(state().operators?.[id]?.rights ?? ALL_RIGHTS),
+    ask(id, asking) {
+      const { done, params, send } = asking
+      const known = state().operators?.[id]
+      if (known === undefined) return done(failed({ code: 'OPERATOR_UNKNOWN' }))
+      const { rights } = known
+      if (rights === undefined) return send(params, done)
+      import('./scopes/gate.ts')
+        .then(({ askWith }) => askWith(context, rights, asking))
+        .catch((error: unknown) => done(failed(failureOf(error))))
+    },
+    login: (id, login, done) => bugs.runner('a login').run(admitOperator(context, id, login), done),
+  }
+}
