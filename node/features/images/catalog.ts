@@ -3,20 +3,24 @@
  * of them.
  */
 import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
-import { type Done, must, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
+import { withoutSecrets } from '../../../protocols/url-secrets.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
 import type { HeldImage } from '../../../storage/records.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { agreedAge } from '../mesh/show.ts'
+import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import { slotted } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { agreedAge } from '../mesh/show.ts'
 import type { PublishedNow } from './store/publications.ts'
 import { describeOwner } from './store/references.ts'
 import { allVersions, nameOf, versionsOf } from './store/versions.ts'
-import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
-import { slotted } from '../../vm/disk-slots.ts'
+
+type Held = ReadonlyMap<ImageId, HeldImage>
 
 /** Images in the answer to another peer, when the beginning of an id fits many. */
 const FOUND_MAX = 16
@@ -43,26 +47,28 @@ export function findImage({ agreement }: Context, typed: string): Outcome<SiteIm
 
 export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
 
+/** Fails if this peer does not have the manifest. */
+export const readManifest = ({ ports }: Context, image: ImageId): Routine<Manifest> =>
+  waitFor((done) => ports.manifests.get(image, done))
+
 export const IMAGE_CATALOG = {
   /** Answers a peer of another site (search.ts). */
-  'image.find'({ agreement }, { params, done }) {
-    done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
-  },
+  'image.find': ({ agreement }, { params }) =>
+    imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX),
 
-  'image.list'(context, { done }) {
+  *'image.list'(context) {
     const images = allVersions(context.agreement.site.state.images)
-    context.retention.held.list((held) => viewImages(context, images, held, done), images.map(imageOf))
+    const held = yield* suspend<Held>((resume) => context.retention.held.list(resume, images.map(imageOf)))
+    return yield* viewImages(context, images, held)
   },
 
-  'image.show'(context, { params, done }) {
+  *'image.show'(context, { params }) {
     const found = must(findImage(context, params.name))
-    context.retention.held.count(found.image, (held) =>
-      viewImages(context, [found], new Map(held.ok ? [[found.image, held.value]] : []), (outcome) =>
-        done(outcome.ok ? ok(outcome.value[0] as ImageView) : outcome),
-      ),
-    )
+    const held = yield* attempt(waitFor<HeldImage>((done) => context.retention.held.count(found.image, done)))
+    const [view] = yield* viewImages(context, [found], new Map(held.ok ? [[found.image, held.value]] : []))
+    return view as ImageView
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /**
  * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has
@@ -83,42 +89,36 @@ export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map
   return users
 }
 
-function viewImages(
-  context: Context,
-  images: readonly SiteImage[],
-  held: ReadonlyMap<ImageId, HeldImage>,
-  done: Done<ImageView[]>,
-): void {
+function* viewImages(context: Context, images: readonly SiteImage[], held: Held): Routine<ImageView[]> {
   const { agreement, config, ports, publications, retention } = context
   const age = agreedAge(context, 'site')
   const references = retention.references()
   const users = usersOf(agreement.site.state)
-  publications.list((published) => {
-    const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
-    const views = images.map(({ container, image, name, bytes, dataBytes }): ImageView => {
-      // Without a readable manifest the number of chunks is not known.
-      const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
-      return {
-        id: image,
-        name,
-        site: config.identity.siteName,
-        bytes,
-        dataBytes,
-        ...(container && { container }),
-        usedBy: [...(users.get(image) ?? [])],
-        pinned: retention.pins.has(image),
-        kept: (references.get(image) ?? []).map(describeOwner),
-        published: (byImage.get(image) ?? []).map(publicationView),
-        ...age,
-        chunks,
-        missing,
-        heldBytes,
-        share: chunks === 0 ? 0 : (chunks - missing) / chunks,
-        ...(!held.has(image) && ports.manifests.has(image) && { counting: true }),
-      }
-    })
-    done(ok(views.toSorted((a, b) => a.name.localeCompare(b.name))))
+  const published = yield* attempt(waitFor<PublishedNow[]>((done) => publications.list(done)))
+  const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
+  const views = images.map(({ container, image, name, bytes, dataBytes }): ImageView => {
+    // Without a readable manifest the number of chunks is not known.
+    const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
+    return {
+      id: image,
+      name,
+      site: config.identity.siteName,
+      bytes,
+      dataBytes,
+      ...(container && { container }),
+      usedBy: [...(users.get(image) ?? [])],
+      pinned: retention.pins.has(image),
+      kept: (references.get(image) ?? []).map(describeOwner),
+      published: (byImage.get(image) ?? []).map(publicationView),
+      ...age,
+      chunks,
+      missing,
+      heldBytes,
+      share: chunks === 0 ? 0 : (chunks - missing) / chunks,
+      ...(!held.has(image) && ports.manifests.has(image) && { counting: true }),
+    }
   })
+  return views.toSorted((a, b) => a.name.localeCompare(b.name))
 }
 
 const publicationView = (publication: PublishedNow): ImageView['published'][number] => {

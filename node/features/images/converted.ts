@@ -3,33 +3,23 @@
  * catalog has said, but their callers write them: the peer that accepts one asks again.
  */
 import type { ImageId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { inOrder } from '../../base/tasks.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { searchImageCb } from './search.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { searchImage } from './search.ts'
 
 /** `name` may begin with `SITE/`. */
 type Claim = { readonly name: string; readonly image: ImageId; readonly container?: object | undefined }
 
-export function checkConvertedCb(context: Context, claims: readonly Claim[], done: Done<unknown>): void {
-  const check = ({ image, name }: Claim, next: Done<void>): void =>
-    searchImageCb(context, name.slice(0, name.indexOf('/') + 1) + image, (found) => {
-      if (found.ok && found.value.image === image && found.value.container !== undefined)
-        return next(ok(undefined))
-      next(
-        failed({
-          code: 'USAGE',
-          why: `no site that answers has ${name} as the image of a container`,
-          next: 'godwit image list',
-        }),
-      )
-    })
-  inOrder(
-    claims.filter(({ container }) => container !== undefined),
-    check,
-    done,
-  )
+export function* checkConverted(context: Context, claims: readonly Claim[]): Routine {
+  for (const { container, image, name } of claims) {
+    if (container === undefined) continue
+    const found = yield* attempt(searchImage(context, name.slice(0, name.indexOf('/') + 1) + image))
+    if (found.ok && found.value.image === image && found.value.container !== undefined) continue
+    const why = `no site that answers has ${name} as the image of a container`
+    refuse({ code: 'USAGE', why, next: 'godwit image list' })
+  }
 }
 
-export const checkConverted = waitingFor(checkConvertedCb)
+export const checkConvertedCb = callbackOf(checkConverted)

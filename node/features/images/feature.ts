@@ -1,6 +1,8 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Disk images: the catalog of each site, and the jobs that import, pull, export and publish them. Start with catalog.ts and pull.ts.
+ * store/ decides which images this peer keeps on its disk.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { IMAGE_CATALOG } from './catalog.ts'
 import { IMAGE_JOBS } from './image-jobs.ts'
 import { IMAGE_IMPORT } from './import.ts'
@@ -15,16 +17,16 @@ import { IMAGE_PULL } from './pull.ts'
 
 export const IMAGES_FEATURE = {
   handlers: {
-    ...fromCallbacks(IMAGE_CATALOG),
-    ...fromCallbacks(IMAGE_JOBS),
-    ...fromCallbacks(IMAGE_IMPORT),
-    ...fromCallbacks(KEPT_COPIES),
-    ...fromCallbacks(IMAGE_LOCATIONS),
-    ...fromCallbacks(IMAGE_NAMES),
-    ...fromCallbacks(IMAGE_PINS),
-    ...fromCallbacks(IMAGE_PRUNING),
-    ...fromCallbacks(IMAGE_PUBLISHING),
-    ...fromCallbacks(PULL_PLAN),
-    ...fromCallbacks(IMAGE_PULL),
+    ...IMAGE_CATALOG,
+    ...IMAGE_JOBS,
+    ...IMAGE_IMPORT,
+    ...KEPT_COPIES,
+    ...IMAGE_LOCATIONS,
+    ...IMAGE_NAMES,
+    ...IMAGE_PINS,
+    ...IMAGE_PRUNING,
+    ...IMAGE_PUBLISHING,
+    ...PULL_PLAN,
+    ...IMAGE_PULL,
   },
 } satisfies Feature

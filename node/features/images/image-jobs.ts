@@ -1,85 +1,72 @@
 /** Jobs that need a whole image on this peer: `image export`, `image verify`, and `image publish` (publish.ts). */
 import { newUlid } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import type { Cost } from '../../../protocols/move/messages.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { findImage } from './catalog.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { type Job, type JobResult, resumeJob, type startJob } from '../../toolkit/jobs/runner.ts'
+import { findImage, readManifest } from './catalog.ts'
 
 export const IMAGE_JOBS = {
-  'image.export'(context, { params, done }) {
-    const { format, path } = params
-    runOnImage(context, params.name, 'image-export', done, (manifest, end, job) =>
-      context.ports.images.export(
-        manifest,
-        { path, format },
-        (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'exporting', doneBytes, totalBytes }),
-        end,
+  'image.export': (context, { params: { format, name, path } }) =>
+    runOnImage(context, name, 'image-export', (job, manifest) =>
+      cancellable<void>(job.signal, (done) =>
+        context.ports.images.export(manifest, { path, format }, progressOf(job, 'exporting'), done),
       ),
-    )
-  },
+    ),
 
-  'image.verify'(context, { params: { name }, done }) {
-    runOnImage(context, name, 'image-verify', done, (manifest, end, job) =>
-      context.ports.images.verify(
-        manifest,
-        (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'verifying', doneBytes, totalBytes }),
-        (outcome) => {
-          if (!outcome.ok) return end(outcome)
-          const { missing, corrupt } = outcome.value
-          if (corrupt > 0) {
-            const why = `${corrupt} chunks are damaged`
-            return end(failed({ code: 'DATA_CORRUPT', what: `image ${name}`, why }))
-          }
-          if (missing > 0) return end(failed({ code: 'CHUNK_MISSING', image: name, chunks: missing }))
-          end(ok(undefined))
-        },
-      ),
-    )
-  },
-} satisfies HandlersCb
+  'image.verify': (context, { params: { name } }) =>
+    runOnImage(context, name, 'image-verify', function* (job, manifest) {
+      const { missing, corrupt } = yield* waitFor<{ missing: number; corrupt: number }>((done) =>
+        context.ports.images.verify(manifest, progressOf(job, 'verifying'), done),
+      )
+      if (corrupt > 0)
+        refuse({ code: 'DATA_CORRUPT', what: `image ${name}`, why: `${corrupt} chunks are damaged` })
+      if (missing > 0) refuse({ code: 'CHUNK_MISSING', image: name, chunks: missing })
+    }),
+} satisfies Handlers
 
-/** What a job reports besides the image. */
-type Results = Readonly<Record<string, string>>
-
-/** Starts a job. It downloads what is missing of the image, then calls `work`. @throws GodwitError NOT_FOUND or AMBIGUOUS */
-export function runOnImage(
+/** Starts a job that downloads what is missing of the image, and then runs `work`, which may add to the job's result. */
+export function* runOnImage(
   context: Context,
   typed: string,
   kind: JobView['kind'],
-  done: Done<{ job: string }>,
-  work: (manifest: Manifest, end: Done<Results | void>, job: string) => { cancel(): void } | void,
-): void {
-  const { jobs, ports, retention } = context
+  work: (job: Job, manifest: Manifest) => Routine<JobResult | void>,
+): Routine<{ job: string }> {
   const { image, bytes, name } = must(findImage(context, typed))
-  const job = newUlid(ports.clock.wallMs(), ports.dice)
-  const use = retention.use(image)
-  const end: Done<Results | void> = (outcome) => {
-    use.release()
-    if (outcome.ok) jobs.end(job, undefined, { result: { image, name, ...outcome.value } })
-    else jobs.end(job, outcome.failure)
-  }
-  let working: { cancel(): void } | void
-  const download = context.pull(
-    { images: [{ image, bytes }], onWait: jobs.onWait(job) },
-    ({ doneBytes, totalBytes, dedupBytes, compressedBytes, wireBytes, sources }) =>
-      jobs.progress(job, {
-        phase: 'pulling',
-        // The job's own counts are of the work that follows.
-        step: { name: 'pulling', doneBytes, totalBytes },
-        dedupBytes,
-        compressedBytes,
-        wireBytes,
-        sources,
-      }),
-    (pulled) => {
-      if (!pulled.ok) return end(pulled)
-      ports.manifests.get(image, (manifest) => {
-        if (!manifest.ok) return end(manifest)
-        working = work(manifest.value, end, job)
-      })
-    },
-  )
-  jobs.begin(job, kind, name, () => (working === undefined ? download : working).cancel())
-  jobs.accept(job, undefined, () => done(ok({ job })))
+  return yield* startAtOnce(context, { kind, subject: name }, function* (job) {
+    const use = context.retention.use(image)
+    job.atEnd(() => use.release())
+    const onCost = ({
+      doneBytes,
+      totalBytes,
+      dedupBytes,
+      compressedBytes,
+      wireBytes,
+      sources,
+    }: Cost): void => {
+      // The job's own counts are of the work that follows.
+      const step = { name: 'pulling', doneBytes, totalBytes }
+      job.progress({ phase: 'pulling', step, dedupBytes, compressedBytes, wireBytes, sources })
+    }
+    const wanted = { images: [{ image, bytes }], onWait: job.onWait }
+    yield* cancellable(job.signal, (done) => context.pull(wanted, onCost, done))
+    const manifest = yield* readManifest(context, image)
+    return { image, name, ...(yield* work(job, manifest)) }
+  })
+}
+
+export const progressOf =
+  (job: Job, phase: string) =>
+  (doneBytes: number, totalBytes: number): void =>
+    job.progress({ phase, doneBytes, totalBytes })
+
+/** Like `startJob`, but the work begins before the job's record is on disk. */
+export const startAtOnce: typeof startJob = function* (peer, terms, work) {
+  const job = newUlid(peer.ports.clock.wallMs(), peer.ports.dice)
+  resumeJob(peer, job, terms, work)
+  yield* suspend((resume) => peer.jobs.accept(job, terms.order, resume))
+  return { job }
 }

@@ -2,37 +2,43 @@
  * `image import`: stores an image from a file, a disk or a command of this host, a registry, a torrent or a web server, and names it
  * at this site. What an import has stored is deleted when it fails, unless it is a download that can continue.
  */
-import type { Failure } from '../../../protocols/errors.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
-import { newUlid } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { RUNTIMES } from '../../../protocols/features.ts'
+import { type Done, must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import { isRegistry } from '../../../storage/images/container-source.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import type { Params } from '../../rpc/operations.ts'
+import { attempt, cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { Imported } from '../../drivers/image-files.ts'
-import { transferOutside } from '../../toolkit/old/outside-transfers.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
+import { transferOutside } from '../../toolkit/outside-transfers.ts'
+import { startAtOnce } from './image-jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
 
+type Order = Params<'image.import'>
+/** Starts to read the source. `count` gets the bytes that have crossed the network since its last call. */
+type Start = (count: (bytes: number) => void, done: Done<Imported>) => { cancel(): void }
+/** Gets the size of the image's content whenever that is known better. */
+type OnSize = (contentBytes: number) => void
+
 export const IMAGE_IMPORT = {
-  'image.import'(context, { params, done }) {
-    const fault = containerFault(context, params)
-    if (fault !== undefined) return done(failed(fault))
-    checkName(context, params.name, params.replace, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const job = startImport(context, params)
-      context.jobs.accept(job, undefined, () => done(ok({ job })))
-    })
+  *'image.import'(context, { params }) {
+    refuseIf(containerFault(context, params))
+    yield* checkName(context, params.name, params.replace)
+    const terms = { kind: 'image-import', subject: params.name } as const
+    return yield* startAtOnce(context, terms, (job) => importImage(context, job, params))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 function containerFault(
   { agreement }: Context,
-  { bwlimit, checksum, container, format, path }: Params<'image.import'>,
+  { bwlimit, checksum, container, format, path }: Order,
 ): Failure | undefined {
   if (container === undefined && !isRegistry(path)) return undefined
   const usage = (why: string): Failure => ({ code: 'USAGE', why })
@@ -43,114 +49,82 @@ function containerFault(
   return agreement.site.lacks(RUNTIMES)
 }
 
-function startImport(context: Context, params: Params<'image.import'>): string {
-  const { agreement, jobs, ports, retention } = context
-  const { name, path, format, replace } = params
-  const job = newUlid(ports.clock.wallMs(), ports.dice)
-  const storeBytes = ports.chunks.bytes()
-  /** Why this peer has stopped the import. */
-  let stopped: Failure | undefined
-  const stop = (failure: Failure): void => {
-    stopped ??= failure
-    transfer.cancel()
-  }
-  const space = retention.quota.watch(`import of ${name}`, stop)
-  const stored: Done<Imported> = (outcome) => {
-    if (!outcome.ok)
-      return space.settled(() => {
-        space.release()
-        const failure = stopped ?? outcome.failure
-        const end = (): void => jobs.end(job, failure)
-        // Nothing was stored of a file that is not an image.
-        if (ports.chunks.bytes() === storeBytes) end()
-        else cleanUp(context, path, failure, end)
-      })
+function* importImage(context: Context, job: Job, order: Order): Routine<JobResult> {
+  const { chunks, directory } = context.ports
+  const { name, path, replace } = order
+  const storeBytes = chunks.bytes()
+  const stored = yield* attempt(storeWithinQuota(context, job, order))
+  // Nothing was stored of a file that is not an image.
+  if (!stored.ok && chunks.bytes() !== storeBytes) yield* cleanUp(context, path, stored.failure)
+  const { container, manifest, dataBytes, newBytes, notes = [] } = must(stored)
+  const { image, bytes } = manifest
+  job.progress({ phase: 'naming', logicalBytes: bytes, dedupBytes: newBytes })
+  const entry = { name, image, bytes, dataBytes, ...(container && { container }) }
+  yield* proposeSite(context, { kind: 'image-name', ...entry, ...(replace && { replaces: true }) })
+  directory.provide(image)
+  return { image, name, ...(notes.length > 0 && { note: notes.join('; ') }) }
+}
+
+function* storeWithinQuota(context: Context, job: Job, order: Order): Routine<Imported> {
+  // The first reason for which this peer stops the import becomes its failure.
+  const stopping = new AbortController()
+  const { signal } = stopping
+  const stop = (failure: Failure): void => stopping.abort(failure)
+  const cancel = (): void =>
+    stop({ code: 'MOVE_CANCELLED', vm: order.name, why: 'cancelled by the operator' })
+  job.signal.addEventListener('abort', cancel)
+  const space = context.retention.quota.watch(`import of ${order.name}`, stop)
+  try {
+    const stored = yield* attempt(store(context, { ...job, signal }, order, (bytes) => space.expects(bytes)))
+    if (stored.ok) return stored.value
+    yield* suspend((resume) => space.settled(resume))
+    refuse(signal.aborted ? (signal.reason as Failure) : stored.failure)
+  } finally {
     space.release()
-    const { container, manifest, dataBytes, newBytes, notes = [] } = outcome.value
-    const { image, bytes } = manifest
-    jobs.progress(job, { phase: 'naming', logicalBytes: bytes, dedupBytes: newBytes })
-    agreement.proposeSite(
-      {
-        kind: 'image-name',
-        name,
-        image,
-        bytes,
-        dataBytes,
-        ...(container && { container }),
-        ...(replace && { replaces: true }),
-      },
-      (named) => {
-        if (!named.ok) return jobs.end(job, named.failure)
-        ports.directory.provide(image)
-        const note = notes.length > 0 && { note: notes.join('; ') }
-        jobs.end(job, undefined, { result: { image, name, ...note } })
-      },
-    )
   }
-  jobs.begin(job, 'image-import', name, () =>
-    stop({ code: 'MOVE_CANCELLED', vm: name, why: 'cancelled by the operator' }),
-  )
-  const importHere = (count: (bytes: number) => void, ended: Done<Imported>): { cancel(): void } => {
+}
+
+function* store(context: Context, job: Job, order: Order, onSize: OnSize): Routine<Imported> {
+  const { onWait, signal } = job
+  const { path } = order
+  const isOnHost = !isRegistry(path) && sourceKind(path) === 'host'
+  const reader = isOnHost || isRegistry(path) ? fromHostOrRegistry : fromTorrentOrWeb
+  const start = reader(context, job, order, onSize)
+  if (isOnHost) return yield* cancellable<Imported>(signal, (done) => start(() => {}, done))
+  return yield* transferOutside(context, { url: path, purpose: 'images', onWait, signal, start })
+}
+
+function fromHostOrRegistry({ ports }: Context, job: Job, order: Order, onSize: OnSize): Start {
+  const { path, format, checksum, container, file } = order
+  const terms = {
+    container,
+    ...(checksum !== '' && { checksum }),
+    ...(file !== '' && { file }),
+    label: shownPath(path),
+  }
+  const onProgress = (doneBytes: number, totalBytes: number): void => {
+    // Of a stream only the part is known that has arrived.
+    onSize(totalBytes === 0 ? doneBytes : totalBytes)
+    job.progress({ phase: 'importing', doneBytes, totalBytes })
+  }
+  return (count, done) => {
     let wireBytes = 0
     const onPulled = (doneBytes: number, totalBytes: number): void => {
       count(doneBytes - wireBytes)
       wireBytes = doneBytes
       const step = doneBytes < totalBytes ? { name: 'pulling', doneBytes, totalBytes } : null
-      jobs.progress(job, { phase: step?.name ?? 'converting', step, wireBytes })
+      job.progress({ phase: step?.name ?? 'converting', step, wireBytes })
     }
-    const onProgress = (doneBytes: number, totalBytes: number): void => {
-      // Of a stream only the part is known that has arrived.
-      space.expects(totalBytes === 0 ? doneBytes : totalBytes)
-      jobs.progress(job, { phase: 'importing', doneBytes, totalBytes })
-    }
-    return ports.images.import(path, format, onProgress, ended, { ...termsOf(params), onPulled })
+    return ports.images.import(path, format, onProgress, done, { ...terms, onPulled })
   }
-  const transfer = isRegistry(path)
-    ? transferOutside(
-        context,
-        { url: path, purpose: 'images', onWait: jobs.onWait(job), start: importHere },
-        stored,
-      )
-    : sourceKind(path) === 'host'
-      ? importHere(() => {}, stored)
-      : importFromOutside(context, params, job, (contentBytes) => space.expects(contentBytes), stored)
-  return job
 }
 
-const termsOf = ({ path, checksum, container, file }: Params<'image.import'>) => ({
-  container,
-  ...(checksum !== '' && { checksum }),
-  ...(file !== '' && { file }),
-  label: shownPath(path),
-})
-
-/** Deletes what a failed import has stored. An interrupted download stays for the next attempt, unless there is no room. */
-function cleanUp({ ports, retention }: Context, path: string, failure: Failure, done: () => void): void {
-  const collect = (): void => retention.garbage.freeSpace(done)
-  if (sourceKind(path) === 'host' || !isFull(failure)) return collect()
-  ports.gateway.unfinished((unfinished) => {
-    const own =
-      unfinished.ok && unfinished.value.find(({ source }) => source === withoutSecrets(shownPath(path)))
-    if (!own) return collect()
-    ports.gateway.deleteUnfinished(own.id, collect)
-  })
-}
-
-/** From a torrent or a web server, through the gateway. @param onSize Called whenever the size is known better. */
-function importFromOutside(
-  context: Context,
-  { path, format, file, peers, dht, checksum, container, bwlimit }: Params<'image.import'>,
-  job: string,
-  onSize: (contentBytes: number) => void,
-  done: Done<Imported>,
-): { cancel(): void } {
+function fromTorrentOrWeb({ ports }: Context, job: Job, order: Order, onSize: OnSize): Start {
+  const { path, format, file, peers, dht, checksum, container, bwlimit } = order
   const invalid = peers.find((peer) => !isPeerAddress(peer))
-  if (invalid !== undefined) {
-    done(failed({ code: 'USAGE', why: `${invalid} is not the ADDRESS:PORT of a BitTorrent client` }))
-    return { cancel: () => {} }
-  }
-  const { jobs, ports } = context
-  const start = (count: (bytes: number) => void, ended: Done<Imported>): { cancel(): void } => {
+  if (invalid !== undefined)
+    refuse({ code: 'USAGE', why: `${invalid} is not the ADDRESS:PORT of a BitTorrent client` })
+  return (count, done) => {
     let countedBytes = 0
     return ports.gateway.fetch(
       { source: path, format, file, peers, dht, checksum, container, bytesPerSecond: bwlimit },
@@ -158,10 +132,23 @@ function importFromOutside(
         if (figures.totalBytes > 0) onSize(figures.totalBytes)
         count(Math.max(0, figures.wireBytes - countedBytes))
         countedBytes = Math.max(countedBytes, figures.wireBytes)
-        jobs.progress(job, figures)
+        job.progress(figures)
       },
-      ended,
+      done,
     )
   }
-  return transferOutside(context, { url: path, purpose: 'images', onWait: jobs.onWait(job), start }, done)
+}
+
+/** Deletes what a failed import has stored. An interrupted download stays for the next attempt, unless there is no room. */
+function* cleanUp(context: Context, path: string, failure: Failure): Routine {
+  if (sourceKind(path) !== 'host' && isFull(failure)) yield* attempt(deleteDownload(context, path))
+  yield* suspend((resume) => context.retention.garbage.freeSpace(resume))
+}
+
+function* deleteDownload({ ports: { gateway } }: Context, path: string): Routine {
+  const unfinished = yield* waitFor<readonly { id: string; source: string }[]>((done) =>
+    gateway.unfinished(done),
+  )
+  const own = unfinished.find(({ source }) => source === withoutSecrets(shownPath(path)))
+  if (own !== undefined) yield* waitFor((done) => gateway.deleteUnfinished(own.id, done))
 }

@@ -1,54 +1,45 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
-import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
+import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
 
 export const KEPT_COPIES = {
-  'image.kept.delete'(context, { params, done }) {
-    const { name, peer, ...terms } = params
-    if (peer === undefined)
-      return deleteOwn(context, (copies) => findCopy(context, copies, name), terms, done)
-    const { id } = must(findAwakePeer(context, peer, 'the deletion'))
-    context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
-  },
-
-  /** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
-  'kept.delete'(context, { params, done }) {
-    const { vm, ...terms } = params
-    const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
-      const copy = copies.find((each) => each.vm === vm)
-      return copy === undefined ? failed({ code: 'NOT_FOUND', what: 'kept copy', name: vm }) : ok(copy)
+  *'image.kept.delete'(context, { params: { name, peer, ...terms } }) {
+    if (peer !== undefined) {
+      const { id } = must(findAwakePeer(context, peer, 'the deletion'))
+      return yield* ask(context, id, 'kept.delete', { vm: name, ...terms })
     }
-    deleteOwn(context, find, terms, done)
+    const kept = yield* listKept(context)
+    return yield* deleteKept(context, must(findCopy(context, kept, name)), terms)
   },
 
-  'image.kept': (context, { done }) => listKept(context, done),
-} satisfies HandlersCb
+  /** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a kept copy. */
+  *'kept.delete'(context, { params: { vm, ...terms } }) {
+    const kept = yield* listKept(context)
+    const view = kept.find((each) => each.vm === vm)
+    if (view === undefined) refuse({ code: 'NOT_FOUND', what: 'kept copy', name: vm })
+    return yield* deleteKept(context, view, terms)
+  },
+
+  'image.kept': listKept,
+} satisfies Handlers
 
 type Terms = { readonly dryRun: boolean; readonly force: boolean }
 
-function listKept(context: Context, done: Done<KeptView[]>): void {
-  context.retention.keptCopies.list((outcome) =>
-    done(outcome.ok ? ok(outcome.value.map((each) => withVmName(context, each))) : outcome),
-  )
+function* listKept(context: Context): Routine<KeptView[]> {
+  const kept = yield* waitFor<KeptView[]>((done) => context.retention.keptCopies.list(done))
+  return kept.map((each) => withVmName(context, each))
 }
 
-function deleteOwn(
-  context: Context,
-  find: (copies: readonly KeptView[]) => Outcome<KeptView>,
-  terms: Terms,
-  done: Done<KeptView>,
-): void {
-  listKept(context, (kept) => {
-    const found = kept.ok ? find(kept.value) : kept
-    if (!found.ok) return done(found)
-    const view = found.value
-    const copy = context.ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
-    // Another command has deleted it since.
-    if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
-    context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))
-  })
+function* deleteKept({ ports, retention }: Context, view: KeptView, terms: Terms): Routine<KeptView> {
+  const copy = ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
+  // Another command has deleted it since.
+  if (copy === undefined) refuse({ code: 'NOT_FOUND', what: 'kept copy', name: view.name })
+  yield* waitFor((done) => retention.keptCopies.delete(copy, terms, done))
+  return view
 }
 
 function withVmName({ agreement }: Context, copy: KeptView): KeptView {

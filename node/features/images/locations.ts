@@ -3,8 +3,8 @@
  * AVAILABILITY_MS its last answer is shown with its age, or `unknown`.
  */
 import {
-  type Candidate,
   asMissing,
+  type Candidate,
   survey,
   type Surveyed,
   surveyUnseen,
@@ -16,79 +16,59 @@ import {
   LOCATED_PEERS_MAX,
   STALE_MS,
 } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
-import type { Context, HandlersCb, Holding } from '../../toolkit/context.ts'
-import { searchImageCb } from './search.ts'
-import { countStoredChunksCb, type StoredChunks } from './store/stored-chunks.ts'
-import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import type { LocationView } from '../../rpc/views.ts'
+import type { Context, Handlers, Holding } from '../../toolkit/context.ts'
+import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { readManifest } from './catalog.ts'
 import { asCandidates } from './pull.ts'
+import { searchImage } from './search.ts'
+import { countStoredChunks } from './store/stored-chunks.ts'
 
-type Survey = Surveyed & { readonly content: number }
+type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding, 'atMs'> }
 
 export const IMAGE_LOCATIONS = {
-  'image.search': (context, { params: { name }, done }) =>
-    searchImageCb(context, name, (found) => {
-      if (!found.ok) return done(found)
-      const { bytes, container, dataBytes, image, site } = found.value
-      // An id that no catalog has comes without its size.
-      done(
-        site === ''
-          ? failed({ code: 'NOT_FOUND', what: 'image', name })
-          : ok({ image, bytes, dataBytes, ...(container && { container }) }),
-      )
-    }),
-
-  'image.locations'(context, { params, done }) {
-    searchImageCb(context, params.name, (found) => {
-      if (!found.ok) return done(found)
-      const { image } = found.value
-      const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
-      setNewest(context.knownAvailability, image, known, LOCATED_IMAGES_KEPT)
-      locate(context, image, known, done)
-    })
+  *'image.search'(context, { params: { name } }) {
+    const { bytes, container, dataBytes, image, site } = yield* searchImage(context, name)
+    // An id that no catalog has comes without its size.
+    if (site === '') refuse({ code: 'NOT_FOUND', what: 'image', name })
+    return { image, bytes, dataBytes, ...(container && { container }) }
   },
-} satisfies HandlersCb
 
-function locate(
-  context: Context,
-  image: ImageId,
-  known: Map<PeerId, Holding>,
-  done: Done<LocationView[]>,
-): void {
-  const { ports } = context
-  const { clock, dice, transport } = ports
-  const candidates = candidatesOf(context)
+  *'image.locations'(context, { params }) {
+    const { clock, transport } = context.ports
+    const { image } = yield* searchImage(context, params.name)
+    const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
+    setNewest(context.knownAvailability, image, known, LOCATED_IMAGES_KEPT)
+    const candidates = candidatesOf(context)
+    const surveyed = yield* surveyImage(context, image, candidates)
+    for (const { peer, held, frameBytes, knows } of surveyed.holders)
+      known.set(peer, { held, frameBytes, knows, atMs: clock.nowMs() })
+    known.set(transport.self, { ...surveyed.own, atMs: clock.nowMs() })
+    const peers = [transport.self, ...candidates.map(({ peer }) => peer)]
+    return peers.map((peer) => view(context, peer, known, surveyed))
+  },
+} satisfies Handlers
+
+function* surveyImage(context: Context, image: ImageId, candidates: readonly Candidate[]): Routine<Survey> {
+  const { chunks, clock, dice, transport } = context.ports
   const terms = { transport, clock, dice, exact: false, withinMs: AVAILABILITY_MS }
-  ports.manifests.get(image, (manifest) => {
-    const self = transport.self
-    const answer = (own: Omit<Holding, 'atMs'>, surveyed: Survey): void => {
-      for (const { peer, held, frameBytes, knows } of surveyed.holders)
-        known.set(peer, { held, frameBytes, knows, atMs: clock.nowMs() })
-      known.set(self, { ...own, atMs: clock.nowMs() })
-      done(
-        ok([self, ...candidates.map(({ peer }) => peer)].map((peer) => view(context, peer, known, surveyed))),
-      )
-    }
-    if (!manifest.ok) {
-      const own = { held: 0, frameBytes: 0, knows: false }
-      return surveyUnseen(terms, image, candidates, (surveyed) => answer(own, surveyed))
-    }
-    /** Indexes of the image's chunks, equal ones once. */
-    const content: number[] = []
-    const counted: Done<StoredChunks> = (stored) => {
-      if (!stored.ok) return done(stored)
-      survey(terms, asMissing(manifest.value, content), candidates, (surveyed) => {
-        const { bytes: frameBytes, missing } = stored.value
-        answer(
-          { held: content.length - missing, frameBytes, knows: true },
-          { ...surveyed, content: content.length },
-        )
-      })
-    }
-    countStoredChunksCb(manifest.value, ports.chunks, counted, (index) => void content.push(index))
-  })
+  const manifest = yield* attempt(readManifest(context, image))
+  if (!manifest.ok) {
+    const others = yield* suspend<Omit<Survey, 'own'>>((resume) =>
+      surveyUnseen(terms, image, candidates, resume),
+    )
+    return { ...others, own: { held: 0, frameBytes: 0, knows: false } }
+  }
+  /** Indexes of the image's chunks, equal ones once. */
+  const content: number[] = []
+  const stored = yield* countStoredChunks(manifest.value, chunks, (index) => void content.push(index))
+  const wanted = asMissing(manifest.value, content)
+  const others = yield* suspend<Surveyed>((resume) => survey(terms, wanted, candidates, resume))
+  const own = { held: content.length - stored.missing, frameBytes: stored.bytes, knows: true }
+  return { ...others, content: content.length, own }
 }
 
 /** Peers of this site first, then other connected peers. */

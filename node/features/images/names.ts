@@ -1,9 +1,11 @@
 /** `image rename` and `image rm`, and which names images can have. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { levelOf } from '../../../protocols/features.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
@@ -12,17 +14,18 @@ import { isOlder, nameOf, versionsOf } from './store/versions.ts'
  * Fails when an image cannot get that name, before an hour is spent on storing it: with FEATURE_OFF, which names the peers
  * to be upgraded, while the site's group cannot agree on it.
  */
-export function checkName({ agreement }: Context, name: string, replaces: boolean, done: Done<void>): void {
-  const { site } = agreement
+export function* checkName(context: Context, name: string, replaces: boolean): Routine {
+  const { site } = context.agreement
   const isTaken = site.state.images[name] !== undefined
   const level = levelOfName(name, isTaken)
-  if (level === undefined) return done(failed(invalidName(name)))
-  if (isTaken && !replaces) return done(failed({ code: 'NAME_TAKEN', what: 'image', name }))
-  if (site.level >= level) return done(ok(undefined))
+  if (level === undefined) refuse(invalidName(name))
+  if (isTaken && !replaces) refuse({ code: 'NAME_TAKEN', what: 'image', name })
+  if (site.level >= level) return
   // Renaming an image to the same name changes nothing, whatever the level is by then.
-  agreement.proposeSite({ kind: 'image-rename', name: 'image', becomes: 'image' }, (outcome) =>
-    done(outcome.ok || outcome.failure.code !== 'FEATURE_OFF' ? ok(undefined) : outcome),
+  const probe = yield* attempt(
+    proposeSite(context, { kind: 'image-rename', name: 'image', becomes: 'image' }),
   )
+  if (!probe.ok && probe.failure.code === 'FEATURE_OFF') refuse(probe.failure)
 }
 
 /** The feature level that a group needs for the name; undefined when no image can have it. */
@@ -41,21 +44,20 @@ const invalidName = (name: string): Failure => ({
 })
 
 export const IMAGE_NAMES = {
-  'image.rename'(context, { params, done }) {
+  *'image.rename'(context, { params }) {
     const { name, to } = params
     const { image, name: known } = must(findImage(context, name))
-    if (isOlder(known)) return done(failed({ code: 'USAGE', why: `${name} is an older version of an image` }))
-    if (levelOfName(to, false) === undefined) return done(failed(invalidName(to)))
-    context.agreement.proposeSite({ kind: 'image-rename', name: known, becomes: to }, (outcome) =>
-      done(outcome.ok ? ok({ id: image, name: to, before: known }) : outcome),
-    )
+    if (isOlder(known)) refuse({ code: 'USAGE', why: `${name} is an older version of an image` })
+    if (levelOfName(to, false) === undefined) refuse(invalidName(to))
+    yield* proposeSite(context, { kind: 'image-rename', name: known, becomes: to })
+    return { id: image, name: to, before: known }
   },
 
   /**
    * NAME removes the name with all of its versions, NAME~1 only that one. The data stays until the next `image prune`, and
    * where VMs use it.
    */
-  'image.remove'(context, { params, done }) {
+  *'image.remove'(context, { params }) {
     const { agreement, retention } = context
     const found = must(findImage(context, params.name))
     const { image, name } = found
@@ -65,9 +67,8 @@ export const IMAGE_NAMES = {
     const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
     const references = retention.references()
     const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
-    const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
-    if (params.dryRun) return done(ok(removed))
-    const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const
-    agreement.proposeSite(command, (outcome) => done(outcome.ok ? ok(removed) : outcome))
+    if (!params.dryRun)
+      yield* proposeSite(context, { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) })
+    return { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
   },
-} satisfies HandlersCb
+} satisfies Handlers

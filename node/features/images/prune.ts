@@ -1,14 +1,18 @@
 /** `image prune`, and what a peer that prunes asks others (node/features/images/store/pruning.ts). */
-import type { HandlersCb } from '../../toolkit/context.ts'
+import { waitFor } from '../../base/routine.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 
 export const IMAGE_PRUNING = {
-  'image.prune'({ retention }, { params, done }) {
-    retention.pruning.prune(params, (outcome) => {
-      // Before an image is stored again, perhaps in part.
+  *'image.prune'({ retention }, { params }) {
+    try {
+      return yield* waitFor<Answer<'image.prune'>>((done) => retention.pruning.prune(params, done))
+    } finally {
+      // A deleted image may be stored again, perhaps in part, and must then be counted again.
       retention.held.forgetDeleted()
-      done(outcome)
-    })
+    }
   },
 
-  'image.vouch': ({ retention }, { params, done }) => retention.remoteCopies.answer(params.images, done),
-} satisfies HandlersCb
+  'image.vouch': ({ retention }, { params }) =>
+    waitFor<Answer<'image.vouch'>>((done) => retention.remoteCopies.answer(params.images, done)),
+} satisfies Handlers

@@ -1,47 +1,41 @@
 /** `image publish` and `image unpublish` for an image that is given by name; publications.ts does the work. */
-import { TRACKERS_MAX } from '../../../protocols/limits.ts'
-import { failed, must, ok } from '../../../protocols/outcome.ts'
 import { isTracker } from '../../../migration/torrent/metainfo.ts'
+import { TRACKERS_MAX } from '../../../protocols/limits.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
+import { waitFor } from '../../base/routine.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 import { findImage } from './catalog.ts'
-import { runOnImage } from './image-jobs.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
+import { progressOf, runOnImage } from './image-jobs.ts'
+import type { PublishedNow } from './store/publications.ts'
 
 export const IMAGE_PUBLISHING = {
-  'image.unpublish'(context, { params, done }) {
+  *'image.unpublish'(context, { params }) {
     const { image, name } = must(findImage(context, params.name))
-    context.publications.unpublish(image, (outcome) => {
-      if (outcome.ok && outcome.value === 0)
-        return done(failed({ code: 'NOT_FOUND', what: 'publication', name: params.name }))
-      done(outcome.ok ? ok({ id: image, name }) : outcome)
-    })
+    const count = yield* waitFor<number>((done) => context.publications.unpublish(image, done))
+    if (count === 0) refuse({ code: 'NOT_FOUND', what: 'publication', name: params.name })
+    return { id: image, name }
   },
 
-  'image.publish'(context, { params, done }) {
-    const { jobs, publications } = context
+  *'image.publish'(context, { params }) {
+    const { publications } = context
     const { listen, trackers, path } = params
     const address = publications.address(listen)
-    if (!('listen' in address)) return done(failed(address))
+    if (!('listen' in address)) refuse(address)
     const invalid = trackers.find((url) => !isTracker(url))
     if (invalid !== undefined)
       refuse({ code: 'USAGE', why: `${invalid} is not the address of a tracker: use http, https or udp` })
     if (trackers.length > TRACKERS_MAX)
       refuse({ code: 'USAGE', why: `an image has at most ${TRACKERS_MAX} trackers` })
-    runOnImage(context, params.name, 'image-publish', done, (manifest, end, job) => {
+    return yield* runOnImage(context, params.name, 'image-publish', function* (job, manifest) {
       const found = findImage(context, params.name)
       const name = `${found.ok ? found.value.name : manifest.image.slice(0, 12)}.raw`
-      publications.publish(
-        manifest,
-        { name, listen, trackers, private: params.private, path },
-        (doneBytes, totalBytes) => jobs.progress(job, { phase: 'hashing', doneBytes, totalBytes }),
-        (outcome) => {
-          if (!outcome.ok) return end(outcome)
-          const { infoHash, address: on } = outcome.value
-          const magnet = `magnet:?xt=urn:btih:${infoHash}&dn=${name}&x.pe=${on}`
-          end(ok({ torrent: shownPath(path), infoHash, address: on, magnet }))
-        },
+      const terms = { name, listen, trackers, private: params.private, path }
+      const { infoHash, address: on } = yield* waitFor<PublishedNow>((done) =>
+        publications.publish(manifest, terms, progressOf(job, 'hashing'), done),
       )
+      const magnet = `magnet:?xt=urn:btih:${infoHash}&dn=${name}&x.pe=${on}`
+      return { torrent: shownPath(path), infoHash, address: on, magnet }
     })
   },
-} satisfies HandlersCb
+} satisfies Handlers

@@ -4,108 +4,94 @@
  */
 import { type CostEstimate, estimateCost } from '../../../migration/availability/cost-estimate.ts'
 import type { Candidate } from '../../../migration/availability/survey.ts'
+import type { Result } from '../../../migration/swarm/download-requests.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PLANNED_PEERS_MAX } from '../../../protocols/limits.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
 import { withBases } from '../../../storage/images/bases.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { type FoundImage, searchImageCb } from './search.ts'
-import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
-import { namingPeers } from '../../toolkit/lookup.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { PlanView } from '../../rpc/views.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { namingPeers } from '../../toolkit/lookup.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { readManifest } from './catalog.ts'
+import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
+import { type FoundImage, searchImage } from './search.ts'
 
 /** An operator waits. The pull itself searches the directory for longer. */
 const DIRECTORY_MS = 1_500
 
 export const PULL_PLAN = {
-  'image.plan'(context, { params, done }) {
+  *'image.plan'(context, { params }) {
     const only = sourcesOf(context, params.from)
-    searchImageCb(context, params.name, (found) => {
-      if (!found.ok) return done(found)
-      candidatesOf(context, found.value, only, (candidates) =>
-        withCost(context, found.value, { candidates, only }, (plan) =>
-          done(plan.ok ? ok(viewOf(context, found.value, plan.value)) : plan),
-        ),
-      )
-    })
+    const found = yield* searchImage(context, params.name)
+    const candidates = only.length > 0 ? asCandidates(context, only) : yield* findCandidates(context, found)
+    return viewOf(context, found, yield* planPull(context, found, candidates, only))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /**
  * Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest.
  * `comparedBytes`: of the chunks of which only new blocks are sent.
  */
-export function costOfImageCb(
+export function* costOfImage(
   context: Context,
   found: FoundImage,
   holder: PeerId,
-  done: Done<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>>,
-): void {
-  candidatesOf(context, found, [], (others) => {
-    const candidates = [...asCandidates(context, [holder]), ...others.filter(({ peer }) => peer !== holder)]
-    withCost(context, found, { candidates, only: [holder] }, (plan) => {
-      if (!plan.ok) return done(plan)
-      const { cost, manifest, manifestBytes } = plan.value
-      const comparedBytes = cost.blockChunks * manifest.chunkBytes
-      const uncomparedBytes = (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks)
-      const unsureBytes = Math.min(cost.wireBytes, uncomparedBytes)
-      done(ok({ wireBytes: manifestBytes + cost.wireBytes, manifestBytes, comparedBytes, unsureBytes }))
-    })
-  })
+): Routine<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>> {
+  const others = yield* findCandidates(context, found)
+  const candidates = [...asCandidates(context, [holder]), ...others.filter(({ peer }) => peer !== holder)]
+  const { cost, manifest, manifestBytes } = yield* planPull(context, found, candidates, [holder])
+  const comparedBytes = cost.blockChunks * manifest.chunkBytes
+  const uncomparedBytes = (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks)
+  const unsureBytes = Math.min(cost.wireBytes, uncomparedBytes)
+  return { wireBytes: manifestBytes + cost.wireBytes, manifestBytes, comparedBytes, unsureBytes }
 }
 
 type Plan = { readonly manifest: Manifest; readonly manifestBytes: number; readonly cost: CostEstimate }
 
-function withCost(
+/** @param only Unless it is empty, the manifest comes from one of these peers. */
+function* planPull(
   context: Context,
   found: FoundImage,
-  { candidates, only }: { readonly candidates: readonly Candidate[]; readonly only: readonly PeerId[] },
-  done: Done<Plan>,
-): void {
-  withManifest(context, found, only, (known) => {
-    if (!known.ok) return done(known)
-    const { drivers, chunks: stored } = context.ports
-    const chunks = drivers.all.flatMap((driver) => driver.chunks ?? []).reduce(withBases, stored)
-    const { manifest, wireBytes: manifestBytes } = known.value
-    estimateCost({ ...context.ports, chunks }, manifest, candidates, (cost) =>
-      done(cost.ok ? ok({ manifest, manifestBytes, cost: cost.value }) : cost),
-    )
-  })
-}
-
-/** The peers that a pull would ask: those given by --from, or the connected ones and those in the directory. */
-function candidatesOf(
-  context: Context,
-  { image, site }: FoundImage,
+  candidates: readonly Candidate[],
   only: readonly PeerId[],
-  done: (candidates: Candidate[]) => void,
-): void {
+): Routine<Plan> {
   const { ports } = context
-  if (only.length > 0) return done(asCandidates(context, only))
-  ports.directory.find(image, PLANNED_PEERS_MAX, DIRECTORY_MS, (outcome) => {
-    const found = outcome.ok ? outcome.value : []
-    const all = new Set([...holdersOf(context, site), ...found, ...context.observation.liveness.reached()])
-    const near = asCandidates(context, all).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
-    done(near.slice(0, PLANNED_PEERS_MAX))
-  })
+  const { manifest, manifestBytes } = yield* fetchManifest(context, found, only)
+  const chunks = ports.drivers.all.flatMap((driver) => driver.chunks ?? []).reduce(withBases, ports.chunks)
+  const cost = yield* waitFor<CostEstimate>((done) =>
+    estimateCost({ ...ports, chunks }, manifest, candidates, done),
+  )
+  return { manifest, manifestBytes, cost }
 }
 
-function withManifest(
+/** The peers that a pull without --from would ask: the connected ones and those in the directory. */
+function* findCandidates(context: Context, { image, site }: FoundImage): Routine<Candidate[]> {
+  const listed = yield* attempt(
+    waitFor<readonly PeerId[]>((done) =>
+      context.ports.directory.find(image, PLANNED_PEERS_MAX, DIRECTORY_MS, done),
+    ),
+  )
+  const found = listed.ok ? listed.value : []
+  const all = new Set([...holdersOf(context, site), ...found, ...context.observation.liveness.reached()])
+  const near = asCandidates(context, all).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
+  return near.slice(0, PLANNED_PEERS_MAX)
+}
+
+function* fetchManifest(
   context: Context,
   { image, site }: FoundImage,
   only: readonly PeerId[],
-  done: Done<{ manifest: Manifest; wireBytes: number }>,
-): void {
-  context.ports.manifests.get(image, (held) => {
-    if (held.ok) return done(ok({ manifest: held.value, wireBytes: 0 }))
-    const exclusive = only.length > 0
-    const sources = exclusive ? only : holdersOf(context, site)
-    const fetched: Parameters<Context['download']>[2]['done'] = (got) =>
-      done(got.ok ? ok({ manifest: got.value.manifest, wireBytes: got.value.report.wireBytes }) : got)
-    context.download(image, { sources, exclusive, only: 'manifest' }, { onProgress: () => {}, done: fetched })
-  })
+): Routine<Omit<Plan, 'cost'>> {
+  const held = yield* attempt(readManifest(context, image))
+  if (held.ok) return { manifest: held.value, manifestBytes: 0 }
+  const exclusive = only.length > 0
+  const sources = exclusive ? only : holdersOf(context, site)
+  const { manifest, report } = yield* waitFor<Result>((done) =>
+    context.download(image, { sources, exclusive, only: 'manifest' }, { onProgress: () => {}, done }),
+  )
+  return { manifest, manifestBytes: report.wireBytes }
 }
 
 const viewOf = (
@@ -125,4 +111,4 @@ const viewOf = (
   ageMs: 0,
 })
 
-export const costOfImage = waitingFor(costOfImageCb)
+export const costOfImageCb = callbackOf(costOfImage)

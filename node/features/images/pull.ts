@@ -8,53 +8,47 @@
  * This peer resumes the job after a restart.
  */
 import type { Candidate } from '../../../migration/availability/survey.ts'
+import type { Result } from '../../../migration/swarm/download-requests.ts'
+import type { Progress, Report } from '../../../migration/swarm/progress.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { RUNTIMES } from '../../../protocols/features.ts'
-import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
-import type { Report } from '../../../migration/swarm/progress.ts'
+import { attempt, cancellable, type Routine, suspend } from '../../base/routine.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import type { Jobs } from '../../toolkit/jobs/jobs.ts'
-import { checkName } from './names.ts'
-import { isFull } from './store/quota.ts'
-import { type FoundImage, searchImageCb } from './search.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
+import { startAtOnce } from './image-jobs.ts'
+import { checkName } from './names.ts'
+import { type FoundImage, searchImage } from './search.ts'
+import { isFull } from './store/quota.ts'
 import { isOlder } from './store/versions.ts'
 
 export const IMAGE_PULL = {
-  'image.pull'(context, { params, done }) {
-    const { name, from, as, bwlimit } = params
-    const sources = sourcesOf(context, from)
-    searchImageCb(context, name, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const found = outcome.value
-      const off = found.container && context.agreement.site.lacks(RUNTIMES)
-      if (off !== undefined) return done(failed(off))
-      const newName = as === '' ? found.name : as
-      const start = (): void => {
-        const job = newUlid(context.ports.clock.wallMs(), context.ports.dice)
-        const { container, image, site } = found
-        const order = {
-          image,
-          site,
-          newName,
-          sources,
-          bytesPerSecond: bwlimit,
-          ...(container && { container }),
-        }
-        runPull(context, job, order)
-        context.jobs.accept(job, order, () => done(ok({ job })))
-      }
-      // It has no name, or has it already.
-      const known = context.agreement.site.state.images[newName]?.image === found.image
-      if (newName === '' || known || (isOlder(newName) && found.site === context.config.identity.siteName))
-        return start()
-      checkName(context, newName, false, (checked) => (checked.ok ? start() : done(checked)))
-    })
+  *'image.pull'(context, { params }) {
+    const { agreement, config } = context
+    const sources = sourcesOf(context, params.from)
+    const { container, image, name, site } = yield* searchImage(context, params.name)
+    if (container !== undefined) refuseIf(agreement.site.lacks(RUNTIMES))
+    const newName = params.as || name
+    const isNamed =
+      agreement.site.state.images[newName]?.image === image ||
+      (isOlder(newName) && site === config.identity.siteName)
+    if (newName !== '' && !isNamed) yield* checkName(context, newName, false)
+    const order = {
+      image,
+      site,
+      newName,
+      sources,
+      bytesPerSecond: params.bwlimit,
+      ...(container && { container }),
+    }
+    return yield* startAtOnce(context, termsOf(order), (job) => pull(context, job, order))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>
@@ -77,68 +71,64 @@ export type PullOrder = Pick<FoundImage, 'container' | 'image' | 'site'> & {
   readonly bytesPerSecond: number | undefined
 }
 
-export function runPull(
-  context: Context,
-  job: string,
-  { bytesPerSecond, container, image, newName, site, sources }: PullOrder,
-): void {
-  const { agreement, download, jobs } = context
-  const use = context.retention.use(image)
-  let stopped: Failure | undefined
-  const space = context.retention.quota.watch(`image ${newName || image.slice(0, 12)}`, (failure) => {
-    stopped = failure
-    transfer.cancel()
-  })
-  const end: Jobs['end'] = (...terms) => {
+/** Continues a pull that a restart has interrupted. */
+export function runPull(context: Context, id: string, order: PullOrder): void {
+  resumeJob(context, id, termsOf(order), (job) => pull(context, job, order))
+}
+
+const subjectOf = ({ image, newName }: PullOrder): string => newName || image.slice(0, 12)
+
+const termsOf = (order: PullOrder) => ({ kind: 'image-pull', subject: subjectOf(order), order }) as const
+
+function* pull(context: Context, job: Job, order: PullOrder): Routine<JobResult> {
+  const { retention } = context
+  const use = retention.use(order.image)
+  job.atEnd(() => use.release())
+  const outcome = yield* attempt(downloadAndName(context, job, order))
+  if (!outcome.ok && isFull(outcome.failure)) {
     use.release()
-    space.release()
-    const [, failure] = terms
-    if (failure !== undefined && isFull(failure))
-      context.retention.garbage.freeSpace(() => jobs.end(...terms))
-    else jobs.end(...terms)
+    yield* suspend((resume) => retention.garbage.freeSpace(resume))
   }
-  const transfer = download(
-    image,
-    {
-      sources: sources.length > 0 ? sources : holdersOf(context, site),
-      exclusive: sources.length > 0,
-      bytesPerSecond,
-      onWait: jobs.onWait(job),
-    },
-    {
-      onProgress: ({ doneBytes, totalBytes, ...progress }) => {
-        space.check()
-        jobs.progress(job, { phase: 'pulling', ...figures(doneBytes, totalBytes, progress) })
-      },
-      done: (outcome) => {
-        if (!outcome.ok) return end(job, stopped ?? outcome.failure)
-        const { manifest, report } = outcome.value
-        const { logicalBytes } = report
-        jobs.progress(job, { phase: 'naming', step: null, ...figures(logicalBytes, logicalBytes, report) })
-        const named: Done<unknown> = (last) =>
-          end(job, last.ok ? undefined : last.failure, {
-            result: { image, ...(newName !== '' && { name: newName }) },
-          })
-        const known = agreement.site.state.images[newName]
-        // An older peer names the image of a container as a disk.
-        const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
-        if (newName === '' || isOlder(newName) || isNamed) return named(ok(undefined))
-        const dataBytes = dataBytesOf(manifest)
-        agreement.proposeSite(
-          {
-            kind: 'image-name',
-            name: newName,
-            image,
-            bytes: manifest.bytes,
-            dataBytes,
-            ...(container && { container }),
-          },
-          named,
-        )
-      },
-    },
+  return must(outcome)
+}
+
+function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine<JobResult> {
+  const { container, image, newName: name } = order
+  const { manifest, report } = yield* downloadWithinQuota(context, job, order)
+  job.progress({ phase: 'naming', step: null, ...figures(report.logicalBytes, report.logicalBytes, report) })
+  const result = { image, ...(name !== '' && { name }) }
+  const known = context.agreement.site.state.images[name]
+  // An older peer names the image of a container as a disk.
+  const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
+  if (name === '' || isOlder(name) || isNamed) return result
+  const entry = { name, image, bytes: manifest.bytes, dataBytes: dataBytesOf(manifest) }
+  const named = yield* attempt(
+    proposeSite(context, { kind: 'image-name', ...entry, ...(container && { container }) }),
   )
-  jobs.begin(job, 'image-pull', newName || image.slice(0, 12), () => transfer.cancel())
+  if (named.ok) return result
+  // The failed job still shows which image it has downloaded.
+  job.progress({ result })
+  refuse(named.failure)
+}
+
+function* downloadWithinQuota(context: Context, job: Job, order: PullOrder): Routine<Result> {
+  const { bytesPerSecond, image, site } = order
+  const exclusive = order.sources.length > 0
+  const sources = exclusive ? order.sources : holdersOf(context, site)
+  const terms = { sources, exclusive, bytesPerSecond, onWait: job.onWait }
+  const full = new AbortController()
+  const space = context.retention.quota.watch(`image ${subjectOf(order)}`, (failure) => full.abort(failure))
+  job.atEnd(() => space.release())
+  const onProgress = (progress: Progress): void => {
+    space.check()
+    job.progress({ phase: 'pulling', ...figures(progress.doneBytes, progress.totalBytes, progress) })
+  }
+  const signal = AbortSignal.any([job.signal, full.signal])
+  const outcome = yield* attempt(
+    cancellable<Result>(signal, (done) => context.download(image, terms, { onProgress, done })),
+  )
+  if (!outcome.ok) refuseIf(full.signal.reason as Failure | undefined)
+  return must(outcome)
 }
 
 /** Connected peers of the site whose catalog has the image. They probably hold it, so they are asked first. */

@@ -4,19 +4,20 @@
  * only.
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import type { ContainerImage } from '../../../storage/images/container-settings.ts'
-import { all, firstFound } from '../../base/tasks.ts'
+import { attempt, firstOf, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { foundImage } from '../../rpc/peer-questions.ts'
-import { peersOfSite } from '../../state/mesh.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { siteGroupOf } from '../../state/genesis.ts'
-import { theOne } from '../../toolkit/lookup.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { imageOf, imagesNamed } from './catalog.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
+import { foundImage } from '../../rpc/peer-questions.ts'
+import { siteGroupOf } from '../../state/genesis.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
+import { theOne } from '../../toolkit/lookup.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
+import { imageOf, imagesNamed } from './catalog.ts'
 
 export type FoundImage = {
   readonly image: ImageId
@@ -35,23 +36,24 @@ const ANSWER_MS = 2_000
 const SITES_MAX = 64
 const PEERS_PER_SITE = 2
 
-/** Undefined: there is no answer. */
-type Answered = (entries: Answer<'image.find'> | undefined) => void
+/** What a site's catalog has; undefined if the site has not answered. */
+type Entries = Answer<'image.find'> | undefined
 
 /**
  * Fails with NOT_FOUND when no site has the image, with PEER_UNREACHABLE when a site that may have it does not answer,
  * and with AMBIGUOUS when several images fit.
  */
-export function searchImageCb(context: Context, typed: string, done: Done<FoundImage>): void {
+export function* searchImage(context: Context, typed: string): Routine<FoundImage> {
   const { agreement, config, copies } = context
   const { identity } = config
   const slash = typed.indexOf('/')
-  const [siteName, name] = slash < 0 ? [undefined, typed] : [typed.slice(0, slash), typed.slice(slash + 1)]
+  const siteName = slash < 0 ? undefined : typed.slice(0, slash)
+  const name = typed.slice(slash + 1)
   const includesOwn = siteName === undefined || siteName === identity.siteName
   const searchOwn = (): FoundImage[] =>
     includesOwn ? imagesNamed(agreement.site.state.images, name).map(foundAt(identity.siteName)) : []
   const own = searchOwn()
-  if (own.length > 0) return done(choose(typed, own))
+  if (own.length > 0) return choose(typed, own)
   const otherSites = Object.values(agreement.mesh.state.sites).filter(
     (site) => site.id !== identity.site && (siteName === undefined || site.name === siteName),
   )
@@ -59,64 +61,50 @@ export function searchImageCb(context: Context, typed: string, done: Done<FoundI
     const copy = copies.get(siteGroupOf({ siteName: site.name }))
     return copy === undefined ? [] : imagesNamed(copy.state.images, name).map(foundAt(site.name))
   })
-  if (inCopies.length > 0) return done(choose(typed, inCopies))
+  if (inCopies.length > 0) return choose(typed, inCopies)
   const asked = otherSites.slice(0, SITES_MAX)
-  const ask = ({ id }: { id: string }, answered: Answered): void => askSite(context, id, name, answered)
-  all(asked, ask, (answers) => {
-    const found = asked.flatMap((site, at) => answers[at]?.map(foundAt(site.name)) ?? [])
-    const silent = asked.filter((_, at) => answers[at] === undefined).map((site) => site.name)
-    if (found.length > 0) return done(choose(typed, found))
-    // A complete id needs no catalog: peers are asked for the image itself.
-    if (IMAGE_ID.test(name)) return done(ok({ image: name, name: '', site: '', bytes: 0, dataBytes: 0 }))
-    // An image that was named a moment ago may be missing in this peer's copy of the catalog.
-    withCurrent(context, includesOwn ? ['site'] : [], () => {
-      const added = searchOwn()
-      if (added.length > 0) return done(choose(typed, added))
-      done(
-        silent.length > 0
-          ? failed({ code: 'PEER_UNREACHABLE', peer: silent.join(', '), afterMs: ANSWER_MS })
-          : failed({ code: 'NOT_FOUND', what: 'image', name: typed }),
-      )
-    })
-  })
+  const answers = yield* parallel(asked, ({ id }) => searchSite(context, id, name))
+  const found = asked.flatMap((site, at) => answers[at]?.map(foundAt(site.name)) ?? [])
+  const silent = asked.filter((_, at) => answers[at] === undefined).map((site) => site.name)
+  if (found.length > 0) return choose(typed, found)
+  // A complete id needs no catalog: peers are asked for the image itself.
+  if (IMAGE_ID.test(name)) return { image: name, name: '', site: '', bytes: 0, dataBytes: 0 }
+  // An image that was named a moment ago may be missing in this peer's copy of the catalog.
+  if (includesOwn) yield* tryToCatchUp(context, 'site')
+  const added = searchOwn()
+  if (added.length > 0) return choose(typed, added)
+  if (silent.length > 0) refuse({ code: 'PEER_UNREACHABLE', peer: silent.join(', '), afterMs: ANSWER_MS })
+  refuse({ code: 'NOT_FOUND', what: 'image', name: typed })
 }
 
 /** Uses the first answer of a peer of that site. */
-function askSite(
-  { agreement, rpc, observation: { liveness } }: Context,
-  site: string,
-  name: string,
-  done: Answered,
-): void {
-  const peers = peersOfSite(agreement.mesh.state, site)
+function* searchSite(context: Context, site: string, name: string): Routine<Entries> {
+  const { liveness } = context.observation
+  const peers = peersOfSite(context.agreement.mesh.state, site)
     .filter((peer) => !liveness.isAsleep(peer))
     .toSorted((a, b) => Number(liveness.reaches(b)) - Number(liveness.reaches(a)))
     .slice(0, PEERS_PER_SITE)
-  if (peers.length === 0) return done([])
-  firstFound(peers, (peer, answered: Answered) => askPeer(rpc, peer, name, answered), done)
+  if (peers.length === 0) return []
+  return yield* firstOf(peers, (peer) => searchPeer(context, peer, name))
 }
 
-function askPeer(rpc: Context['rpc'], peer: PeerId, name: string, answered: Answered): void {
+function* searchPeer(context: Context, peer: PeerId, name: string): Routine<Entries> {
   const terms = { timeoutMs: ANSWER_MS }
-  const shown: Done<Answer<'image.show'>> = (outcome) => {
-    if (!outcome.ok) return answered(outcome.failure.code === 'NOT_FOUND' ? [] : undefined)
-    const { data } = foundImage.safeParse({ ...outcome.value, image: outcome.value.id })
-    answered(data && [data])
-  }
-  const found: Done<Answer<'image.find'>> = (outcome) => {
-    if (outcome.ok) return answered(outcome.value)
-    if (outcome.failure.code !== 'UNSUPPORTED') return answered(undefined)
-    // Peers of older versions know `image.show` only.
-    rpc.call(peer, 'image.show', { name }, shown, terms)
-  }
-  rpc.call(peer, 'image.find', { name }, found, terms)
+  const found = yield* attempt(ask(context, peer, 'image.find', { name }, terms))
+  if (found.ok) return found.value
+  if (found.failure.code !== 'UNSUPPORTED') return undefined
+  // Peers of older versions know `image.show` only.
+  const shown = yield* attempt(ask(context, peer, 'image.show', { name }, terms))
+  if (!shown.ok) return shown.failure.code === 'NOT_FOUND' ? [] : undefined
+  const { data } = foundImage.safeParse({ ...shown.value, image: shown.value.id })
+  return data && [data]
 }
 
 const foundAt =
   (site: string) =>
   (entry: Omit<FoundImage, 'site'>): FoundImage => ({ ...entry, site })
 
-const choose = (typed: string, found: readonly FoundImage[]): Outcome<FoundImage> =>
-  theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf)
+const choose = (typed: string, found: readonly FoundImage[]): FoundImage =>
+  must(theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf))
 
-export const searchImage = waitingFor(searchImageCb)
+export const searchImageCb = callbackOf(searchImage)
