@@ -3,7 +3,6 @@ import test from 'ava'
 import { findRooms } from '../../node/features/monitoring/balance-status.ts'
 import { findBreaches } from '../../node/features/placement/rule-checks.ts'
 import type { SiteVm } from '../../node/state/site.ts'
-import { suspend } from '../../node/base/routine.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { asking, LargeSite, type Request, rulesOfVm } from '../node/placement/large-site.ts'
 
@@ -38,7 +37,7 @@ const REQUESTS: readonly (readonly [string, Request, refusal?: string])[] = [
   ['plan', asking('balance.plan', { without: ['h9'], added: [] })],
   ['vm explain', asking('vm.explain', { name: 'vm9' })],
   ['vm create, with load', asking('vm.create', { spec, start: true, dryRun: true })],
-  ['the room in status', (context) => suspend<unknown>((resume) => findRooms(context, resume))],
+  ['the room in status', findRooms],
 ]
 
 for (const [title, request, refusal] of REQUESTS)

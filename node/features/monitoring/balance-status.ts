@@ -1,20 +1,20 @@
 /** What `godwit status` and the page know of balance: the advice of each site, and the room for the loss of a host of this one. */
-import { must, ok } from '../../../protocols/outcome.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import type { Routine } from '../../base/routine.ts'
+import { logsOf } from '../../placement/hosts.ts'
 import { losses } from '../../placement/planner/plan.ts'
 import { recommendationOf } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
-import { inSlices } from '../../placement/slices.ts'
-import type { Known } from './problems/problems.ts'
-import type { Rooms } from './problems/survival.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { snapshotting } from '../placement/site-snapshot.ts'
-import { hostsOfSite } from '../placement/load.ts'
-import { adviceOf } from '../balance/loop.ts'
-import { spelled } from '../../../protocols/phrases.ts'
-import { logsOf } from '../../placement/hosts.ts'
 import { whyNoStart } from '../../placement/start-needs.ts'
 import { isWitness } from '../../state/site.ts'
+import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { adviceOf } from '../balance/loop.ts'
+import { hostsOfSite } from '../placement/load.ts'
+import { runSearch } from '../placement/search.ts'
+import { snapshotting } from '../placement/site-snapshot.ts'
+import type { Known } from './problems/problems.ts'
+import type { Rooms } from './problems/survival.ts'
 
 /** For each VM and host an answer is used again for this long: a minute in the largest site, and no time that shows in a small one. */
 const SHARED_MS = 0.06
@@ -32,10 +32,11 @@ export function knownAdvice(context: Context): Pick<Known, 'advice' | 'recommend
   return { advice, recommended }
 }
 
-export function findRooms(context: Context, done: (rooms: Rooms) => void): void {
-  const { agreement, ports, shared } = context
-  const [hosts, vms] = [hostsOfSite(context).length, Object.keys(agreement.site.state.vms).length]
-  if (hosts < 2 || vms === 0) return done(new Map())
+export function* findRooms(context: Context): Routine<Rooms> {
+  const { agreement, shared } = context
+  const hosts = hostsOfSite(context).length
+  const vms = Object.keys(agreement.site.state.vms).length
+  if (hosts < 2 || vms === 0) return new Map()
   function* finding(): Generator<void, Rooms> {
     const snapshot = yield* snapshotting(context)
     const names = new Map(snapshot.vms.map(({ id, name }) => [id, name]))
@@ -52,12 +53,7 @@ export function findRooms(context: Context, done: (rooms: Rooms) => void): void 
       ]),
     )
   }
-  shared.get<Rooms>(
-    'rooms',
-    hosts * vms * SHARED_MS,
-    (found) => inSlices(ports.clock, finding(), (rooms) => found(ok(rooms))),
-    (outcome) => done(must(outcome)),
-  )
+  return yield* shared.answer('rooms', hosts * vms * SHARED_MS, () => runSearch(finding()))
 }
 
 /** The first reason, if no other host could start any of these VMs however much room it had. */

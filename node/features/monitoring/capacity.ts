@@ -1,8 +1,7 @@
 /** `godwit capacity`. One peer of each site reads the history of its hosts, so only the findings cross between sites. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { all, inOrder } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import {
   DAY_MS,
   type Outlook,
@@ -10,18 +9,19 @@ import {
   outlookOf,
   sizeByDay,
 } from '../../observation/history/outlook.ts'
-import { floorTo, HOST, type Measure } from '../../rpc/history-tiers.ts'
 import { type Habit, HABIT_HOURS, habitsOf } from '../../observation/history/vm-habits.ts'
-import { inSlices } from '../../placement/slices.ts'
 import { HOUR_MS } from '../../rpc/history-params.ts'
+import { floorTo, HOST, type Measure } from '../../rpc/history-tiers.ts'
 import type { CapacityView } from '../../rpc/operations/sites.ts'
 import type { SeriesView } from '../../rpc/views.ts'
 import { demandOf, hostLoads } from '../../state/capacity.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { joined } from './history.ts'
-import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
-import { askSite, findSite, type Site } from '../../toolkit/old/ask-site.ts'
 import { isResting } from '../../state/sleep.ts'
+import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
+import { runSearch } from '../placement/search.ts'
+import { joined } from './history.ts'
 
 const MIB = 1024 ** 2
 /** A site with a silent host waits a request's time for it. */
@@ -52,63 +52,48 @@ const READS: readonly (readonly [keyof typeof STEPS, ...Measure[]])[] = [
 ]
 
 export const CAPACITY = {
-  capacity(context, { params, done }) {
+  *capacity(context, { params }) {
     const sites =
       params.site === undefined
         ? Object.values(context.agreement.mesh.state.sites)
         : [findSite(context, params.site)]
-    const ask = (site: Site, found: (rows: CapacityView[]) => void): void => {
-      const answered: Done<CapacityView[]> = (outcome) => {
-        if (outcome.ok) return found(outcome.value)
-        const finding = outcome.failure.code === 'UNSUPPORTED' ? 'older' : 'no-answer'
-        found([
-          { site: site.name, finding, name: site.name, next: `godwit peer list --filter site=${site.name}` },
-        ])
-      }
-      askSite(context, site, ['capacity.read', {}], answered, { timeoutMs: SITE_MS })
-    }
-    all(
-      sites.toSorted((a, b) => compare(a.name, b.name)),
-      ask,
-      (rows) => done(ok(rows.flat())),
-      AT_ONCE,
-    )
+    sites.sort((a, b) => compare(a.name, b.name))
+    const rows = yield* parallel(sites, (site) => readSite(context, site), AT_ONCE)
+    return rows.flat()
   },
 
-  'capacity.read'(context, { done }) {
-    const { siteName: site } = context.config.identity
-    readHistory(context, (history) =>
-      inSlices(context.ports.clock, findings(context, history), (rows) =>
-        done(ok(rows.map((row) => ({ site, ...row })))),
-      ),
-    )
+  *'capacity.read'(context) {
+    const history = yield* readHistory(context)
+    const rows = yield* runSearch(findings(context, history))
+    return rows.map((row) => ({ site: context.config.identity.siteName, ...row }))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-function readHistory(context: Context, done: (history: History) => void): void {
-  const { agreement, ports, rpc } = context
+function* readSite(context: Context, site: Site): Routine<CapacityView[]> {
+  const rows = yield* attempt(askSite(context, site, 'capacity.read', {}, { timeoutMs: SITE_MS }))
+  if (rows.ok) return rows.value
+  const finding = rows.failure.code === 'UNSUPPORTED' ? 'older' : 'no-answer'
+  return [{ site: site.name, finding, name: site.name, next: `godwit peer list --filter site=${site.name}` }]
+}
+
+function* readHistory(context: Context): Routine<History> {
   const history: History = { hours: new Map(), days: new Map(), silent: [] }
-  const endMs = floorTo(ports.clock.wallMs(), HOUR_MS)
-  const readHost = (host: PeerId, next: () => void): void => {
-    const read = ([steps, ...measures]: (typeof READS)[number], taken: Done<void>): void =>
-      rpc.call(host, 'history.read', { endMs, measures, ...STEPS[steps] }, (outcome) => {
-        if (!outcome.ok) return taken(outcome)
-        for (const [subject, series] of Object.entries(outcome.value.series)) {
-          const id = subject === HOST ? host : subject
-          history[steps].set(id, joined(history[steps].get(id) ?? {}, series))
-        }
-        taken(ok(undefined))
-      })
-    const end = (isRead: boolean): void => {
-      if (!isRead) history.silent.push(host)
-      next()
+  const endMs = floorTo(context.ports.clock.wallMs(), HOUR_MS)
+  function* readHost(host: PeerId): Routine {
+    if (!canAsk(context, host)) return void history.silent.push(host)
+    for (const [steps, ...measures] of READS) {
+      const read = yield* attempt(ask(context, host, 'history.read', { endMs, measures, ...STEPS[steps] }))
+      if (!read.ok) return void history.silent.push(host)
+      for (const [subject, series] of Object.entries(read.value.series)) {
+        const id = subject === HOST ? host : subject
+        history[steps].set(id, joined(history[steps].get(id) ?? {}, series))
+      }
     }
-    if (!canAsk(context, host)) end(false)
-    else inOrder(READS, read, (outcome) => end(outcome.ok))
   }
-  const { state } = agreement.site
+  const { state } = context.agreement.site
   const awake = Object.keys(state.hosts).filter((host) => !isResting(state, host))
-  all(awake, readHost, () => done(history), AT_ONCE)
+  yield* parallel(awake, readHost, AT_ONCE)
+  return history
 }
 
 function* findings(context: Context, history: History): Generator<void, Row[]> {

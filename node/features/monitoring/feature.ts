@@ -1,24 +1,26 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * What operators watch: the problems of `godwit status`, events, load and its history, capacity, metrics and alerts.
+ * Start with show-problems.ts, which collects the facts for the rules in problems/, and with events/list.ts.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
+import { CAPACITY } from './capacity.ts'
 import { JOURNALS } from './events/journal-checks.ts'
 import { EVENT_LIST } from './events/list.ts'
 import { EVENT_NEWS } from './events/since.ts'
 import { HISTORY } from './history.ts'
 import { LOAD } from './load.ts'
 import { STATUS } from './show-problems.ts'
-import { CAPACITY } from './capacity.ts'
 import { ALERT_TEST } from './test-alert.ts'
 
 export const MONITORING_FEATURE = {
   handlers: {
-    ...fromCallbacks(JOURNALS),
-    ...fromCallbacks(EVENT_LIST),
-    ...fromCallbacks(EVENT_NEWS),
-    ...fromCallbacks(HISTORY),
-    ...fromCallbacks(LOAD),
-    ...fromCallbacks(STATUS),
-    ...fromCallbacks(CAPACITY),
-    ...fromCallbacks(ALERT_TEST),
+    ...JOURNALS,
+    ...EVENT_LIST,
+    ...EVENT_NEWS,
+    ...HISTORY,
+    ...LOAD,
+    ...STATUS,
+    ...CAPACITY,
+    ...ALERT_TEST,
   },
 } satisfies Feature

@@ -3,18 +3,17 @@
  * connected to. A VM that has moved is in the history of several hosts; its line is put together from them.
  */
 import type { z } from 'zod'
-import { GodwitError } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { finestStepMs, type Points } from '../../observation/history/points.ts'
+import { type historyParams, type historyQuestion, HOUR_MS, POINTS_MAX } from '../../rpc/history-params.ts'
 import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../../rpc/history-tiers.ts'
-import type { historyParams, historyQuestion } from '../../rpc/history-params.ts'
-import { HOUR_MS, POINTS_MAX } from '../../rpc/history-params.ts'
-import { askPeers } from '../../toolkit/old/ask-peers.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { findPeer, findVm } from '../../toolkit/lookup.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import type { HistoryView, SeriesView } from '../../rpc/views.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { findPeer, findVm } from '../../toolkit/lookup.ts'
 
 /** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
 const POINTS_OF_ALL_MAX = 112
@@ -30,24 +29,19 @@ type Question = z.output<typeof historyQuestion>
 
 export const HISTORY = {
   /** @throws GodwitError NOT_FOUND or AMBIGUOUS */
-  history(context, { params, done }) {
+  history(context, { params }) {
     const about = subjectOf(context, params.name)
     const question = questionOf(context.ports.clock.wallMs(), params, about.subject)
-    context.shared.get<HistoryView>(
-      `history ${JSON.stringify({ ...params, ...about })}`,
-      SHARED_MS,
-      (answered) => collect(context, question, about.peer, answered),
-      done,
-    )
+    const key = `history ${JSON.stringify({ ...params, ...about })}`
+    return context.shared.answer(key, SHARED_MS, () => collect(context, question, about.peer))
   },
 
   /** The history that this host keeps, for another peer. */
-  'history.read'(context, { params, done }) {
-    context.loadHistory.points(params, (outcome) =>
-      done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
-    )
+  *'history.read'({ loadHistory }, { params }) {
+    const points = yield* waitFor<Points>((done) => loadHistory.points(params, done))
+    return { series: shown(points) }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 type About = { readonly subject?: string; readonly peer?: PeerId }
 
@@ -59,7 +53,7 @@ function subjectOf(context: Context, name: string): About {
   if (vm.ok) return { subject: vm.value.id }
   const peer = findPeer(context, name)
   if (peer.ok) return { subject: HOST, peer: peer.value.id }
-  throw new GodwitError(vm.failure.code === 'NOT_FOUND' ? { ...vm.failure, what: 'vm or peer' } : vm.failure)
+  refuse(vm.failure.code === 'NOT_FOUND' ? { ...vm.failure, what: 'vm or peer' } : vm.failure)
 }
 
 /** The step is never finer than what is kept of that time. */
@@ -85,24 +79,18 @@ export function questionOf(
   }
 }
 
-function collect(
-  context: Context,
-  question: Question,
-  only: PeerId | undefined,
-  done: Done<HistoryView>,
-): void {
-  askPeers(context, 'history.read', question, only, ({ answers, missing }) => {
-    const vms: Record<string, SeriesView> = {}
-    const hosts: Record<string, SeriesView> = {}
-    for (const [peer, answer] of answers) {
-      for (const [subject, series] of Object.entries(answer.series)) {
-        if (subject === HOST) hosts[peer] = series
-        else vms[subject] = joined(vms[subject] ?? {}, series)
-      }
+function* collect(context: Context, question: Question, only: PeerId | undefined): Routine<HistoryView> {
+  const { answers, missing } = yield* askPeers(context, 'history.read', question, only)
+  const vms: Record<string, SeriesView> = {}
+  const hosts: Record<string, SeriesView> = {}
+  for (const [peer, answer] of answers) {
+    for (const [subject, series] of Object.entries(answer.series)) {
+      if (subject === HOST) hosts[peer] = series
+      else vms[subject] = joined(vms[subject] ?? {}, series)
     }
-    const endsAt = new Date(question.endMs).toISOString()
-    done(ok({ stepSeconds: question.stepMs / 1_000, endsAt, vms, hosts, missing: [...missing] }))
-  })
+  }
+  const endsAt = new Date(question.endMs).toISOString()
+  return { stepSeconds: question.stepMs / 1_000, endsAt, vms, hosts, missing: [...missing] }
 }
 
 /** A VM has run on one host at a time. In the step of a move both have a value; the larger one is that of the longer part. */

@@ -1,17 +1,17 @@
 /** `top`: the present load of all VMs and hosts of the mesh. Each host knows that of its own VMs, and is asked for it. */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import { HOST, MEASURES, type Measure, type Values } from '../../rpc/history-tiers.ts'
-import { askPeers } from '../../toolkit/old/ask-peers.ts'
-import { sizeOf } from '../../vm/vm-marks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import { HOST, type Measure, MEASURES, type Values } from '../../rpc/history-tiers.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { showPeers } from '../mesh/show.ts'
 import { PEER_QUESTIONS } from '../../rpc/peer-questions.ts'
 import type { LoadView } from '../../rpc/views.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
+import { sizeOf } from '../../vm/vm-marks.ts'
+import { showPeers } from '../mesh/show.ts'
 import { showVms } from '../vms/list.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
 
 /** Hosts measure every 10 s. */
 const SHARED_MS = 5_000
@@ -22,10 +22,12 @@ type Load = Answer<'load.read'>
 export type Loads = ReadonlyMap<PeerId, Load>
 
 export const LOAD = {
-  top: (context, { done }) => loadOfMeshCb(context, (loads) => done(ok(loadViews(context, loads)))),
+  *top(context) {
+    return loadViews(context, yield* loadOfMesh(context))
+  },
   /** For another peer: the load of this host and its VMs in the last 10 s. */
-  'load.read': (context, { done }) => done(ok(loadHere(context))),
-} satisfies HandlersCb
+  'load.read': loadHere,
+} satisfies Handlers
 
 export const ownLoad = (context: Context): Loads =>
   new Map([[context.config.identity.peer, loadHere(context)]])
@@ -53,13 +55,11 @@ function knownOf(values: Values): Measured {
   )
 }
 
-export function loadOfMeshCb(context: Context, done: (loads: Loads) => void): void {
-  context.shared.get<Loads>(
-    'load',
-    SHARED_MS,
-    (answered) => askPeers(context, 'load.read', {}, undefined, ({ answers }) => answered(ok(answers))),
-    (outcome) => done(outcome.ok ? outcome.value : new Map()),
+export function* loadOfMesh(context: Context): Routine<Loads> {
+  const read = yield* attempt(
+    context.shared.answer('load', SHARED_MS, () => askPeers(context, 'load.read', {})),
   )
+  return read.ok ? read.value.answers : new Map()
 }
 
 /** Hosts, then VMs, those that use most CPU first. What a host has not answered comes from gossip, or is null. */
@@ -117,4 +117,4 @@ const shown = (known: Measured) => ({
   sentBytesPerSecond: known.sent ?? null,
 })
 
-export const loadOfMesh = suspending(loadOfMeshCb)
+export const loadOfMeshCb = plainCallbackOf(loadOfMesh)

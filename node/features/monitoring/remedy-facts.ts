@@ -5,7 +5,20 @@
  * Nothing is asked while all is well. What is not answered in time stays unknown.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { all, until } from '../../base/tasks.ts'
+import { attempt, type Branch, parallel, poll, type Routine, spawn } from '../../base/routine.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { findSite } from '../../toolkit/ask-site.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
+import type { Context } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { PASSED_ON } from '../../vm/disk-state.ts'
+import { findRemains } from '../failover/lost-site/remains.ts'
+import { askIfLost } from '../failover/lost-site/removed-hosts.ts'
+import { findPoints } from '../points/catalog.ts'
+import { showVms } from '../vms/list.ts'
+import { mayLackData } from './problems/lost-data.ts'
 import { isDownForJob, isUsable, needsDetail, peerNamed } from './problems/remedies.ts'
 import {
   type Detail,
@@ -15,18 +28,6 @@ import {
   type Recovery,
   runningTwinOf,
 } from './problems/row.ts'
-import type { VmView } from '../../rpc/views.ts'
-import { PASSED_ON } from '../../vm/disk-state.ts'
-import { derived } from '../../state/mesh-index.ts'
-import type { BackupRule } from '../../vm/spec-protection.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { findRemainsCb } from '../failover/lost-site/remains.ts'
-import { askIfLostCb } from '../failover/lost-site/removed-hosts.ts'
-import { findPointsCb } from '../points/catalog.ts'
-import { showVms } from '../vms/list.ts'
-import { findSite } from '../../toolkit/old/ask-site.ts'
-import { mayLackData } from './problems/lost-data.ts'
-import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
 
 /** Two round trips over a slow link. A later answer serves the next request. */
 const WAIT_MS = 1_500
@@ -46,45 +47,50 @@ type Facts = {
   recovery?: Recovery
   lostGroups?: LostGroup[] | undefined
 }
-type Inquiry = { readonly atMs: number; readonly facts: Facts; isComplete?: true }
+type Inquiry = { readonly atMs: number; readonly facts: Facts; readonly work: Branch<void> }
 type Question = {
   readonly topic: 'vm' | 'failover' | 'site' | 'group'
   /** The id of a VM, or the name of a site. */
   readonly subject: string
-  readonly ask: (facts: Facts, done: () => void) => void
+  /** Adds each answer to `facts` as it comes, so that a slow peer holds back only its own. A failure leaves the rest unknown. */
+  readonly inquire: (facts: Facts) => Routine
 }
 
 /** By topic and subject. */
-const inquiriesAt = derived((_config: Context['config']) => new Map<string, Inquiry>())
+const inquiriesAt = memory(() => new Map<string, Inquiry>())
 
-export function withRemedyFacts(context: Context, known: Known, run: (known: Known) => void): void {
+export function* withRemedyFacts(context: Context, known: Known): Routine<Known> {
   const { clock } = context.ports
-  const inquiries = inquiriesAt(context.config)
+  const inquiries = inquiriesAt(context)
   for (const [key, { atMs }] of inquiries) if (clock.nowMs() - atMs > KEPT_MS) inquiries.delete(key)
   const details = new Map<string, Detail>()
   const refusals = new Map<string, Failure>()
   const recoveries = new Map<string, Recovery>()
   const groups = Map.groupBy(known.lostGroups ?? [], ({ name }) => name)
   const unrecoverable = new Set<string>()
-  const learn = ({ ask, subject, topic }: Question, done: (value: undefined) => void): void => {
-    const key = `${topic} ${subject}`
-    const inquiry = inquiries.get(key) ?? inquire(context, ask)
-    inquiries.set(key, inquiry)
-    const take = (): void => {
-      const { facts } = inquiry
-      if (facts.detail !== undefined) details.set(subject, facts.detail)
-      if (facts.refusal !== undefined) refusals.set(subject, facts.refusal)
-      if (facts.recovery !== undefined) recoveries.set(subject, facts.recovery)
-      if (facts.lostGroups !== undefined) groups.set(subject, facts.lostGroups)
-      if (facts.isUnrecoverable === true) unrecoverable.add(subject)
-      done(undefined)
-    }
-    const waitMs = topic === 'failover' || topic === 'site' ? DRY_RUN_MS : WAIT_MS
-    until(clock, Math.max(0, inquiry.atMs + waitMs - clock.nowMs()), () => inquiry.isComplete, take)
-  }
-  all(questionsOf(context, known), learn, () =>
-    run({ ...known, details, lostGroups: [...groups.values()].flat(), recoveries, refusals, unrecoverable }),
-  )
+  yield* parallel(questionsOf(context, known), function* (question) {
+    const { subject } = question
+    const facts = yield* factsFor(context, question)
+    if (facts.detail !== undefined) details.set(subject, facts.detail)
+    if (facts.refusal !== undefined) refusals.set(subject, facts.refusal)
+    if (facts.recovery !== undefined) recoveries.set(subject, facts.recovery)
+    if (facts.lostGroups !== undefined) groups.set(subject, facts.lostGroups)
+    if (facts.isUnrecoverable === true) unrecoverable.add(subject)
+  })
+  return { ...known, details, lostGroups: [...groups.values()].flat(), recoveries, refusals, unrecoverable }
+}
+
+/** Returns the facts that have arrived in time. The inquiry continues, and serves later requests. */
+function* factsFor(context: Context, { inquire, subject, topic }: Question): Routine<Facts> {
+  const { clock } = context.ports
+  const inquiries = inquiriesAt(context)
+  const key = `${topic} ${subject}`
+  const facts: Facts = {}
+  const inquiry = inquiries.get(key) ?? { atMs: clock.nowMs(), facts, work: yield* spawn(inquire(facts)) }
+  inquiries.set(key, inquiry)
+  const waitMs = topic === 'failover' || topic === 'site' ? DRY_RUN_MS : WAIT_MS
+  yield* poll(inquiry.atMs + waitMs - clock.nowMs(), () => inquiry.work.outcome)
+  return inquiry.facts
 }
 
 function questionsOf(context: Context, known: Known): Question[] {
@@ -97,124 +103,92 @@ function questionsOf(context: Context, known: Known): Question[] {
       hostState === 'removed' && !abandonedSites.includes(site) && !unledSites.includes(site),
   )
   const questions: Question[] = []
-  const add = (topic: Question['topic'], subject: string, ask: Question['ask']): void =>
-    void questions.push({ topic, subject, ask })
-  for (const vm of vms) add('vm', vm.id, (facts, done) => askAboutVm(context, vm, known, facts, done))
-  for (const { id } of stranded) add('failover', id, (facts, done) => tryFailover(context, id, facts, done))
-  for (const site of abandonedSites)
-    add('site', site, (facts, done) => askAboutSite(context, site, known, facts, done))
+  const add = (topic: Question['topic'], subject: string, inquire: Question['inquire']): void =>
+    void questions.push({ topic, subject, inquire })
+  for (const vm of vms) add('vm', vm.id, (facts) => askAboutVm(context, vm, known, facts))
+  for (const { id } of stranded) add('failover', id, (facts) => tryFailover(context, id, facts))
+  for (const site of abandonedSites) add('site', site, (facts) => askAboutSite(context, site, known, facts))
   for (const site of unledSites)
-    add('group', site, (facts, done) =>
-      askIfLostCb(context, site, (lost) => {
-        facts.lostGroups = lost
-        done()
-      }),
-    )
+    add('group', site, function* (facts) {
+      facts.lostGroups = yield* askIfLost(context, site)
+    })
   return questions
 }
 
-function inquire(context: Context, ask: Question['ask']): Inquiry {
-  const inquiry: Inquiry = { atMs: context.ports.clock.nowMs(), facts: {} }
-  ask(inquiry.facts, () => {
-    inquiry.isComplete = true
-  })
-  return inquiry
+function* tryFailover(context: Context, name: string, facts: Facts): Routine {
+  const plan = yield* attempt(askHere(context, 'vm.failover.plan', { name }))
+  if (!plan.ok) facts.refusal = plan.failure
 }
 
-function tryFailover({ rpc }: Context, name: string, facts: Facts, done: () => void): void {
-  rpc.callLocal('vm.failover.plan', { name }, (plan) => {
-    if (!plan.ok) facts.refusal = plan.failure
-    done()
-  })
+function* askAboutSite(context: Context, name: string, known: Known, facts: Facts): Routine {
+  const { missing, vms } = yield* findRemains(context, findSite(context, name).id)
+  const listed = showVms(context)
+  const canRecover = vms.some((vm) => !vm.isGone && vm.hasReplica && !runningTwinOf(vm, listed))
+  facts.isUnrecoverable = missing.length === 0 && !canRecover
+  if (!canRecover) return
+  function* tryAt(to: string): Routine {
+    const plan = yield* askHere(context, 'site.recover.plan', { name, to, drill: false })
+    const unplaced = plan.vms.find(({ point, state }) => state === 'impossible' && point !== null)
+    if (plan.vms.some(({ state }) => state === 'ready')) facts.recovery = { to }
+    else if (unplaced !== undefined) facts.recovery ??= { to, refusal: unplaced.why }
+  }
+  const own = known.status.site
+  yield* tryAt(own)
+  if (facts.recovery?.refusal === undefined) return
+  const others = known.peers.filter((peer) => peer.site !== own && isUsable(peer)).map(({ site }) => site)
+  yield* parallel([...new Set(others)].slice(0, OTHER_SITES_MAX), tryAt)
 }
 
-function askAboutSite(context: Context, name: string, known: Known, facts: Facts, done: () => void): void {
-  findRemainsCb(context, findSite(context, name).id, ({ missing, vms }) => {
-    const listed = showVms(context)
-    const canRecover = vms.some((vm) => !vm.isGone && vm.hasReplica && !runningTwinOf(vm, listed))
-    facts.isUnrecoverable = missing.length === 0 && !canRecover
-    if (!canRecover) return done()
-    const own = known.status.site
-    const tryAt = (to: string, next: (value: undefined) => void): void =>
-      context.rpc.callLocal('site.recover.plan', { name, to, drill: false }, (plan) => {
-        const planned = plan.ok ? plan.value.vms : []
-        const unplaced = planned.find(({ point, state }) => state === 'impossible' && point !== null)
-        if (planned.some(({ state }) => state === 'ready')) facts.recovery = { to }
-        else if (unplaced !== undefined) facts.recovery ??= { to, refusal: unplaced.why }
-        next(undefined)
-      })
-    tryAt(own, () => {
-      if (facts.recovery?.refusal === undefined) return done()
-      const others = new Set(
-        known.peers.filter((peer) => peer.site !== own && isUsable(peer)).map(({ site }) => site),
-      )
-      all([...others].slice(0, OTHER_SITES_MAX), tryAt, done)
-    })
-  })
-}
-
-/** Adds each answer to `facts` as it comes, so that a slow peer holds back only its own. */
-function askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts, done: () => void): void {
-  const { rpc } = context
+function* askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Facts): Routine {
   const name = vm.id
-  rpc.callLocal('vm.show', { name }, (shown) => {
-    if (!shown.ok) return done()
-    const detail = shown.value
-    facts.detail = detail
-    const isHostGone = vm.hostState === 'removed' || vm.why === PASSED_ON
-    if (!isHostGone && vm.lacksDisks === undefined) {
-      const { unmadeDisk } = detail
-      if (unmadeDisk !== undefined)
-        return askAboutDisk(context, vm, unmadeDisk, peers, (isLost) => {
-          if (isLost) facts.detail = { ...detail, lostDisk: unmadeDisk }
-          done()
-        })
-      if (isDownForJob(vm))
-        return rpc.call(vm.hostId, 'job.show', { name: vm.job }, (told) => {
-          if (told.ok) facts.detail = { ...detail, move: told.value }
-          done()
-        })
-      if (!hasFailed(vm)) return done()
-      return rpc.callLocal('vm.explain', { name }, (told) => {
-        if (told.ok) facts.detail = { ...detail, verdicts: told.value }
-        done()
-      })
-    }
-    const hasCopy = Boolean(detail.vm.copy?.at)
-    if (hasCopy && !isHostGone) return done()
-    const askWriter = (rule: BackupRule, next: (exists: boolean | undefined) => void): void => {
-      const writer = peerNamed(peers, rule.via, vm.site)
-      if (writer === undefined) return next(undefined)
-      rpc.call(writer.id, 'backup.exists', { name, rule }, (told) =>
-        next(told.ok ? told.value.exists : undefined),
-      )
-    }
-    const askWriters = (): void =>
-      all(detail.protect?.backups ?? [], askWriter, (hasBackups) => {
-        facts.detail = { ...detail, hasBackups }
-        done()
-      })
-    if (hasCopy || !isHostGone) return askWriters()
-    findPointsCb(context, name, false, (found) => {
-      facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
-      askWriters()
-    })
+  const detail = yield* askHere(context, 'vm.show', { name })
+  facts.detail = detail
+  const isHostGone = vm.hostState === 'removed' || vm.why === PASSED_ON
+  if (!isHostGone && vm.lacksDisks === undefined) {
+    facts.detail = yield* withCause(context, vm, detail, peers)
+    return
+  }
+  const hasStandbyCopy = Boolean(detail.vm.copy?.at)
+  if (hasStandbyCopy && !isHostGone) return
+  if (!hasStandbyCopy && isHostGone) {
+    const found = yield* attempt(findPoints(context, name, false))
+    facts.isUnrecoverable = found.ok && found.value.points.length === 0 && found.value.missing.length === 0
+  }
+  const hasBackups = yield* parallel(detail.protect?.backups ?? [], function* (rule) {
+    const writer = peerNamed(peers, rule.via, vm.site)
+    if (writer === undefined) return undefined
+    const answer = yield* attempt(ask(context, writer.id, 'backup.exists', { name, rule }))
+    return answer.ok ? answer.value.exists : undefined
   })
+  facts.detail = { ...detail, hasBackups }
+}
+
+/** Adds why a VM that still has its host does not run. */
+function* withCause(
+  context: Context,
+  vm: VmView,
+  detail: Answer<'vm.show'>,
+  peers: Known['peers'],
+): Routine<Detail> {
+  const { unmadeDisk } = detail
+  if (unmadeDisk !== undefined)
+    return (yield* isDiskLost(context, vm, unmadeDisk, peers)) ? { ...detail, lostDisk: unmadeDisk } : detail
+  if (isDownForJob(vm))
+    return { ...detail, move: yield* ask(context, vm.hostId, 'job.show', { name: vm.job }) }
+  if (hasFailed(vm)) return { ...detail, verdicts: yield* askHere(context, 'vm.explain', { name: vm.id }) }
+  return detail
 }
 
 /** An added disk comes from the VM's own site, and any other may come from any peer. All of those have to answer. */
-function askAboutDisk(
-  { rpc }: Context,
+function* isDiskLost(
+  context: Context,
   vm: VmView,
   disk: UnmadeDisk,
   peers: Known['peers'],
-  done: (isLost: boolean) => void,
-): void {
-  rpc.callLocal('image.locations', { name: disk.image }, (told) => {
-    if (!told.ok) return done(false)
-    const answers = told.value.filter(({ why }) => why === '')
-    if (answers.some(({ holds }) => holds === 'all')) return done(false)
-    const sources = peers.filter(({ site }) => disk.kind !== 'added' || site === vm.site)
-    done(disk.isHostRemoved || sources.every(({ id }) => answers.some(({ peerId }) => peerId === id)))
-  })
+): Routine<boolean> {
+  const locations = yield* askHere(context, 'image.locations', { name: disk.image })
+  const answers = locations.filter(({ why }) => why === '')
+  if (answers.some(({ holds }) => holds === 'all')) return false
+  const sources = peers.filter(({ site }) => disk.kind !== 'added' || site === vm.site)
+  return disk.isHostRemoved || sources.every(({ id }) => answers.some(({ peerId }) => peerId === id))
 }

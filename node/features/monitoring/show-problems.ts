@@ -1,39 +1,38 @@
 /** What this peer knows, for node/features/monitoring/problems/problems.ts. */
-import { type Known, problemsOf } from './problems/problems.ts'
 import { FLEETS } from '../../../protocols/features.ts'
-import { showSigners } from '../mesh/signers.ts'
-import { survivalOf } from './problems/survival.ts'
-import { findRooms, knownAdvice } from './balance-status.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { recoveredVms } from '../failover/lost-site/recovered.ts'
-import { showJobs, showPeers, showSites, showStatus } from '../mesh/show.ts'
-import { showFleets } from '../fleets/views.ts'
-import { showVms } from '../vms/list.ts'
-import { ok } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
-import { findBreachesCb } from '../placement/rule-checks.ts'
-import { findLostVolumes } from '../volumes/views.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
+import { showFleets } from '../fleets/views.ts'
+import { showJobs, showPeers, showSites, showStatus } from '../mesh/show.ts'
+import { showSigners } from '../mesh/signers.ts'
+import { findBreaches } from '../placement/rule-checks.ts'
+import { withAllVms } from '../vms/all-vms.ts'
+import { showVms } from '../vms/list.ts'
+import { findLostVolumes } from '../volumes/views.ts'
+import { findRooms, knownAdvice } from './balance-status.ts'
+import { type Known, problemsOf } from './problems/problems.ts'
+import { survivalOf } from './problems/survival.ts'
 import { withRemedyFacts } from './remedy-facts.ts'
-import { withAllVmsCb } from '../vms/all-vms.ts'
 
 export const STATUS = {
-  status: (context, { done }) =>
-    findRooms(context, (rooms) =>
-      withKnown(context, (known) => {
-        const survival = survivalOf(known, rooms)
-        done(ok({ ...known.status, problems: problemsOf(known), ...(survival && { survival }) }))
-      }),
-    ),
-  problems: (context, { done }) => withKnown(context, (known) => done(ok(problemsOf(known)))),
-} satisfies HandlersCb
+  *status(context) {
+    const rooms = yield* findRooms(context)
+    const known = yield* collectFacts(context)
+    const survival = survivalOf(known, rooms)
+    return { ...known.status, problems: problemsOf(known), ...(survival && { survival }) }
+  },
+  *problems(context) {
+    return problemsOf(yield* collectFacts(context))
+  },
+} satisfies Handlers
 
-function withKnown(context: Context, run: (known: Known) => void): void {
-  withAllVmsCb(context, () =>
-    findBreachesCb(context, (breaches) =>
-      withRemedyFacts(context, knownTo(context, showStatus(context), breaches), run),
-    ),
-  )
+function* collectFacts(context: Context): Routine<Known> {
+  yield* withAllVms(context)
+  const breaches = yield* findBreaches(context)
+  return yield* withRemedyFacts(context, knownTo(context, showStatus(context), breaches))
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({

@@ -2,22 +2,28 @@
 import type { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { HandlersCb } from '../../toolkit/context.ts'
+import { waitFor } from '../../base/routine.ts'
+import { all } from '../../base/tasks.ts'
 import { senderOf } from '../../observation/alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../../observation/alerts/target.ts'
-import { all } from '../../base/tasks.ts'
 import type { deliveryView } from '../../rpc/views.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 
 export type DeliveryView = z.infer<typeof deliveryView>
 
 export const ALERT_TEST = {
-  'alert.test'({ config, ports }, { done }) {
+  'alert.test'({ config, ports }) {
     const { peerName: peer, siteName: site } = config.identity
-    sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
+    const at = new Date(ports.clock.wallMs()).toISOString()
+    return waitFor<DeliveryView[]>((done) => sendTest(ports.alertTargets ?? [], { peer, site, at }, done))
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-/** @returns The results so far, for a caller that cannot wait for `done`. */
+/**
+ * Takes a callback, because the CLI also calls it when no peer runs.
+ *
+ * @returns The results so far, for a caller that cannot wait for `done`.
+ */
 export function sendTest(
   targets: readonly AlertTarget[],
   { at, peer, site }: Pick<AlertMessage, 'at' | 'peer' | 'site'>,

@@ -2,25 +2,24 @@
  * Tells a follower of events as they come: of journals that this peer has at once, of others every OTHERS_MS. With each event goes where to
  * continue after it, so that a client that was disconnected misses none and gets none twice.
  */
-import {
-  journalKey,
-  parsePositions,
-  positionIn,
-  type Positions,
-  printPositions,
-} from '../../../base/events/positions.ts'
-import { Tasks } from '../../../base/tasks.ts'
-import type { Context } from '../../../toolkit/context.ts'
-import { matcher } from './list.ts'
-import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
+import type { Outcome } from '../../../../protocols/outcome.ts'
+import { journalKey, positionIn, type Positions, printPositions } from '../../../base/events/positions.ts'
+import { type Routine, sleep, suspend } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import type { EventView } from '../../../rpc/views.ts'
+import type { Context } from '../../../toolkit/context.ts'
 import { findPeer, findVm } from '../../../toolkit/lookup.ts'
+import { matcher, positionsAfter } from './list.ts'
+import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
 
 /** Journals of other sites are not copied here, so this peer polls them. */
 const OTHERS_MS = 10_000
 
-/** Until the returned function is called. @throws GodwitError for a peer, site or VM that is not known. */
+/**
+ * Follows until the returned function is called. A bug ends only this stream, and calls `onFailure`.
+ *
+ * @throws GodwitError for a peer, site or VM that is not known.
+ */
 export function followEvents(
   context: Context,
   params: Params<'events'>,
@@ -30,15 +29,56 @@ export function followEvents(
   const { after, limit, since: _, ...typed } = params
   matcher(context, typed)
   const query = { ...typed, ...idsOf(context, typed) }
-  const { clock } = context.ports
-  const tasks = new Tasks(clock)
-  let positions: Positions = positionsNow(context)
-  let isReading = false
-  let isNew = false
+  const runner = context.bugs.runner('a stream of events')
+  let positions = positionsNow(context)
   let unfollow = (): void => {}
 
-  /** Of a journal that came here while another peer was asked for it, or the other way round, the answer that was first counts. */
-  const tell = (before: Positions, news: News): void => {
+  const stop = (): void => {
+    runner.stop()
+    unfollow()
+  }
+  const endOnFailure = runner.guard((outcome: Outcome<void>) => {
+    if (outcome.ok) return
+    stop()
+    onFailure()
+  })
+  runner.run(start(), endOnFailure)
+  return stop
+
+  function* start(): Routine {
+    if (after !== undefined) positions = yield* positionsAfter(context, after)
+    runner.run(followHere(), endOnFailure)
+    if (query.whole) runner.run(pollElsewhere(), endOnFailure)
+  }
+
+  function* followHere(): Routine {
+    let hasNews = false
+    let wake = (): void => {}
+    unfollow = context.history.follow(() => {
+      hasNews = true
+      wake()
+    })
+    for (;;) {
+      hasNews = false
+      const before = positions
+      const news = yield* newsHere(context, query, before, { limit })
+      deliver(before, news)
+      if (hasNews || !news.isWhole) yield* sleep(0)
+      else yield* suspend((resume) => (wake = resume))
+    }
+  }
+
+  function* pollElsewhere(): Routine {
+    for (;;) {
+      const before = positions
+      const news = yield* newsElsewhere(context, query, before)
+      deliver(before, news)
+      yield* sleep(news.isWhole ? OTHERS_MS : 0)
+    }
+  }
+
+  /** A journal may be read here and at another peer at the same time. Only the first answer counts. */
+  function deliver(before: Positions, news: News): void {
     const current = new Set(
       [...news.positions.keys()].filter((key) => before.get(key) === positions.get(key)),
     )
@@ -50,48 +90,6 @@ export function followEvents(
     }
     positions = new Map([...positions, ...[...news.positions].filter(([key]) => current.has(key))])
   }
-  const look = (): void => {
-    isNew = true
-    if (isReading || tasks.isStopped) return
-    isReading = true
-    isNew = false
-    const before = positions
-    newsHere(context, query, before, { limit }, (news) => {
-      isReading = false
-      if (tasks.isStopped) return
-      tell(before, news)
-      if (isNew || !news.isWhole) tasks.after(0, look)
-    })
-  }
-  const lookElsewhere = (): void => {
-    const before = positions
-    newsElsewhere(context, query, before, (news) => {
-      if (tasks.isStopped) return
-      tell(before, news)
-      tasks.after(news.isWhole ? OTHERS_MS : 0, lookElsewhere)
-    })
-  }
-  const begin = (from: Positions): void => {
-    if (tasks.isStopped) return
-    positions = from
-    unfollow = context.history.follow(look)
-    look()
-    if (query.whole) lookElsewhere()
-  }
-  const known = after === undefined ? positions : parsePositions(after)
-  const stop = (): void => {
-    tasks.stop()
-    unfollow()
-  }
-  const fail = (): void => {
-    stop()
-    onFailure()
-  }
-  context.bugs.contain('a stream of events', fail, () => {
-    if (known === undefined) context.history.positionsAfter(after ?? '', begin)
-    else begin(known)
-  })
-  return stop
 }
 
 /** A stream stays with the VM and the peer that its names meant at its start, also when namesakes appear. */

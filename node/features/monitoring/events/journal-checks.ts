@@ -1,35 +1,32 @@
 /** `godwit audit`: the journals that this peer has, and whether they are as their peers signed them. */
-import { type Done, ok } from '../../../../protocols/outcome.ts'
 import type { JournalCheck } from '../../../../storage/journal.ts'
-import { inOrder } from '../../../base/tasks.ts'
-import { showJournal } from './view.ts'
-import type { Context, HandlersCb } from '../../../toolkit/context.ts'
+import { type Routine, suspend, waitFor } from '../../../base/routine.ts'
 import type { JournalCheckView, JournalView } from '../../../rpc/views.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
+import { showJournal } from './view.ts'
 
 export const JOURNALS = {
-  /** One after the other: a copy of the longest takes seconds. */
-  'audit.verify'(context, { done }) {
+  /** Checks one journal after the other, because the longest takes seconds. */
+  *'audit.verify'(context) {
     const { copies, journal } = context.ports
-    const check = (shown: JournalView, next: Done<JournalCheckView[]>): void => {
-      const checked: Done<JournalCheck[]> = (outcome) =>
-        next(outcome.ok ? ok(outcome.value.map((each) => showCheck(shown, each))) : outcome)
-      if (shown.self) journal.check(checked)
-      else copies?.check(shown.peerId, checked)
+    const rows: JournalCheckView[] = []
+    for (const shown of yield* listJournals(context)) {
+      const checks = yield* waitFor<JournalCheck[]>((done) =>
+        shown.self ? journal.check(done) : copies?.check(shown.peerId, done),
+      )
+      rows.push(...checks.map((each) => showCheck(shown, each)))
     }
-    withJournals(context, (all) =>
-      inOrder(all, check, (rows) => done(rows.ok ? ok(rows.value.flat()) : rows)),
-    )
+    return rows
   },
 
-  'audit.list': (context, { done }) => withJournals(context, (journals) => done(ok(journals))),
-} satisfies HandlersCb
+  'audit.list': listJournals,
+} satisfies Handlers
 
 /** The journals that this peer has: its own, and copies. */
-function withJournals(context: Context, run: (journals: JournalView[]) => void): void {
+function* listJournals(context: Context): Routine<JournalView[]> {
   const { history, config } = context
-  history.load(() =>
-    run([config.identity.peer, ...history.copied()].map((peer) => showJournal(context, peer))),
-  )
+  yield* suspend((resume) => history.load(resume))
+  return [config.identity.peer, ...history.copied()].map((peer) => showJournal(context, peer))
 }
 
 const showCheck = (journal: JournalView, { bad, boot, entries }: JournalCheck): JournalCheckView => ({

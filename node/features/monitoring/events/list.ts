@@ -1,17 +1,18 @@
 /** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { ok } from '../../../../protocols/outcome.ts'
+import { must, type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
+import type { News } from '../../../base/events/event-history.ts'
 import { parsePositions, type Positions } from '../../../base/events/positions.ts'
 import type { PeerEvent } from '../../../base/events/recent-events.ts'
-import { siteNamed } from '../../../state/mesh.ts'
-import type { Context, HandlersCb } from '../../../toolkit/context.ts'
-import { askOthers } from './sources.ts'
-import { levelOf, showEvent } from './view.ts'
-import { refuse } from '../../../toolkit/old/forwarding.ts'
-import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../../../toolkit/lookup.ts'
+import { type Routine, suspend } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../../rpc/views.ts'
+import { siteNamed } from '../../../state/mesh.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
+import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../../../toolkit/lookup.ts'
+import { askOthers } from './sources.ts'
+import { levelOf, showEvent } from './view.ts'
 
 type Query = Params<'events'>
 
@@ -20,34 +21,63 @@ const ANSWER_LENGTH_MAX = 200 * 1024
 
 export const EVENT_LIST = {
   /** With `after`, the oldest that follow; else the newest. */
-  events(context, { params, done, hops }) {
+  *events(context, { params, hops }) {
     const { after, limit, since, whole } = params
     const { matches, ofPeer } = matcher(context, params)
     const show = (events: readonly PeerEvent[]): EventView[] =>
       events.map((event) => showEvent(context, event))
     if (after !== undefined) {
-      const continued = (positions: Positions): void =>
-        context.history.news(positions, { limit, wanted: matches }, ({ events }) => done(ok(show(events))))
-      const positions = parsePositions(after)
-      return positions === undefined ? context.history.positionsAfter(after, continued) : continued(positions)
+      const positions = yield* positionsAfter(context, after)
+      const news = yield* searchHistory<News>(matches, (wanted, resume) =>
+        context.history.news(positions, { limit, wanted }, resume),
+      )
+      return show(news.events)
     }
     const sinceMs = since === undefined ? 0 : Date.parse(since)
-    context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const own = show(outcome.value)
-      if (hops > 0) return done(ok(withinAnswer(own)))
-      if (!whole) return done(ok(own))
-      // At another site the same name may mean another VM.
-      const vm = params.vm === undefined ? undefined : findVm(context, params.vm)
-      askOthers(context, vm?.ok === true ? { ...params, vm: vm.value.id } : params, ofPeer, (others) => {
-        // A copy may lack what the peer itself has told.
-        const once = new Map([...others, ...own].map((event) => [event.id, event]))
-        const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
-        done(ok(all.slice(-limit)))
-      })
-    })
+    const found = yield* searchHistory<Outcome<PeerEvent[]>>(matches, (wanted, resume) =>
+      context.history.find({ key: keyOf(params), limit, sinceMs, wanted }, resume),
+    )
+    const own = show(must(found))
+    if (hops > 0) return withinAnswer(own)
+    if (!whole) return own
+    // At another site the same name may mean another VM.
+    const vm = params.vm === undefined ? undefined : findVm(context, params.vm)
+    const others = yield* askOthers(
+      context,
+      vm?.ok === true ? { ...params, vm: vm.value.id } : params,
+      ofPeer,
+    )
+    // The copy of a journal may lack events that its own peer has reported.
+    const once = new Map([...others, ...own].map((event) => [event.id, event]))
+    return [...once.values()].toSorted((a, b) => compare(a.at, b.at)).slice(-limit)
   },
-} satisfies HandlersCb
+} satisfies Handlers
+
+/** @param after Printed positions, or the id of the last event that the client has seen. */
+export function* positionsAfter({ history }: Context, after: string): Routine<Positions> {
+  return (
+    parsePositions(after) ?? (yield* suspend<Positions>((resume) => history.positionsAfter(after, resume)))
+  )
+}
+
+/** The history calls its filter outside any routine, where a bug would end the peer. This throws that bug in the routine instead. */
+export function* searchHistory<T>(
+  matches: Matcher['matches'],
+  search: (wanted: Matcher['matches'], resume: (found: T) => void) => void,
+): Routine<T> {
+  let bug: unknown
+  const wanted = (event: PeerEvent): boolean => {
+    try {
+      return matches(event)
+    } catch (error) {
+      bug ??= error
+      return false
+    }
+  }
+  const found = yield* suspend<T>((resume) => search(wanted, resume))
+  if (bug !== undefined) throw bug
+  return found
+}
 
 const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
 

@@ -4,8 +4,7 @@
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { NEWS_SENT_MAX, RECENT_EVENTS_MAX } from '../../../../protocols/limits.ts'
-import { type Done, ok } from '../../../../protocols/outcome.ts'
-import { all } from '../../../base/tasks.ts'
+import type { News as JournalNews } from '../../../base/events/event-history.ts'
 import {
   afterTime,
   atEnd,
@@ -19,12 +18,14 @@ import {
   printPositions,
 } from '../../../base/events/positions.ts'
 import { merged, type PeerEvent } from '../../../base/events/recent-events.ts'
-import type { Context, HandlersCb } from '../../../toolkit/context.ts'
-import { matcher } from './list.ts'
+import { attempt, parallel, type Routine } from '../../../base/routine.ts'
+import type { Answer, Params } from '../../../rpc/operations.ts'
+import { type EventView, newsView } from '../../../rpc/views.ts'
+import { ask } from '../../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
+import { matcher, searchHistory } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
-import type { Params } from '../../../rpc/operations.ts'
-import { type EventView, newsView } from '../../../rpc/views.ts'
 
 /** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
 const LATE_MS = 60_000
@@ -38,41 +39,43 @@ export type News = {
 
 export const EVENT_NEWS = {
   /** Without positions it says where the journals end now. */
-  'events.news'(context, { done, hops, params }) {
+  *'events.news'(context, { hops, params }) {
     const { limit, positions: text, ...query } = params
-    const answer = ({ events, isWhole, positions }: News): void =>
-      done(ok({ events: [...events], positions: printPositions(positions), whole: isWhole }))
     const known = text === undefined ? undefined : parsePositions(text)
     // Another peer names the journals that it asks for.
     if (hops > 0) {
       const positions = known ?? new Map<string, Position>()
       const only = new Set(positions.keys())
-      return newsHere(context, query, positions, { limit: Math.min(limit, NEWS_SENT_MAX), only }, answer)
+      const terms = { limit: Math.min(limit, NEWS_SENT_MAX), only }
+      return asAnswer(yield* newsHere(context, query, positions, terms))
     }
-    newsHere(context, query, known ?? positionsNow(context), { limit }, (own) => {
-      if (!query.whole) return answer(own)
-      newsElsewhere(context, query, own.positions, (others) =>
-        answer({
-          events: merged([own.events, others.events], timeOf),
-          positions: new Map([...own.positions, ...others.positions]),
-          isWhole: own.isWhole && others.isWhole,
-        }),
-      )
+    const own = yield* newsHere(context, query, known ?? positionsNow(context), { limit })
+    if (!query.whole) return asAnswer(own)
+    const others = yield* newsElsewhere(context, query, own.positions)
+    return asAnswer({
+      events: merged([own.events, others.events], timeOf),
+      positions: new Map([...own.positions, ...others.positions]),
+      isWhole: own.isWhole && others.isWhole,
     })
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-export function newsHere(
+const asAnswer = ({ events, isWhole, positions }: News): Answer<'events.news'> => ({
+  events: [...events],
+  positions: printPositions(positions),
+  whole: isWhole,
+})
+
+export function* newsHere(
   context: Context,
   query: NewsQuery,
   positions: Positions,
   terms: { readonly limit: number; readonly only?: ReadonlySet<string> },
-  done: (news: News) => void,
-): void {
-  const { matches: wanted } = matcher(context, query)
-  context.history.news(positions, { ...terms, wanted }, ({ events, isWhole, positions: next }) =>
-    done({ events: events.map((event) => showNews(context, event)), positions: next, isWhole }),
+): Routine<News> {
+  const news = yield* searchHistory<JournalNews>(matcher(context, query).matches, (wanted, resume) =>
+    context.history.news(positions, { ...terms, wanted }, resume),
   )
+  return { ...news, events: news.events.map((event) => showNews(context, event)) }
 }
 
 const timeOf = ({ at }: EventView): number => Date.parse(at)
@@ -86,13 +89,8 @@ function showNews(context: Context, event: PeerEvent): EventView {
 }
 
 /** Of journals that are not here, or whose copy cannot have the newest events. `positions` of the answer has only those that changed. */
-export function newsElsewhere(
-  context: Context,
-  query: NewsQuery,
-  positions: Positions,
-  done: (news: News) => void,
-): void {
-  const { rpc, config, history, ports } = context
+export function* newsElsewhere(context: Context, query: NewsQuery, positions: Positions): Routine<News> {
+  const { config, history, ports } = context
   const connected = new Set(ports.transport.connected())
   const copied = new Set(history.copied())
   const isHere = (peer: PeerId): boolean =>
@@ -103,12 +101,7 @@ export function newsElsewhere(
   const lists: EventView[][] = []
   const next = new Map<string, Position>()
   let isWhole = true
-  const end = (): void => {
-    // Two keepers of the same journal have the same events.
-    const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
-    done({ events: [...events.values()], positions: next, isWhole })
-  }
-  const ask = ([source, owners]: [PeerId, PeerId[]], ended: () => void): void => {
+  yield* parallel(sources, function* ([source, owners]) {
     const asked = new Map(
       owners.map((peer) => {
         const key = journalKey(peer)
@@ -116,23 +109,21 @@ export function newsElsewhere(
       }),
     )
     const params = { ...query, limit: RECENT_EVENTS_MAX, whole: false, positions: printPositions(asked) }
-    const answered: Done<unknown> = (outcome) => {
-      const answer = outcome.ok ? newsView.safeParse(outcome.value) : undefined
-      const found = answer?.data && parsePositions(answer.data.positions)
-      if (answer?.data !== undefined && found !== undefined) {
-        lists.push(answer.data.events)
-        isWhole &&= answer.data.whole
-        for (const [key, position] of found) {
-          const before = asked.get(key)
-          if (before === undefined || isSame(position, before)) continue
-          next.set(key, laterOf(next.get(key) ?? position, position))
-        }
-      }
-      ended()
+    const outcome = yield* attempt(ask(context, source, 'events.news', params, { timeoutMs: WAIT_MS }))
+    const answer = outcome.ok ? newsView.safeParse(outcome.value).data : undefined
+    const found = answer && parsePositions(answer.positions)
+    if (answer === undefined || found === undefined) return
+    lists.push(answer.events)
+    isWhole &&= answer.whole
+    for (const [key, position] of found) {
+      const before = asked.get(key)
+      if (before === undefined || isSame(position, before)) continue
+      next.set(key, laterOf(next.get(key) ?? position, position))
     }
-    rpc.call(source, 'events.news', params, answered, { timeoutMs: WAIT_MS })
-  }
-  all(sources, ask, end)
+  })
+  // Two peers that have the same journal report the same events.
+  const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
+  return { events: [...events.values()], positions: next, isWhole }
 }
 
 /** Where the journals end. For an unreachable peer, start at the last contact, so that its later events arrive when it reconnects. */

@@ -5,33 +5,31 @@
 import { z } from 'zod'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { EVENT_SOURCES_MAX } from '../../../../protocols/limits.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
-import { all } from '../../../base/tasks.ts'
 import { byWeight } from '../../../base/events/journal-copying.ts'
-import type { Context } from '../../../toolkit/context.ts'
+import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { type EventView, eventView } from '../../../rpc/views.ts'
 import { allAdmitted } from '../../../state/mesh-index.ts'
+import { ask } from '../../../toolkit/ask.ts'
+import type { Context } from '../../../toolkit/context.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
 export const WAIT_MS = 3_000
-/** Which a journal goes to first: the first may have been unreachable for the peer. */
-const KEEPERS_ASKED = 2
+/** A journal is copied to the first of its possible holders, or to the second if its peer could not reach the first. */
+const HOLDERS_ASKED = 2
 
 /** @param isWanted Whether the events of a peer are asked for. */
-export function askOthers(
+export function* askOthers(
   context: Context,
   query: Params<'events'>,
   isWanted: (peer: PeerId) => boolean,
-  done: (events: EventView[]) => void,
-): void {
+): Routine<EventView[]> {
   const here = new Set([context.config.identity.peer, ...context.history.copied()])
   const peers = [...sourcesOf(context, isWanted, (peer) => here.has(peer)).keys()]
-  const ask = (peer: PeerId, answered: Done<unknown>): void =>
-    context.rpc.call(peer, 'events', { ...query, whole: false }, answered, { timeoutMs: WAIT_MS })
-  all(peers, ask, (outcomes) =>
-    done(outcomes.flatMap((each) => (each.ok && z.array(eventView).safeParse(each.value).data) || [])),
+  const outcomes = yield* parallel(peers, (peer) =>
+    attempt(ask(context, peer, 'events', { ...query, whole: false }, { timeoutMs: WAIT_MS })),
   )
+  return outcomes.flatMap((each) => (each.ok && z.array(eventView).safeParse(each.value).data) || [])
 }
 
 /** Whom to ask, and for the journals of which peers. `isHere`: whether this peer has the newest events of a peer. */
@@ -44,7 +42,7 @@ export function sourcesOf(
   const { peers, removed = {} } = agreement.mesh.state
   const connected = observation.liveness.reached()
   const asked = new Map<PeerId, PeerId[]>()
-  const ask = (peer: PeerId, owner: PeerId): void => void asked.set(peer, [...(asked.get(peer) ?? []), owner])
+  const add = (peer: PeerId, owner: PeerId): void => void asked.set(peer, [...(asked.get(peer) ?? []), owner])
   for (const [id, { site }] of Object.entries({ ...removed, ...peers })) {
     if (isHere(id) || !isWanted(id)) continue
     const near = connected.filter((peer) => peers[peer]?.site === site)
@@ -52,12 +50,12 @@ export function sourcesOf(
     if (near.length > 0 && !isOwnSite) {
       const known = near.find((peer) => asked.has(peer))
       if (known !== undefined || asked.size < EVENT_SOURCES_MAX)
-        ask(known ?? (near.includes(id) ? id : (near[0] ?? id)), id)
+        add(known ?? (near.includes(id) ? id : (near[0] ?? id)), id)
     } else if (asked.size >= EVENT_SOURCES_MAX) continue
-    else if (connected.includes(id)) ask(id, id)
+    else if (connected.includes(id)) add(id, id)
     else
-      for (const peer of byWeight(id, [...near, ...farKeepersOf(context, site)]).slice(0, KEEPERS_ASKED))
-        ask(peer, id)
+      for (const peer of byWeight(id, [...near, ...farKeepersOf(context, site)]).slice(0, HOLDERS_ASKED))
+        add(peer, id)
   }
   return asked
 }
