@@ -6,7 +6,6 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { searchImage } from './search.ts'
 
 /** `name` may begin with `SITE/`. */
@@ -21,5 +20,3 @@ export function* checkConverted(context: Context, claims: readonly Claim[]): Rou
     refuse({ code: 'USAGE', why, next: 'godwit image list' })
   }
 }
-
-export const checkConvertedCb = callbackOf(checkConverted)

@@ -13,7 +13,6 @@ import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { PlanView } from '../../rpc/views.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
 import { namingPeers } from '../../toolkit/lookup.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { readManifest } from './catalog.ts'
 import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { type FoundImage, searchImage } from './search.ts'
@@ -110,5 +109,3 @@ const viewOf = (
   ...namingPeers(context, { silent, unable }),
   ageMs: 0,
 })
-
-export const costOfImageCb = callbackOf(costOfImage)

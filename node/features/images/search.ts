@@ -16,7 +16,6 @@ import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { theOne } from '../../toolkit/lookup.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
 
 export type FoundImage = {
@@ -106,5 +105,3 @@ const foundAt =
 
 const choose = (typed: string, found: readonly FoundImage[]): FoundImage =>
   must(theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf))
-
-export const searchImageCb = callbackOf(searchImage)

@@ -8,7 +8,6 @@ import type { Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 
 export type LogHolder = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
 
@@ -37,9 +36,3 @@ export function* findKeepers(
   const silent = Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer))
   return { keepers: holders, silent }
 }
-
-export const findKeepersCb = (
-  context: Context,
-  group: string,
-  done: (keepers: LogHolder[], silent: PeerId[]) => void,
-): void => plainCallbackOf(findKeepers)(context, group, ({ keepers, silent }) => done(keepers, silent))
