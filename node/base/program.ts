@@ -1,6 +1,6 @@
 /** Runs a program that an operator has named: without a shell, for a bounded time, and with bounded output. */
-import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { lastLine, runToEnd } from '../../storage/files/subprocess.ts'
 
 const RUN_MS = 30_000
 /** Enough for a last line. */
@@ -23,71 +23,25 @@ type Terms = {
 }
 
 /** Resolves with its standard output. Rejects unless it ends with status 0; with a `cause` if it cannot be started. */
-export function runProgram(
-  [program = '', ...words]: readonly string[],
-  {
-    cwd,
-    env,
-    hasOwnGroup = false,
-    input = '',
-    outputBytesMax = 0,
-    quotesErrors,
-    signal,
-    timeoutMs = RUN_MS,
-  }: Terms = {},
-): Promise<string> {
+export async function runProgram(argv: readonly string[], terms: Terms = {}): Promise<string> {
+  const { env, hasOwnGroup, outputBytesMax = 0, quotesErrors, timeoutMs = RUN_MS, ...rest } = terms
   const passed = Object.fromEntries(PASSED.map((name) => [name, process.env[name]]))
-  return new Promise((resolve, reject) => {
-    signal?.throwIfAborted()
-    const child = spawn(program, words, {
-      detached: hasOwnGroup,
-      cwd,
-      env: { ...passed, ...env },
-      stdio: ['pipe', outputBytesMax > 0 ? 'pipe' : 'ignore', quotesErrors ? 'pipe' : 'ignore'],
-    })
-    const output: Buffer[] = []
-    let bytes = 0
-    let errors = ''
-    const fail = (why: string, options?: ErrorOptions): void => {
-      clearTimeout(timer)
-      if (child.pid !== undefined && hasOwnGroup) killGroup(child.pid)
-      else if (child.pid !== undefined) child.kill('SIGKILL')
-      // A process that the program has started may keep the pipe open.
-      child.stdout?.destroy()
-      child.stderr?.destroy()
-      reject(new Error(why, options))
-    }
-    const timer = setTimeout(() => fail(`it did not end within ${timeoutMs / 1_000} s`), timeoutMs)
-    const cancel = (): void => fail('it was cancelled')
-    signal?.addEventListener('abort', cancel)
-    child.stderr
-      ?.setEncoding('utf8')
-      .on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_LENGTH_MAX)))
-    child.stdout?.on('data', (data: Buffer) => {
-      bytes += data.length
-      if (bytes > outputBytesMax) fail(`it wrote more than ${outputBytesMax} bytes`)
-      else output.push(data)
-    })
-    child.on('error', (cause: NodeJS.ErrnoException) => fail(whyNotStarted(program, cause.code), { cause }))
-    child.on('close', (status, by) => {
-      signal?.removeEventListener('abort', cancel)
-      clearTimeout(timer)
-      if (status === 0) return resolve(Buffer.concat(output).toString())
-      const end = by === null ? `it ended with status ${status}` : `it was ended by ${by}`
-      reject(new Error(errors.trim().split('\n').at(-1) || end))
-    })
-    // A program that does not read its input.
-    child.stdin?.on('error', () => {})
-    child.stdin?.end(input)
+  const { killedFor, signal, startError, status, stderr, stdout } = await runToEnd(argv, {
+    ...rest,
+    env: { ...passed, ...env },
+    stdio: ['pipe', outputBytesMax > 0 ? 'pipe' : 'ignore', quotesErrors ? 'pipe' : 'ignore'],
+    detached: hasOwnGroup,
+    isForeign: true,
+    outputBytesMax,
+    timeoutMs,
   })
-}
-
-function killGroup(pid: number): void {
-  try {
-    process.kill(-pid, 'SIGKILL')
-  } catch {
-    // All of its processes have ended.
-  }
+  if (status === 0) return stdout.toString()
+  if (startError) throw new Error(whyNotStarted(argv[0] ?? '', startError.code), { cause: startError })
+  if (killedFor === 'timeout') throw new Error(`it did not end within ${timeoutMs / 1_000} s`)
+  if (killedFor === 'output') throw new Error(`it wrote more than ${outputBytesMax} bytes`)
+  if (killedFor === 'cancel') throw new Error('it was cancelled')
+  const end = signal === null ? `it ended with status ${status}` : `it was ended by ${signal}`
+  throw new Error(lastLine(stderr.slice(-ERRORS_LENGTH_MAX)) || end)
 }
 
 /** Names the program alone: its arguments may hold a secret. */

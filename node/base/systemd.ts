@@ -3,8 +3,8 @@
  *
  *   starting ──notifyReady──▶ active: `systemctl start` returns ──endUnit──▶ inactive, until an operator starts it
  */
-import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
+import { outputOf } from '../../storage/files/subprocess.ts'
 
 /** Systemd answers at once. */
 const SYSTEMD_MS = 5_000
@@ -13,7 +13,7 @@ const isUnit = (): boolean => process.env['NOTIFY_SOCKET'] !== undefined
 
 /** Node has no datagram sockets of this kind, so systemd's own program sends them. */
 const notify = async (text: string): Promise<void> => {
-  if (isUnit()) await outputOf('systemd-notify', [text])
+  if (isUnit()) await outputOf(['systemd-notify', text], SYSTEMD_MS)
 }
 
 export const notifyReady = (): Promise<void> => notify('READY=1')
@@ -24,26 +24,22 @@ export const extendTimeout = (seconds: number): Promise<void> =>
 
 /** Whether the peer of this host was started and is not ready yet. */
 export const isUnitStarting = async (): Promise<boolean> =>
-  (await outputOf('systemctl', ['show', '--value', '-p', 'SubState', 'godwit.service'])) === 'start'
+  (await systemctl('show', '--value', '-p', 'SubState', 'godwit.service')) === 'start'
 
 export const isHostGoingDown = async (): Promise<boolean> =>
-  (await outputOf('systemctl', ['is-system-running'])) === 'stopping'
+  (await systemctl('is-system-running')) === 'stopping'
 
 /** Has systemd stop the unit of this peer. Otherwise it would start the peer again every two seconds. */
 export async function endUnit(): Promise<void> {
   const unit = isUnit() ? unitIn(readFileSync('/proc/self/cgroup', 'utf8')) : undefined
   if (unit === undefined) return
   // A peer that somebody started by hand may be a child of another service.
-  const main = await outputOf('systemctl', ['show', '--value', '-p', 'MainPID', unit])
-  if (Number(main) === process.pid) await outputOf('systemctl', ['stop', '--no-block', unit])
+  const main = await systemctl('show', '--value', '-p', 'MainPID', unit)
+  if (Number(main) === process.pid) await systemctl('stop', '--no-block', unit)
 }
 
 /** The innermost service of a control group: `0::/system.slice/godwit.service`. */
 const unitIn = (cgroup: string): string | undefined =>
   /^0::.*\/([^/\n]+\.service)(?:\/[^\n]*)?$/m.exec(cgroup)?.[1]
 
-/** What a program prints, whatever its exit status; empty when there is no such program. */
-const outputOf = (program: string, args: readonly string[]): Promise<string> =>
-  new Promise((resolve) => {
-    execFile(program, args, { timeout: SYSTEMD_MS }, (_, output) => resolve(output.trim()))
-  })
+const systemctl = (...args: string[]): Promise<string> => outputOf(['systemctl', ...args], SYSTEMD_MS)

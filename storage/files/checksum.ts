@@ -1,8 +1,8 @@
 /** Compares a file with the checksum that its publisher gives, through the host's tool: a process of its own. */
-import { execFile } from 'node:child_process'
 import { createHash, type Hash } from 'node:crypto'
 import { GodwitError } from '../../protocols/errors.ts'
 import { fileFailure } from './durable.ts'
+import { runToEnd } from './subprocess.ts'
 
 /** @param checksum `sha256:HEX` or `sha512:HEX`. @throws GodwitError IMAGE_INVALID with both sums when they differ */
 export async function checksumOf(
@@ -11,20 +11,16 @@ export async function checksumOf(
   label: string,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const [algorithm = ''] = checksum.split(':')
-  const found = await new Promise<string>((resolve, reject) => {
-    execFile(`${algorithm}sum`, ['--', path], { signal }, (error, stdout) => {
-      if (error === null) return resolve(/^\\?([0-9a-f]+)/.exec(stdout)?.[1] ?? '')
-      const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
-      const missing = { code: 'TOOL_MISSING', tool: `${algorithm}sum`, package: 'coreutils' } as const
-      reject(
-        signal?.aborted === true
-          ? signal.reason
-          : new GodwitError(isMissing ? missing : fileFailure(error, path)),
-      )
-    })
-  })
-  compare(found, checksum, label)
+  const tool = `${checksum.split(':')[0]}sum`
+  const { startError, status, stderr, stdout } = await runToEnd([tool, '--', path], { signal })
+  signal?.throwIfAborted()
+  if (startError?.code === 'ENOENT')
+    throw new GodwitError({ code: 'TOOL_MISSING', tool, package: 'coreutils' })
+  if (status !== 0) {
+    const error = startError ?? new Error(`Command failed: ${tool} -- ${path}\n${stderr}`)
+    throw new GodwitError(fileFailure(error, path))
+  }
+  compare(/^\\?([0-9a-f]+)/.exec(stdout.toString())?.[1] ?? '', checksum, label)
 }
 
 /** The same for bytes that pass by. */

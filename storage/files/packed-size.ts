@@ -4,12 +4,11 @@
  *
  * Invariant: the result is never too high, so no file within the bound of an image is refused by it.
  */
-import { execFile } from 'node:child_process'
 import type { FileHandle } from 'node:fs/promises'
-import { promisify } from 'node:util'
 import type { Packing } from '../images/file-kinds.ts'
 import type { Extent } from '../images/image-reader.ts'
 import { ByteStream } from './byte-stream.ts'
+import { outputOf } from './subprocess.ts'
 import { unpack } from './unpacker.ts'
 
 export type PackedFile = { readonly file: FileHandle; readonly path: string; readonly part: Extent }
@@ -38,10 +37,8 @@ export function leastUnpackedBytes(by: Packing, packed: PackedFile): Promise<num
 async function ofXz({ part, path }: PackedFile): Promise<number> {
   if (part.start !== 0) return 0
   // The unpacking reports a missing tool, or a damaged file.
-  const listed = await promisify(execFile)('xz', ['--robot', '--list', '--', path], {
-    timeout: LIST_MS,
-  }).catch(() => undefined)
-  return Number(/^totals(?:\t\d+){3}\t(\d+)/m.exec(listed?.stdout ?? '')?.[1] ?? 0)
+  const listed = await outputOf(['xz', '--robot', '--list', '--', path], LIST_MS)
+  return Number(/^totals(?:\t\d+){3}\t(\d+)/m.exec(listed)?.[1] ?? 0)
 }
 
 /** Walks the headers of frames and blocks (RFC 8878). Raw blocks and runs state their size; compressed ones count as empty. */

@@ -1,8 +1,9 @@
 /** Runs the command-line tools that the drivers need, each with a timeout and bounded output. */
-import { execFile, spawn, type SpawnOptionsWithoutStdio } from 'node:child_process'
+import type { SpawnOptionsWithoutStdio } from 'node:child_process'
 import { existsSync, statSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { lastLine, runToEnd, startProgram } from '../../../storage/files/subprocess.ts'
 
 /** Each tool with the Debian package that contains it. */
 const PACKAGES = {
@@ -64,32 +65,21 @@ export const qemuImg = (...args: string[]): Promise<ToolResult> => runTool('qemu
  * @throws GodwitError TOOL_MISSING; TIMEOUT after `timeoutMs`, when the tool is killed; DATA_CORRUPT when it prints
  * more than OUTPUT_BYTES_MAX.
  */
-export function runTool(tool: Tool, args: readonly string[], timeoutMs: number): Promise<ToolResult> {
-  return new Promise((resolve, reject) => {
-    const options = {
-      timeout: timeoutMs,
-      killSignal: 'SIGKILL' as const,
-      maxBuffer: OUTPUT_BYTES_MAX,
-      env: { ...process.env, LC_ALL: 'C' },
-    }
-    const child = execFile(tool, [...args], options, (error, stdout, stderr) => {
-      if (error === null) return resolve({ code: 0, stdout, stderr })
-      if (error.code === 'ENOENT') return reject(toolMissing(tool))
-      if (error.code === 'ERR_CHILD_PROCESS_STDIO_MAXBUFFER') {
-        const why = `it is longer than ${OUTPUT_BYTES_MAX} bytes`
-        return reject(new GodwitError({ code: 'DATA_CORRUPT', what: `the output of ${tool}`, why }))
-      }
-      if (child.killed)
-        return reject(new GodwitError({ code: 'TIMEOUT', what: `${tool} ${args[0]}`, afterMs: timeoutMs }))
-      resolve({ code: typeof error.code === 'number' ? error.code : 128, stdout, stderr })
-    })
-  })
+export async function runTool(tool: Tool, args: readonly string[], timeoutMs: number): Promise<ToolResult> {
+  const limits = { timeoutMs, outputBytesMax: OUTPUT_BYTES_MAX }
+  const { killedFor, startError, status, stderr, stdout } = await runToEnd([tool, ...args], limits)
+  if (startError?.code === 'ENOENT') throw toolMissing(tool)
+  if (killedFor === 'output') {
+    const why = `it is longer than ${OUTPUT_BYTES_MAX} bytes`
+    throw new GodwitError({ code: 'DATA_CORRUPT', what: `the output of ${tool}`, why })
+  }
+  if (killedFor) throw new GodwitError({ code: 'TIMEOUT', what: `${tool} ${args[0]}`, afterMs: timeoutMs })
+  return { code: status ?? 128, stdout: stdout.toString(), stderr }
 }
 
 /** The last line that a tool wrote to stderr, for an error message: without the tool's name, at most 300 characters. */
 export function lastErrorLine(tool: Tool, { stderr, code }: ToolResult): string {
-  const line = stderr.trim().split('\n').at(-1) ?? ''
-  return (line.replace(`${tool}: `, '') || `${tool} ended with ${code}`).slice(0, 300)
+  return (lastLine(stderr).replace(`${tool}: `, '') || `${tool} ended with ${code}`).slice(0, 300)
 }
 
 /** Starts a tool that is killed when this process dies. `stderr` settles when it has ended, with the last of what it wrote there. */
@@ -98,12 +88,6 @@ export function spawnTool(
   args: readonly string[],
   options: SpawnOptionsWithoutStdio,
 ) {
-  const terms = { ...options, killSignal: 'SIGKILL', env: { ...process.env, LC_ALL: 'C' } } as const
-  const child = spawn('setpriv', ['--pdeathsig', 'KILL', tool, ...args], terms)
-  let text = ''
-  child.stderr.on('data', (data: Buffer) => (text = `${text}${data.toString()}`.slice(-2_000)))
-  // It may end before it has read its input.
-  child.stdin.on('error', () => {})
-  child.on('error', (error) => (text = options.signal?.aborted === true ? text : error.message))
-  return { child, stderr: new Promise<string>((resolve) => child.on('close', () => resolve(text.trim()))) }
+  const { child, ended } = startProgram(['setpriv', '--pdeathsig', 'KILL', tool, ...args], options)
+  return { child, stderr: ended.then(({ startError, stderr }) => startError?.message ?? stderr.trim()) }
 }

@@ -1,11 +1,10 @@
 /** The port GuestPort (node/drivers/guest-port.ts) on the sockets that QEMU makes for each guest, and on its serial log. */
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
-import { promisify } from 'node:util'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import { outputOf } from '../../../storage/files/subprocess.ts'
 import type {
   CommandResult,
   ConsoleWire,
@@ -238,8 +237,7 @@ const addressesOfCard = (card: Card): GuestAddress[] =>
 
 /** ARP and NDP; without iproute2 only ARP. */
 async function neighbourTable(): Promise<GuestAddress[]> {
-  const shown = promisify(execFile)('ip', ['neighbour', 'show'], { timeout: ADDRESSES_MS })
-  const { stdout: text } = await shown.catch(() => ({ stdout: '' }))
+  const text = await outputOf(['ip', 'neighbour', 'show'], ADDRESSES_MS)
   const lines = text === '' ? await readFile('/proc/net/arp', 'utf8').catch(() => '') : text
   return lines.split('\n').flatMap((line) => {
     const [address = ''] = line.split(' ')

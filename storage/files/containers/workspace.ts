@@ -2,7 +2,6 @@
  * The folder of one conversion, and the programs that work in it. Only root can enter it, because it gets setuid files of strangers.
  * The programs end with the peer, whose next start deletes the folder.
  */
-import { spawn } from 'node:child_process'
 import { chmod, mkdtemp, statfs } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { addAbortSignal } from 'node:stream'
@@ -11,6 +10,7 @@ import { CONTAINER_TOOL_MS, DISK_RESERVE_SHARE } from '../../../protocols/limits
 import { printable } from '../../images/container-archives.ts'
 import { DOCUMENT_BYTES_MAX, refusal } from '../../images/oci.ts'
 import type { Parts } from '../byte-stream.ts'
+import { startProgram } from '../subprocess.ts'
 
 /** Debian's package of each. */
 const TOOLS = {
@@ -37,7 +37,6 @@ type ToolTerms = {
 export const PASSED_FILE = '/proc/self/fd/3'
 const AS_NOBODY = ['--reuid=65534', '--regid=65534', '--clear-groups', '--no-new-privs']
 const NOT_FOUND = 127
-const STDERR_MAX = 4_000
 const SPACE_CHECK_MS = 250
 
 export class Workspace {
@@ -106,36 +105,31 @@ export class Workspace {
       'sh',
       ...words,
     ]
-    const child = spawn('setpriv', line, {
+    const { child, ended } = startProgram(['setpriv', ...line], {
       cwd: isUnprivileged ? '/' : this.#folder,
       env: { PATH: `${process.env['PATH']}:/usr/sbin`, HOME: this.#folder, TMPDIR: this.#folder, ...env },
       stdio: ['ignore', 'pipe', 'pipe', fd ?? 'ignore'],
       timeout: CONTAINER_TOOL_MS,
-      killSignal: 'SIGKILL',
       signal,
     })
-    let stderr = ''
-    child.stderr?.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-STDERR_MAX)))
-    child.on('error', ({ message }) => (stderr = message))
     // Output that is not read would keep it from closing.
     if (child.stdout)
       addAbortSignal(
         signal,
         child.stdout.on('error', () => {}),
       )
-    const ended = new Promise<number | null>((done) => child.on('close', done))
     this.#running.add(ended)
     try {
       yield* child.stdout as Parts
     } catch {
       // Its status has the reason.
     }
-    const status = await ended
+    const { startError, status, stderr } = await ended
     signal.throwIfAborted()
     if (status === 0) return
     if (status === NOT_FOUND) throw new GodwitError({ code: 'TOOL_MISSING', tool, package: TOOLS[tool] })
     if (/no space left|disk quota exceeded/i.test(stderr)) throw this.#full()
-    const said = lastWords(stderr) || `it ended with ${child.signalCode ?? status}`
+    const said = lastWords(startError?.message ?? stderr) || `it ended with ${child.signalCode ?? status}`
     throw failure?.(said) ?? refusal(`${tool}: ${said}`)
   }
 

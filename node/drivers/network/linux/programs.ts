@@ -1,8 +1,8 @@
 /** Finds and runs the programs that networks need, each for a bounded time. */
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
+import { runToEnd } from '../../../../storage/files/subprocess.ts'
 
 /** Each program with the Debian package that contains it. */
 export const PACKAGES = {
@@ -51,23 +51,18 @@ export function pathOf(program: Program): string {
  * @param before The command that runs it, such as nsenter with its arguments.
  * @throws GodwitError TOOL_MISSING; NETWORK_SETUP unless it ends with status 0.
  */
-export function run(
+export async function run(
   program: Program,
   args: readonly string[],
   input = '',
   before: readonly string[] = [],
 ): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const [file = '', ...words] = [...before, pathOf(program), ...args]
-    const bounds = { timeout: RUN_MS, killSignal: 'SIGKILL', maxBuffer: OUTPUT_BYTES_MAX } as const
-    const child = execFile(file, words, { ...bounds, env: ENVIRONMENT }, (error, stdout, stderr) => {
-      if (error === null) return resolve(stdout)
-      const said = stderr.trim().replaceAll(/\s+/g, ' ').slice(0, 300)
-      reject(setupFailure(program, said || `it ended with ${error.signal ?? error.code}`))
-    })
-    // It may end before it has read its input.
-    child.stdin?.on('error', () => {}).end(input)
-  })
+  const terms = { input, env: ENVIRONMENT, timeoutMs: RUN_MS, outputBytesMax: OUTPUT_BYTES_MAX }
+  const argv = [...before, pathOf(program), ...args]
+  const { killedFor, signal, startError, status, stderr, stdout } = await runToEnd(argv, terms)
+  if (status === 0) return stdout.toString()
+  const message = stderr.trim().replaceAll(/\s+/g, ' ').slice(0, 300)
+  throw setupFailure(program, message || `it ended with ${signal ?? status ?? startError?.code ?? killedFor}`)
 }
 
 export const setupFailure = (program: Program, why: string): GodwitError =>

@@ -2,11 +2,10 @@
  * Makes a kernel and its initrd (kernel-image.ts) of Debian's packages. apt downloads and verifies them from this machine's sources, with
  * lists of its own. Nothing is installed and nothing of them is run, so it needs no root, and works for another architecture.
  */
-import { execFile } from 'node:child_process'
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { promisify } from 'node:util'
 import { GodwitError } from '../../../../protocols/errors.ts'
+import { runToEnd } from '../../../../storage/files/subprocess.ts'
 import { cpioOf } from './cpio.ts'
 import type { Kernel } from './kernel-image.ts'
 
@@ -141,18 +140,12 @@ async function addModules(names: readonly string[], unpacked: Unpacked, files: F
 }
 
 async function run(program: string, args: readonly string[], cwd = '/'): Promise<Buffer> {
-  const terms = { cwd, env: { ...process.env, LC_ALL: 'C' }, timeout: STEP_MS, maxBuffer: OUTPUT_BYTES_MAX }
-  try {
-    return (await promisify(execFile)(program, args, { ...terms, encoding: 'buffer' })).stdout
-  } catch (error) {
-    const { code, stderr = '' } = error as { code?: unknown; stderr?: Buffer }
-    const said =
-      String(stderr)
-        .split('\n')
-        .find((line) => /^(?![WN]: )./.test(line)) ?? 'it did not finish'
-    const why = code === 'ENOENT' ? 'it is not installed' : said.slice(0, 300)
-    throw new GodwitError({ code: 'IO', path: program, why })
-  }
+  const terms = { cwd, timeoutMs: STEP_MS, outputBytesMax: OUTPUT_BYTES_MAX }
+  const { startError, status, stderr, stdout } = await runToEnd([program, ...args], terms)
+  if (status === 0) return stdout
+  const message = stderr.split('\n').find((line) => /^(?![WN]: )./.test(line)) ?? 'it did not finish'
+  const why = startError?.code === 'ENOENT' ? 'it is not installed' : message.slice(0, 300)
+  throw new GodwitError({ code: 'IO', path: program, why })
 }
 
 function refuse(why: string, next?: string): never {
