@@ -1,12 +1,12 @@
 /** What the `policy` commands do. */
 import { Document, visit } from 'yaml'
 import { must } from '../../protocols/outcome.ts'
+import { parseDuration } from '../base/duration.ts'
 import { clean } from '../base/text.ts'
 import { parsePolicy, POLICY_FILE_BYTES_MAX } from '../placement/policy/policy-text.ts'
 import type { WrittenPolicy } from '../placement/policy/schema.ts'
 import type { PolicyView } from '../rpc/operations/balance.ts'
 import { usage } from './failures.ts'
-import { parseDuration } from './output/human.ts'
 import type { Session } from './session.ts'
 import { readBytes } from './input/text-input.ts'
 import { localTime } from './input/times.ts'

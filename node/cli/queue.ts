@@ -1,10 +1,10 @@
 /** `--queue`: leaves a command in the mesh's log if the site of its VM is cut off. It is sealed and signed here, for that site. */
 import { must } from '../../protocols/outcome.ts'
+import { parseDuration } from '../base/duration.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
 import type { NewSpec } from '../vm/spec.ts'
 import type { OptionRow } from './command.ts'
 import { usage } from './failures.ts'
-import { parseDuration } from './output/human.ts'
 import type { Session } from './session.ts'
 
 export const QUEUE_FLAGS: readonly OptionRow[] = [

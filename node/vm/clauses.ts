@@ -2,6 +2,7 @@
  * The comparisons of `placement.require` and `placement.prefer`: `disk = ssd`, `site in [hq, dc]`, `rtt(hq) < 30ms`, `not kvm`.
  * A subject that a host lacks meets only `!=`, `not in` and `not`. This file needs no zod, so the CLI can check its flags with it.
  */
+import { durationMs } from '../base/duration.ts'
 
 export type Subject = {
   readonly kind: 'label' | 'site' | 'host' | 'arch' | 'kvm' | 'device' | 'rtt'
@@ -77,9 +78,10 @@ function checked(clause: Clause): Clause | string {
     case 'label':
       return isOrder && !NUMBER.test(value) ? `${test} compares numbers, and ${value} is none` : clause
     case 'rtt': {
-      const [, number, unit] = /^(\d+(?:\.\d+)?)(ms|s)$/.exec(value) ?? []
-      if (!isOrder || unit === undefined) return 'a round trip takes < or >, and a unit: rtt(hq) < 30ms'
-      return { ...clause, values: [`${Number(number) * (unit === 's' ? 1_000 : 1)}`] }
+      // Clauses are stored as text, and released peers read only this form.
+      if (!isOrder || !/^\d+(\.\d+)?m?s$/.test(value))
+        return 'a round trip takes < or >, and a unit: rtt(hq) < 30ms'
+      return { ...clause, values: [`${durationMs(value)}`] }
     }
     case 'kvm':
     case 'device':

@@ -2,18 +2,7 @@
  * How a VM is protected: the key `protect` of its spec, or the default of its site. Durations are stored as operators write them. The CLI
  * reads this file at every start, so the schema is in spec-protection.ts.
  */
-
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
-/** A month and a year are rounded up, so that nothing is deleted early. */
-const UNIT_MS = {
-  s: 1_000,
-  m: 60_000,
-  h: HOUR_MS,
-  d: DAY_MS,
-  w: 7 * DAY_MS,
-  mo: 31 * DAY_MS,
-  y: 366 * DAY_MS,
-} as const
+import { durationMs, UNIT_MS } from '../base/duration.ts'
 
 type Unit = keyof typeof UNIT_MS
 export type Span = { readonly unit: Unit; readonly ms: number }
@@ -26,7 +15,7 @@ export const DEFAULT_RPO = '1m'
 /** A replica is as old as the time between two points, and a transfer. */
 export const RPO_MS_MIN = 2 * EVERY_MS_MIN
 /** Of the points that are made for the rpo, one stays for each `every`, or for each hour. The others stay this long at most. */
-const BETWEEN_KEEP_MS = HOUR_MS
+const BETWEEN_KEEP_MS = UNIT_MS.h
 
 type Rule = {
   readonly every?: string | undefined
@@ -55,14 +44,22 @@ export function captureMsOf(rule: Rule): number | undefined {
 
 /** The time between the points that `keep` applies to; undefined if it applies to all. */
 export function historyMsOf(rule: Rule): number | undefined {
-  const everyMs = parseSpan(rule.every ?? '')?.ms ?? HOUR_MS
+  const everyMs = parseSpan(rule.every ?? '')?.ms ?? UNIT_MS.h
   return (captureMsOf(rule) ?? Infinity) < everyMs ? everyMs : undefined
 }
 
-/** `90s`, `6mo`; undefined for any other text. */
+/** A duration in the form in which it is stored: `90s`, `6mo`. Released peers read no other, so this form must not grow. */
 export function parseSpan(text: string): Span | undefined {
-  const [, count, unit] = /^([1-9]\d{0,4}) ?(s|mo|m|h|d|w|y)$/.exec(text.trim()) ?? []
-  return unit === undefined ? undefined : { unit: unit as Unit, ms: Number(count) * UNIT_MS[unit as Unit] }
+  const [, unit] = /^[1-9]\d{0,4} ?(s|mo|m|h|d|w|y)$/.exec(text.trim()) ?? []
+  return unit === undefined ? undefined : { unit: unit as Unit, ms: durationMs(text) }
+}
+
+/** The stored form of a typed duration: `90m` for `1.5h`. Other texts stay, for the schema to refuse; so does `1M`, which may mean a month. */
+export function storedSpan<T extends string | undefined>(typed: T): T | string {
+  if (typed === undefined || parseSpan(typed) !== undefined || /M\b/.test(typed)) return typed
+  const ms = Math.round(durationMs(typed))
+  const unit = (['d', 'h', 'm', 's'] as const).find((each) => ms > 0 && ms % UNIT_MS[each] === 0)
+  return unit === undefined ? typed : `${ms / UNIT_MS[unit]}${unit}`
 }
 
 /** `24h,7d,4w`: all points for the first span, then the first of each day for 7 days, and so on. Undefined for any other text. */
@@ -95,7 +92,7 @@ function periodOf(unit: Unit, atMs: number): number {
   if (unit === 'y') return date.getUTCFullYear()
   if (unit === 'mo') return date.getUTCFullYear() * 12 + date.getUTCMonth()
   // The first of January 1970 was a Thursday.
-  return Math.floor((atMs + (unit === 'w' ? 3 * DAY_MS : 0)) / UNIT_MS[unit])
+  return Math.floor((atMs + (unit === 'w' ? 3 * UNIT_MS.d : 0)) / UNIT_MS[unit])
 }
 
 /**

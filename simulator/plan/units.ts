@@ -1,19 +1,11 @@
 /** Reads quantities as people write them: `20 Mbit/s`, `24 ms`, `0.2 %`, `2 GiB`, also with a decimal comma. */
+import { parseDecimal } from '../../node/base/decimal.ts'
+import { durationMs } from '../../node/base/duration.ts'
 
 /** A value, or what would be right. */
 export type Quantity = { readonly value: number } | { readonly why: string }
 
 const value = (number: number): Quantity => ({ value: number })
-
-/** Undefined when a comma may separate thousands as well as decimals: 1,234. */
-function decimal(text: string): number | undefined {
-  const plain = text.replaceAll(/(?<=\d)[\s'](?=\d{3}\b)/g, '')
-  if (/^\d+(\.\d+)?$/.test(plain)) return Number(plain)
-  if (/^\d+,(\d{1,2}|\d{4,})$/.test(plain) || /^0,\d+$/.test(plain)) return Number(plain.replace(',', '.'))
-  if (/^\d{1,3}(,\d{3})+\.\d+$/.test(plain)) return Number(plain.replaceAll(',', ''))
-  if (/^\d{1,3}(\.\d{3})+,\d+$/.test(plain)) return Number(plain.replaceAll('.', '').replace(',', '.'))
-  return undefined
-}
 
 const NUMBER = String.raw`\d(?:[\d.,' ]*\d)?`
 const AMBIGUOUS = 'may be a decimal or a thousand: write it without the comma'
@@ -33,7 +25,7 @@ export function parseMbit(text: string): Quantity {
   if (typed.endsWith('BPS')) return { why: 'may be bits or bytes: write Mbit/s or MB/s' }
   const isBytes = unit === 'B' || /^bytes?$/i.test(unit)
   const factor = prefix === '' ? (unit === '' ? 1 : 1e-6) : (MBIT[prefix.toLowerCase()] ?? 1)
-  const mbit = (decimal(number) ?? Number.NaN) * factor * (isBytes ? 8 : 1)
+  const mbit = (parseDecimal(number) ?? Number.NaN) * factor * (isBytes ? 8 : 1)
   if (mbit >= MBIT_MIN && mbit <= MBIT_MAX) return value(mbit)
   return { why: 'must be a rate from 64 kbit/s to 100 Gbit/s: 20 Mbit/s, 1 Gbit/s' }
 }
@@ -45,27 +37,6 @@ export function parseRates(text: string): { readonly down: Quantity; readonly up
   return { down: parseMbit(`${down.trim()} ${unit}`), up: parseMbit(up) }
 }
 
-const UNITS_MS: readonly (readonly [RegExp, number])[] = [
-  [/^([uµμ]s|microseconds?)$/i, 1e-3],
-  [/^(ms|msec|milliseconds?)$/i, 1],
-  [/^(s|secs?|seconds?)$/i, 1_000],
-  [/^(m|mins?|minutes?)$/i, 60_000],
-  [/^(h|hrs?|hours?)$/i, 3_600_000],
-  [/^(d|days?)$/i, 86_400_000],
-]
-
-/** In ms; a number alone is in `bareMs`. `1 h 30 min` is a duration, too. */
-function parseTime(text: string, bareMs: number): number | undefined {
-  const alone = decimal(text)
-  if (alone !== undefined) return alone * bareMs
-  const parts = [...text.matchAll(/(\d[\d.,]*)\s*([a-zµμ]+)\s*/gi)]
-  if (parts.length === 0 || parts.map(([all]) => all).join('') !== text) return undefined
-  return parts.reduce((sum, [, number = '', unit = '']) => {
-    const factor = UNITS_MS.find(([names]) => names.test(unit))?.[1] ?? Number.NaN
-    return sum + (decimal(number) ?? Number.NaN) * factor
-  }, 0)
-}
-
 /** Two satellite hops, and a queue. */
 const ROUND_TRIP_MS_MAX = 10_000
 
@@ -74,7 +45,7 @@ export function parseRoundTrip(text: string): Quantity {
   const typed = text.trim()
   if (isAmbiguous(typed)) return { why: AMBIGUOUS }
   const isLess = typed.startsWith('<')
-  const ms = parseTime(typed.replace(/^[<~≈]\s*/, ''), 1) ?? Number.NaN
+  const ms = durationMs(typed.replace(/^[<~≈]\s*/, ''), 1)
   if (ms >= 0 && ms <= ROUND_TRIP_MS_MAX) return value(isLess ? ms / 2 : ms)
   return { why: 'must be a round trip of up to 10 s: 24 ms' }
 }
@@ -83,7 +54,7 @@ const DURATION_MS_MAX = 30 * 86_400_000
 
 /** In ms; a number alone is in seconds, as for all durations of commands. */
 export function parseDuration(text: string): Quantity {
-  const ms = parseTime(text.trim(), 1_000) ?? Number.NaN
+  const ms = durationMs(text, 1_000)
   if (ms >= 0 && ms <= DURATION_MS_MAX) return value(Math.round(ms))
   return { why: 'must be a time of up to 30 days: 90 s, 10 min, 2 h' }
 }
@@ -91,7 +62,7 @@ export function parseDuration(text: string): Quantity {
 /** 0..1. A number alone could be either a share or a percentage, except for 0. */
 export function parseShare(text: string): Quantity {
   const [, number = '', percent = ''] = /^([\d.,]+)\s*(%|percent)?$/i.exec(text.trim()) ?? []
-  const share = (decimal(number) ?? Number.NaN) / 100
+  const share = (parseDecimal(number) ?? Number.NaN) / 100
   if (share === 0 || (percent !== '' && share >= 0 && share <= 1)) return value(share)
   return { why: 'must be a share in percent: 0.2 %' }
 }
@@ -104,7 +75,7 @@ export function parseMiB(text: string): Quantity {
   const typed = text.trim()
   if (isAmbiguous(typed)) return { why: AMBIGUOUS }
   const [, number = '', unit = 'm'] = SIZE.exec(typed) ?? []
-  const sizeMiB = (decimal(number) ?? Number.NaN) * (SIZE_MIB[unit.toLowerCase()] ?? 1)
+  const sizeMiB = (parseDecimal(number) ?? Number.NaN) * (SIZE_MIB[unit.toLowerCase()] ?? 1)
   if (sizeMiB > 0 && sizeMiB <= 64 * 1024 ** 2) return value(sizeMiB)
   return { why: 'must be a size: 512 MiB, 2 GiB, 1 TiB' }
 }

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import { siteIdOfVm } from '../../../protocols/ids.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
+import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
 import { agreed, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
@@ -232,9 +232,8 @@ async function backUp(session: Session): Promise<number> {
     session,
     session.text('to') ?? usage('say where, with --to', `godwit vm backup ${name} --to /mnt/usb`),
   )
-  const [every, keep, drill, check] = ['every', 'keep', 'drill', 'check'].map((option) =>
-    session.text(option),
-  )
+  const [every, drill] = ['every', 'drill'].map((option) => storedSpan(session.text(option)))
+  const [keep, check] = [session.text('keep'), session.text('check')]
   const choice = choiceOf(session)
   checkKeep(session)
   if (every === undefined && (keep ?? drill) !== undefined) usage('--keep and --drill need --every')

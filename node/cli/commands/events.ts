@@ -1,9 +1,10 @@
 /** `godwit events`: lists events, and follows them. */
+import { parseDuration } from '../../base/duration.ts'
 import type { EventView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { followEvents } from '../output/event-follow.ts'
 import { usage } from '../failures.ts'
-import { humanTime, parseDuration } from '../output/human.ts'
+import { humanTime } from '../output/human.ts'
 import type { Session } from '../session.ts'
 
 const LEVELS = ['debug', 'info', 'warn', 'error'] as const

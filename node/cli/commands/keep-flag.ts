@@ -1,5 +1,5 @@
 /** `--keep`, in which `m` is easily taken for months. */
-import { minutesIn, whyMisread } from '../../vm/protection.ts'
+import { minutesIn, whyMisread, storedSpan } from '../../vm/protection.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 
@@ -9,6 +9,6 @@ export function checkKeep(session: Session): void {
   const why = whyMisread({ keep })
   if (why !== undefined) usage(`--${why}`)
   const minutes = minutesIn(keep)
-  const isFrequent = /[sm]$/.test(session.text('every') ?? '')
+  const isFrequent = /[sm]$/.test(storedSpan(session.text('every')) ?? '')
   if (minutes !== undefined && !isFrequent) session.note(`--keep ${keep}: ${minutes}`)
 }

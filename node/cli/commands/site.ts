@@ -1,8 +1,8 @@
 /** Commands for sites: list, witness, overdraw, remove. */
+import { parseDuration } from '../../base/duration.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { parseDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { watch } from '../output/watch.ts'
 

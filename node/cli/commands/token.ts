@@ -1,9 +1,9 @@
 /** Commands on tokens: for peers, for operators at other machines, and for the status endpoints. */
+import { parseDuration } from '../../base/duration.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
-import { parseDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 

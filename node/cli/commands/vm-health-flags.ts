@@ -3,6 +3,7 @@ import { CHECK_LENGTH_MAX, CHECKS_MAX } from '../../../protocols/limits.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
 import { HOW_TO_CHECK, isCheck, nameOfCheck } from '../../vm/check-text.ts'
 import { HEALTH_SETTINGS, type HealthKey, howToWrite, isAllowed, whyUnreachable } from '../../vm/health.ts'
+import { storedSpan } from '../../vm/protection.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -42,7 +43,7 @@ export function healthOf(session: Session, { hasChecks, nics }: Rest): object | 
   const given = KEYS.flatMap((key) => {
     const text = typed(session, key)
     if (text === undefined) return []
-    const value = isCount(key) && /^\d+$/.test(text) ? Number(text) : text
+    const value = isCount(key) && /^\d+$/.test(text) ? Number(text) : storedSpan(text)
     return isAllowed(key, value)
       ? [[key, value] as const]
       : usage(`${flagFor(key)} ${text}: ${howToWrite(key)}`)

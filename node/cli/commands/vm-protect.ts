@@ -1,5 +1,12 @@
 /** `vm protect` and `site protect`: the rules by which recovery points are made and kept. */
-import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous, storedRpo } from '../../vm/protection.ts'
+import {
+  captureMsOf,
+  DEFAULT_KEEP,
+  DEFAULT_RPO,
+  isSynchronous,
+  storedRpo,
+  storedSpan,
+} from '../../vm/protection.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
@@ -81,7 +88,8 @@ export const PROTECT_COMMANDS: readonly Command[] = [
 
 /** A merge patch for the rule `before`. */
 function changesOf(session: Session, before: Protection): Record<string, unknown> {
-  const given = { every: session.text('every'), keep: session.text('keep'), ...replicasOf(session, before) }
+  const every = storedSpan(session.text('every'))
+  const given = { every, keep: session.text('keep'), ...replicasOf(session, before) }
   const changes = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
   const asked = [Object.keys(changes).length > 0, session.has('off'), session.has('default')]
   if (asked.filter(Boolean).length > 1) usage('--off and --default take no other option')
@@ -89,8 +97,8 @@ function changesOf(session: Session, before: Protection): Record<string, unknown
 }
 
 function replicasOf(session: Session, before: Protection): Record<string, unknown> {
-  const [replicas, remoteRpo] = [session.list('replica'), session.text('remoteRpo')]
-  const written = storedRpo(session.text('rpo'))
+  const [replicas, remoteRpo] = [session.list('replica'), storedSpan(session.text('remoteRpo'))]
+  const written = storedRpo(storedSpan(session.text('rpo')))
   const rpo = written === 'off' ? null : written
   const staysSynchronous = rpo === undefined ? isSynchronous(before) : rpo === '0'
   if (session.values['replicas'] === false) {

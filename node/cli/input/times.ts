@@ -1,6 +1,6 @@
 /** Reads a moment as operators write it. */
+import { parseDuration } from '../../base/duration.ts'
 import { usage } from '../failures.ts'
-import { parseDuration } from '../output/human.ts'
 
 const DAY_MS = 86_400_000
 
@@ -13,7 +13,7 @@ export function momentOf(flag: string, text: string, nowMs: number): number {
   const on = (dayMs: number): number =>
     new Date(dayMs).setHours(Number(hours), Number(minutes), Number(seconds), 0)
   if (hours !== undefined) return on(nowMs) <= nowMs ? on(nowMs) : on(nowMs - DAY_MS)
-  const agoMs = /[a-z]/.test(text) ? parseDuration(text.replace(/ ago$/, '')) : undefined
+  const agoMs = /[a-z]/i.test(text) ? parseDuration(text.replace(/ ago$/, '')) : undefined
   const isDate = /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d|$)/i.test(text)
   // Without a time JavaScript would read a date as UTC.
   const dated = isDate ? Date.parse(text.length === 10 ? `${text}T00:00` : text) : Number.NaN

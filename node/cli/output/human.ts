@@ -47,11 +47,3 @@ export function humanTime(iso: string, nowMs: number): string {
 }
 
 export const humanShare = (share: number): string => `${Math.round(share * 100)}%`
-
-const SIZES: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
-
-/** In ms; undefined if it is not a duration. Without a unit it is in seconds. */
-export function parseDuration(text: string): number | undefined {
-  const [, number, unit = 's'] = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|h|d)?$/.exec(text) ?? []
-  return number === undefined ? undefined : Math.round(Number(number) * (SIZES[unit] ?? 0))
-}

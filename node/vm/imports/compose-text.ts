@@ -1,4 +1,5 @@
 /** The small languages within a Compose file: variables, env files, command lines and durations. */
+import { durationMs } from '../../base/duration.ts'
 import { MIB, refuse } from './foreign-vm.ts'
 
 /** `unset` collects the names that were used without a value or a default. */
@@ -85,14 +86,8 @@ export function wordsIn(line: string): string[] {
 export const shellLine = (...words: string[]): string =>
   words.map((word) => (/^[\w./:@%+,=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')
 
-const SECONDS: Readonly<Record<string, number>> = { us: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3_600 }
-
 /** Of `1m30s`, rounded up. */
 export function secondsIn(text: string): number {
-  let seconds = 0
-  const rest = text.replaceAll(/(\d{1,9}(?:\.\d{1,9})?)(us|ms|s|m|h)/g, (_, count: string, unit: string) => {
-    seconds += Number(count) * (SECONDS[unit] ?? 0)
-    return ''
-  })
-  return rest === '' || text === '0' ? Math.ceil(seconds) : refuse('write a duration such as 1m30s')
+  const ms = text === '' || text === '0' ? 0 : durationMs(text)
+  return Number.isFinite(ms) ? Math.ceil(ms / 1_000) : refuse('write a duration such as 1m30s')
 }
