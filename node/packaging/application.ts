@@ -9,9 +9,10 @@ import { dirname, join } from 'node:path'
 import { commit } from '../base/commit.ts'
 import { copyPackages } from './packages.ts'
 import { about, type Arch, PROJECT, run, toJson } from './project.ts'
+import { builtPageModule, PAGE_MODULE } from './status-page.ts'
 
 const FOLDERS = '{protocols,storage,migration,node,simulator}'
-/** What belongs to a checkout only, as the sources of page.html do. */
+/** What belongs to a checkout only, as the sources of the status page do. */
 const LEFT_OUT = /^node\/(packaging\/|setup\.mjs$|endpoints\/status\/page\/)/
 const COMPILED = /\.(ts|js|mjs)$/
 
@@ -25,6 +26,7 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
     mkdirSync(dirname(join(folder, file)), { recursive: true })
     copyFileSync(join(PROJECT, file), join(folder, file))
   }
+  writeFileSync(join(folder, `${PAGE_MODULE}.js`), builtPageModule())
   copyFileSync(join(PROJECT, 'LICENSE'), join(folder, 'LICENSE'))
   writeFileSync(join(folder, 'package.json'), toJson({ ...about(), type: 'module', commit: commit() }))
   copyPackages(importedBy(folder), folder, archs)

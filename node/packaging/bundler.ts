@@ -5,6 +5,7 @@
 import {
   accessSync,
   constants,
+  globSync,
   mkdirSync,
   readFileSync,
   realpathSync,
@@ -17,6 +18,7 @@ import { basename, dirname, join, relative } from 'node:path'
 import { build, type Plugin } from 'esbuild'
 import { CACHED, type Index, PACKAGED, stampOf } from '../bundle.js'
 import { PROJECT } from './project.ts'
+import { builtPageModule, PAGE_MODULE, PAGE_SOURCES } from './status-page.ts'
 
 /** Packages that look for native libraries beside their files. */
 const NATIVE = ['classic-level', 'msgpackr-extract']
@@ -26,6 +28,7 @@ const RARE = ['cli-table3', 'nodemailer', 's3mini', 'socks', 'webtorrent']
 const TOOLS = [
   'node/bundle.js',
   'node/packaging/bundler.ts',
+  'node/packaging/status-page.ts',
   'package.json',
   'node_modules/.package-lock.json',
 ]
@@ -43,6 +46,7 @@ async function bundleCheckout(): Promise<void> {
   const sources: Index['sources'] = []
   const note = (path: string): void => void sources.push([path, stampOf(join(PROJECT, path))])
   TOOLS.forEach(note)
+  globSync(PAGE_SOURCES, { cwd: PROJECT }).forEach(note)
   write(join(PROJECT, CACHED), await modulesOf(PROJECT, 'node/main.ts', note), sources)
 }
 
@@ -80,6 +84,7 @@ const ownSources = (root: string, willRead: (path: string) => void): Plugin => (
       const source = relative(root, path)
       if (source.includes('node_modules/')) return undefined
       willRead(source)
+      if (source === `${PAGE_MODULE}.ts`) return { contents: builtPageModule() }
       const fromRoot = (to: string): string => `require('path').join(import.meta.dirname, '../${to}')`
       const meta: Record<string, string> = {
         url: `new URL('../${source}', import.meta.url).href`,

@@ -12,6 +12,8 @@ const COPIED = [
   'node/bundle.js',
   'node/packaging/bundler.ts',
   'node/packaging/project.ts',
+  'node/packaging/status-page.ts',
+  'node/endpoints/status',
 ]
 const COMMON_JS = 'yaml'
 const BUNDLE = 'node_modules/.cache/godwit.bundle'
@@ -21,12 +23,16 @@ const MAIN = `
   if (process.argv.includes('upgraded')) rmSync('${BUNDLE}')
   const { parse } = await import(${JSON.stringify(COMMON_JS)})
   const text = parse((await import('./later.ts')).text)
+  if (process.argv.includes('page')) {
+    const { pageHtml } = await import('./endpoints/status/page-html.ts')
+    if (!pageHtml().includes('edited {}')) process.exit(1)
+  }
   const isBundled = /bundle.[0-9]+.js/.test(new Error().stack)
   console.log(JSON.stringify({ text, isBundled, file: import.meta.filename, arenas: process.env.MALLOC_ARENA_MAX }))`
 
 test('the bundle runs while it is that of the sources, and only a peer makes it', async (t) => {
   const root = await folderOf(t)
-  for (const file of COPIED) cpSync(join(PROJECT, file), join(root, file))
+  for (const file of COPIED) cpSync(join(PROJECT, file), join(root, file), { recursive: true })
   mkdirSync(join(root, 'node_modules'))
   for (const path of ['node_modules/esbuild', `node_modules/${COMMON_JS}`])
     symlinkSync(join(PROJECT, path), join(root, path))
@@ -44,6 +50,10 @@ test('the bundle runs while it is that of the sources, and only a peer makes it'
   edit('two…')
   t.deepEqual(run('status'), { text: 'two…', isBundled: false, file })
   t.like(run('up'), { text: 'two…', isBundled: true })
+  writeFileSync(join(root, 'node/endpoints/status/page/page.css'), 'edited {}')
+  t.like(run('status'), { isBundled: false })
+  run('up')
+  t.like(run('page'), { isBundled: true })
   truncateSync(join(root, BUNDLE), 10)
   t.like(run('up'), { text: 'two…', isBundled: true })
   t.like(run('upgraded'), { text: 'two…', isBundled: true })

@@ -3,13 +3,13 @@
  * policy allows only its own script and style, by their hashes.
  */
 import { hash } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import type { Context, Hono } from 'hono'
 import { compress } from 'hono/compress'
 import { streamSSE } from 'hono/streaming'
 import type { Failure } from '../../../protocols/errors.ts'
 import { jsonText } from '../../base/text.ts'
 import { type Ask, pageReader } from './page-data.ts'
+import { pageHtml } from './page-html.ts'
 import { changesBetween } from './page/changes.ts'
 import { FIRST_LOOK, type PageData } from './page/data.ts'
 import { draw } from './page/parts.ts'
@@ -22,12 +22,13 @@ const READERS_MAX = 64
 type Fail = (c: Context, failure: Failure) => Response
 
 export function servePage(app: Pick<Hono, 'get' | 'use'>, ask: Ask, fail: Fail): void {
-  const html = readFileSync(new URL('page.html', import.meta.url), 'utf8')
-  const headers = { 'content-security-policy': policyOf(html), 'referrer-policy': 'no-referrer' }
+  let html: string | undefined
   const look = shared(pageReader(ask), LOOK_MS / 2)
   // Tables of 300 VMs have 200 KB, and a tenth of that compressed.
   app.use('/', compress())
   app.get('/', async (c) => {
+    html ??= pageHtml()
+    const headers = { 'content-security-policy': policyOf(html), 'referrer-policy': 'no-referrer' }
     const data = await look()
     return c.html(data === undefined ? html : filled(html, data), 200, headers)
   })

@@ -1,12 +1,12 @@
 /**
- * Prints node/endpoints/status/page.html from node/endpoints/status/look.css and the files of node/endpoints/status/page/: one file, which loads nothing. Its script is
- * client.ts with all that it imports, without types and comments.
+ * Builds the status page from look.css and the files of page/: one document, which loads nothing. Its script is client.ts with all that
+ * it imports, without types and comments. The bundle and the packages contain only the result (node/packaging/status-page.ts).
  */
 import { readFileSync } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 
-const folder = join(import.meta.dirname, '../../node/status/page')
+const folder = join(import.meta.dirname, 'page')
 const read = (file: string): string => readFileSync(join(folder, file), 'utf8')
 
 const TYPE_IMPORT = /^import type [^;]*? from '[^']+'$/gm
@@ -38,7 +38,7 @@ const scriptOf = (text: string): string =>
     .replaceAll(/\n{2,}/g, '\n')
     .trim()
 
-export const statusPage = (): string =>
+export const pageHtml = (): string =>
   read('frame.html')
     .replace('<style></style>', () => `<style>\n${read('../look.css')}${read('page.css')}</style>`)
     .replace(
