@@ -6,6 +6,7 @@ import { envelopeOf, PARTIAL, unlessOlder } from './failures.ts'
 import { followMoves } from './move-batch.ts'
 import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
+import { Wait } from './waits/wait.ts'
 
 const LOOK_MS = 250
 /** For this peer's copies of the logs to have a move that has just ended, also after an election. */
@@ -13,17 +14,16 @@ const LAG_MS = 10_000
 
 /** @returns The exit status: 7 if some VMs stay away that should return. */
 export async function moveBack(session: Session, typed: string, moveMs: number): Promise<number> {
-  const { io } = session
   const dryRun = session.has('dryRun')
   // Asked first: a site that cannot answer leaves the drain as it is.
   let drained = await session.get('peer.drained', { name: typed })
   const answered = await session.ask('peer.drain', { name: typed, undo: true, dryRun })
   const to = `${answered.value.site}/${answered.value.name}`
   // The end of the drain cancels its moves, and one of them may be taken all the same.
-  for (const endMs = io.nowMs() + session.timeoutMs; drained.isMoving && !session.has('dryRun');) {
-    if (io.nowMs() >= endMs)
+  const wait = new Wait(session)
+  while (drained.isMoving && !session.has('dryRun')) {
+    if (!(await wait.again()))
       throw new GodwitError({ code: 'BUSY', vm: to, by: 'a move of its drain; repeat the command after it' })
-    await io.sleep(LOOK_MS)
     drained = await session.get('peer.drained', { name: to })
   }
   const names: string[] = []

@@ -10,7 +10,7 @@ import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
 import { unlessOlder } from './failures.ts'
 import { ANSWER_MS, AWAY_MS } from './job-poller.ts'
-import { LOOK_MS } from './waits/job.ts'
+import { LOOK_MS } from './waits/wait.ts'
 import type { Session } from './session.ts'
 import type { Method } from '../rpc/operations.ts'
 

@@ -18,6 +18,7 @@ import { locate } from './socket-path.ts'
 import { type Selection, select } from './output/selection.ts'
 import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
+import { Wait } from './waits/wait.ts'
 
 /** The maximum of setTimeout. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
@@ -262,11 +263,8 @@ export class Session implements Typed {
   /** Whether the peer closes the connection within this time. A peer that stops does so after it has unlocked its data folder. */
   async closesWithin(timeoutMs: number): Promise<boolean> {
     const client = await this.#shared.client
-    const untilMs = this.io.nowMs() + timeoutMs
-    while (client?.isClosed() === false) {
-      if (this.io.nowMs() >= untilMs) return false
-      await this.io.sleep(POLL_MS)
-    }
+    const wait = new Wait(this, timeoutMs)
+    while (client?.isClosed() === false) if (!(await wait.again(POLL_MS))) return false
     return true
   }
 
@@ -315,13 +313,12 @@ export class Session implements Typed {
 
   /** A command right after `systemctl start --no-block`, or after a boot, waits instead of failing. */
   async #onceStarted(connect: () => Promise<Outcome<ControlClient>>): Promise<Outcome<ControlClient>> {
-    const untilMs = this.io.nowMs() + this.timeoutMs
+    const wait = new Wait(this)
     for (;;) {
       const connected = await connect()
       if (connected.ok || connected.failure.code !== 'DAEMON_UNREACHABLE') return connected
       const { isUnitStarting } = await import('../base/systemd.ts')
-      if (this.io.nowMs() >= untilMs || !(await isUnitStarting())) return connected
-      await this.io.sleep(POLL_MS)
+      if (!(await isUnitStarting()) || !(await wait.again(POLL_MS))) return connected
     }
   }
 

@@ -13,7 +13,7 @@ import { retryOnConflict } from '../spec-change.ts'
 import { readBytes, textOf } from '../input/text-input.ts'
 import { watch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
-import { finish, showStarted } from './job.ts'
+import { finish, runJob } from './job.ts'
 import { checkKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
@@ -116,7 +116,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     options: [...ACCESS, DETACH],
     examples: [['backup verify /mnt/usb', 'all of them']],
     timeout: '24h',
-    run: (session) => runJob(session, 'backup.verify', {}),
+    run: (session) => inRepository(session, 'backup.verify', {}),
   },
   {
     name: 'backup prune',
@@ -143,7 +143,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       checkKeep(session)
       const question = `Delete ${point === undefined ? `the backups that ${keep} does not keep` : `backup ${point}`}?`
       if ((keep ?? point) !== undefined && !dryRun && !(await agreed(session, question))) return 1
-      return runJob(session, 'backup.prune', { keep, point, dryRun })
+      return inRepository(session, 'backup.prune', { keep, point, dryRun })
     },
   },
   {
@@ -155,7 +155,8 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       ['backup drill /mnt/usb db --check pg_isready', 'whether the database of the newest comes up'],
     ],
     timeout: '24h',
-    run: (session) => runJob(session, 'backup.drill', { ...choiceOf(session), check: session.text('check') }),
+    run: (session) =>
+      inRepository(session, 'backup.drill', { ...choiceOf(session), check: session.text('check') }),
   },
   {
     name: 'backup key',
@@ -214,7 +215,7 @@ async function open(session: Session, path: string, writes: boolean): Promise<An
   return opened
 }
 
-async function runJob(
+async function inRepository(
   session: Session,
   method: 'backup.drill' | 'backup.prune' | 'backup.verify',
   params: object,
@@ -222,8 +223,7 @@ async function runJob(
   const path = placeOf(session, session.word('place'))
   await open(session, path, false)
   if (method === 'backup.prune') await checkSiteIsHeeded(session, path)
-  const started = await session.get(method, { path, name: session.words['vm'], ...params })
-  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+  return runJob(session, method, { path, name: session.words['vm'], ...params })
 }
 
 async function backUp(session: Session): Promise<number> {
@@ -245,8 +245,7 @@ async function backUp(session: Session): Promise<number> {
   // A mistyped name should not leave a repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
   await open(session, path, true)
-  const started = await session.get('backup.create', { path, name, ...choice })
-  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+  return runJob(session, 'backup.create', { path, name, ...choice })
 }
 
 async function withDisks(session: Session, name: string) {

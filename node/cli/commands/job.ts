@@ -1,12 +1,12 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
-import type { Answer } from '../../rpc/operations.ts'
+import type { Answer, Method } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
-import { follow, type FollowTerms, summary } from '../waits/job.ts'
+import { follow, type FollowTerms, type JobEnd, summary } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { watch } from '../output/watch.ts'
 import { tellChoice } from '../output/choice-text.ts'
@@ -151,6 +151,21 @@ export async function start(
   const kind = (method === 'vm.move' ? 'move' : method.replace('.', '-')) as JobView['kind']
   if (!session.has('detach')) return finish(session, started.job, needs, { ...terms, begun: { kind } })
   return showStarted(session, started)
+}
+
+/** The methods that answer with the id of a job. */
+type JobMethod = { [M in Method]: Answer<M> extends { readonly job: string } ? M : never }[Method]
+
+/** As `start`, for a job that does not need this command, and whose start may take all of --timeout. */
+export async function runJob(session: Session, method: JobMethod, params: object): Promise<number> {
+  const started = await session.get(method, params)
+  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+}
+
+/** Runs a job as one step of this command: no summary is printed, and Ctrl-C cancels it. */
+export async function runStep(session: Session, method: JobMethod, params: object): Promise<JobEnd> {
+  const { job } = await session.get(method, params, START_MS)
+  return follow(session, job, { needsCommand: true })
 }
 
 /** `batch`: the job of which it is a step. */

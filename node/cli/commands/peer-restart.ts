@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process'
 import { accessSync, constants } from 'node:fs'
 import { delimiter, resolve as resolvePath } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Clock } from '../../../protocols/clock.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -15,6 +14,7 @@ import { DRY_RUN } from '../input/confirmation.ts'
 import { INTERRUPTED, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { locate } from '../socket-path.ts'
+import { Wait } from '../waits/wait.ts'
 
 const UNIT = ['systemctl', 'restart', 'godwit']
 /** A drain takes up to a minute, and other questions a few seconds. */
@@ -108,14 +108,14 @@ function checkProgram({ io }: Session, program: string): void {
 
 /** Another such command on this host goes first. @returns Whether one has left its turn behind. */
 async function waitForOther(session: Session, dataDir: string): Promise<boolean> {
-  const endMs = session.io.nowMs() + session.timeoutMs
-  for (let isFirst = true; ; isFirst = false) {
+  const wait = new Wait(session)
+  for (;;) {
     const holder = readHolder(dataDir)
     if (holder === undefined || !(await isAlive(holder))) return holder !== undefined
     const why = `process ${holder.pid} restarts it already`
-    if (session.io.nowMs() >= endMs) throw new GodwitError({ code: 'RESTART_HELD', peer: session.peer, why })
-    if (isFirst) session.note(`waiting: ${why}`)
-    await sleep(AGAIN_MS)
+    wait.report(`waiting: ${why}`)
+    if (!(await wait.again(AGAIN_MS)))
+      throw new GodwitError({ code: 'RESTART_HELD', peer: session.peer, why })
   }
 }
 

@@ -6,7 +6,7 @@ import type { Command } from '../command.ts'
 import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanDuration } from '../output/human.ts'
-import { follow } from '../waits/job.ts'
+import { exitOf, follow } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
 import { showStarted } from './job.ts'
@@ -74,7 +74,7 @@ async function recover(session: Session): Promise<number> {
   let last: JobView | undefined
   try {
     const end = await follow(session, started.job, { see: (job) => void (last = job) })
-    return 'exit' in end ? end.exit : 0
+    return exitOf(end)
   } finally {
     if (last !== undefined && last.state !== 'running')
       await session.showItem('recovery-result', resultsOf(last))

@@ -13,18 +13,17 @@ import { NAME_LENGTH_MAX, TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '
 import { must } from '../../../protocols/outcome.ts'
 import { fileFailure, PARTIAL, writeWhole } from '../../../storage/files/durable.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
-import type { JobView } from '../../rpc/views.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
-import { follow } from '../waits/job.ts'
+import { exitOf } from '../waits/job.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../waits/start.ts'
 import { readBytes } from '../input/text-input.ts'
 import { VM } from './arguments.ts'
-import { JOB_TIMEOUT, START_MS } from './job.ts'
+import { JOB_TIMEOUT, runStep, START_MS } from './job.ts'
 import { withSlots } from './vm-disk-flags.ts'
 import { MACHINE_FLAGS } from './vm-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
@@ -163,9 +162,12 @@ async function writeFiles(
   place: (name: string) => string,
 ): Promise<number> {
   const name = session.word('vm')
-  const made = choice === undefined ? await runJob(session, 'vm.export', { name }) : undefined
-  if (typeof made === 'number') return made
-  const shown = await session.ask('point.show', { name, ...(choice ?? { point: made?.result?.['point'] }) })
+  const made = choice === undefined ? await runStep(session, 'vm.export', { name }) : undefined
+  if (made && 'exit' in made) return made.exit
+  const shown = await session.ask('point.show', {
+    name,
+    ...(choice ?? { point: made?.job.result?.['point'] }),
+  })
   const of = { name: shown.value.vm, point: shown.value.id }
   const contents = await session.get('point.contents', of)
   const spec = JSON.parse(contents.spec) as VmSpec
@@ -174,7 +176,7 @@ async function writeFiles(
     const format = media === 'cdrom' ? 'raw' : (session.text('format') ?? 'qcow2')
     const image = `disk${slot}.${media === 'cdrom' ? 'iso' : format}`
     const write = (path: string): Promise<number> =>
-      exitOf(runJob(session, 'point.export', { ...of, slot, path, format }))
+      runStep(session, 'point.export', { ...of, slot, path, format }).then(exitOf)
     const exit = await writtenByPeer(session, place(image), write, PRIVATE.file)
     if (exit !== 0) return exit
     const { image: _, ...rest } = spec.disks[index] ?? {}
@@ -242,7 +244,7 @@ async function importVm(session: Session): Promise<number> {
     // A guest may have written anything to the start of a raw disk, also what looks like another format.
     const format = /^\.(raw|iso)$/i.test(extname(file)) ? 'raw' : 'auto'
     const read = (path: string): Promise<number> =>
-      exitOf(runJob(session, 'image.import', { name: image, path, format, replace: true }))
+      runStep(session, 'image.import', { name: image, path, format, replace: true }).then(exitOf)
     const exit = await readByPeer(session, file, read)
     if (exit !== 0) return exit
   }
@@ -250,7 +252,7 @@ async function importVm(session: Session): Promise<number> {
   const answered = await (variables === undefined && misread === undefined && !isContainer(spec)
     ? session.ask('vm.create', terms, START_MS)
     : session.ask('vm.import', { ...terms, variables: variables ?? '' }, START_MS))
-  if (start) await untilRunning(session, answered.value.id, spec.name, session.io.nowMs() + session.timeoutMs)
+  if (start) await untilRunning(session, answered.value.id, spec.name)
   await session.show('vm-placement', answered)
   return 0
 }
@@ -324,22 +326,6 @@ const isWholeFlash = (bytes: Buffer): boolean =>
 
 /** The header of swtpm ends with the length of the file. */
 const isWholeTpm = (bytes: Buffer): boolean => bytes.length > 10 && bytes.readUInt32BE(6) === bytes.length
-
-/** @returns The job, or the exit status after Ctrl-C, which cancels it. */
-async function runJob(
-  session: Session,
-  method: 'image.import' | 'point.export' | 'vm.export',
-  params: object,
-): Promise<JobView | number> {
-  const { job } = await session.get(method, params, START_MS)
-  const end = await follow(session, job, { needsCommand: true })
-  return 'exit' in end ? end.exit : end.job
-}
-
-const exitOf = async (ended: Promise<JobView | number>): Promise<number> => {
-  const end = await ended
-  return typeof end === 'number' ? end : 0
-}
 
 async function onFile<T>(path: string, run: () => Promise<T>): Promise<T> {
   try {

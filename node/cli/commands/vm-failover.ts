@@ -10,7 +10,7 @@ import { humanDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
 import { VM } from './arguments.ts'
-import { finish, showStarted } from './job.ts'
+import { runJob } from './job.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH } from './vm-restore.ts'
 
 const VMS = { ...VM, optional: true, several: 'in turn' } as const
@@ -119,8 +119,7 @@ async function bringBack(session: Session, name: string, plan: FailoverPlan): Pr
     return 0
   }
   const agreedOn = { point: plan.point.id, to: plan.toId, ...(plan.mode === 'fork' && { as: plan.as }) }
-  const started = await session.get('vm.failover', { name, ...agreedOn, force: session.has('force') })
-  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+  return runJob(session, 'vm.failover', { name, ...agreedOn, force: session.has('force') })
 }
 
 function explained({

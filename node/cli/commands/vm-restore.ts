@@ -7,7 +7,7 @@ import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../input/times.ts'
 import { watch } from '../output/watch.ts'
 import { VM } from './arguments.ts'
-import { finish, showStarted } from './job.ts'
+import { runJob } from './job.ts'
 
 export const DETACH = { flags: '--detach', summary: 'print the id of the job, and return at once' } as const
 
@@ -97,15 +97,6 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   const vm = await nameInQuestion(session, 'vm', name)
   if (!(await agreed(session, `End the guest of ${vm}, and take it back to ${to}?`))) return 1
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
-}
-
-export async function runJob(
-  session: Session,
-  method: 'vm.copy' | 'vm.restore' | 'vm.snapshot' | 'vm.snapshot.group',
-  params: object,
-): Promise<number> {
-  const started = await session.get(method, params)
-  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
 }
 
 export async function listPoints(

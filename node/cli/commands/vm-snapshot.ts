@@ -6,7 +6,8 @@ import { confirmedForVms, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
-import { DETACH, listPoints, restore, RESTORE_OPTIONS, runJob } from './vm-restore.ts'
+import { runJob } from './job.ts'
+import { DETACH, listPoints, restore, RESTORE_OPTIONS } from './vm-restore.ts'
 
 const SNAPSHOT = { name: 'snapshot', summary: 'its name or id' } as const
 

@@ -1,5 +1,5 @@
 /** `godwit wait`: asks for a VM until its host has reported a state. */
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { failureOf } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
 import { isSynchronous } from '../../vm/protection.ts'
@@ -9,6 +9,7 @@ import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { isPeerAway } from '../job-poller.ts'
 import type { Session } from '../session.ts'
+import { ANSWER_MS, Wait } from '../waits/wait.ts'
 import { VMS } from './arguments.ts'
 
 type Shown = { readonly vm: VmView; readonly spec: VmSpec; readonly protect?: VmSpec['protect'] }
@@ -65,30 +66,28 @@ export const WAIT: Command = {
     ['wait harbour/web harbour/db --for armed', 'until both would fail over'],
   ],
   timeout: '5m',
-  run: wait,
+  run: waitForVm,
 }
 
 const LOOK_MS = 500
-/** One answer over a slow link. */
-const ANSWER_MS = 30_000
 /** Also a short --timeout gets one answer. */
 const ANSWER_MS_MIN = 2_000
 /** While a VM changes sites, a peer may find it in neither. */
 const MISSING_MS = 10_000
 
-async function wait(session: Session): Promise<number> {
-  const { io, timeoutMs } = session
+async function waitForVm(session: Session): Promise<number> {
+  const { io } = session
   const name = session.word('vm').replace(/^vm\//, '')
   const wanted = session.text('for') ?? ''
   const goal =
     GOALS[wanted] ??
     usage(`--for is missing: one of ${Object.keys(GOALS).join(', ')}`, `godwit wait ${name} --for running`)
-  const endMs = io.nowMs() + timeoutMs
-  let [said, found] = ['', undefined as { readonly id: string; readonly atMs: number } | undefined]
-  for (;;) {
+  const wait = new Wait(session)
+  let found: { readonly id: string; readonly atMs: number } | undefined
+  do {
     let now: string
     try {
-      const answerMs = Math.min(ANSWER_MS, Math.max(ANSWER_MS_MIN, endMs - io.nowMs()))
+      const answerMs = Math.min(ANSWER_MS, Math.max(ANSWER_MS_MIN, wait.leftMs))
       const answered = await session.ask('vm.show', { name: found?.id ?? name }, answerMs)
       const { vm } = answered.value
       const isCurrent = !vm.stale && !isHostSilent(vm.hostState)
@@ -110,14 +109,9 @@ async function wait(session: Session): Promise<number> {
       if (found !== undefined && !isMissing) found = { ...found, atMs: io.nowMs() }
       now = isAway ? 'this peer does not answer' : 'its site does not answer for it'
     }
-    if (now !== said) session.note(`${name}: ${now}`)
-    said = now
-    if (io.nowMs() >= endMs) {
-      const what = `the wait for ${name} to be ${wanted}`
-      throw new GodwitError({ code: 'TIMEOUT', what, afterMs: timeoutMs, next: `godwit vm show ${name}` })
-    }
-    await io.sleep(Math.min(LOOK_MS, endMs - io.nowMs()))
-  }
+    wait.report(`${name}: ${now}`)
+  } while (await wait.again(Math.min(LOOK_MS, wait.leftMs)))
+  throw wait.timeout(`the wait for ${name} to be ${wanted}`, `godwit vm show ${name}`)
 }
 
 /** Failures of a request that was passed on to the VM's site. */

@@ -12,6 +12,7 @@ import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { framed } from '../../../storage/files/pipe-frames.ts'
 import { withFile } from '../../../storage/pipe-path.ts'
 import type { JobView, PeerView, VmView } from '../../rpc/views.ts'
+import { Wait } from '../waits/wait.ts'
 import type { Finding } from './checks.ts'
 import { type Beat, lastBeat, tinyGuestDisk } from './tiny-guest.ts'
 import { envelopeOf, failureOfJob, usage } from '../failures.ts'
@@ -20,7 +21,6 @@ import type { Session } from '../session.ts'
 import { withSocket } from '../standard-streams.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 
-const LOOK_MS = 250
 /** One answer over a slow link, or a proposal that waits for an election. */
 const ANSWER_MS = 20_000
 /** Of each step, unless --timeout says otherwise. A move takes some seconds, and half a minute over a slow link. */
@@ -278,13 +278,11 @@ class Trial {
   }
 
   async #until<T>(what: string, limitMs: number, look: () => Promise<T | undefined>): Promise<T> {
-    const { io } = this.#session
-    const untilMs = io.nowMs() + limitMs
-    for (;;) {
+    const wait = new Wait(this.#session, limitMs)
+    do {
       const found = await look()
       if (found !== undefined) return found
-      if (io.nowMs() >= untilMs) throw new GodwitError({ code: 'TIMEOUT', what, afterMs: limitMs })
-      await io.sleep(LOOK_MS)
-    }
+    } while (await wait.again())
+    throw wait.timeout(what)
   }
 }

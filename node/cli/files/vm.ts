@@ -209,8 +209,7 @@ async function create(
       )
       id = typeof created === 'number' ? unfinished('its image was not downloaded') : created.id
     },
-    settle: async () =>
-      start && untilRunning(session, inSite(site, id), name, session.io.nowMs() + session.timeoutMs),
+    settle: async () => start && untilRunning(session, inSite(site, id), name),
   }
 }
 

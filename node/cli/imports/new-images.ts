@@ -8,9 +8,10 @@ import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
 import { START_MS } from '../commands/job.ts'
 import { envelopeOf, Refused } from '../failures.ts'
-import { follow, LOOK_MS } from '../waits/job.ts'
+import { exitOf, follow } from '../waits/job.ts'
 import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
+import { Wait } from '../waits/wait.ts'
 
 /** Its lines hold only names of images and ids of jobs. */
 const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
@@ -52,7 +53,7 @@ export class NewImages {
       try {
         const end = await follow(this.#session, job, { needsCommand: true })
         this.#job = undefined
-        return 'exit' in end ? end.exit : 0
+        return exitOf(end)
       } catch (error) {
         const envelope = envelopeOf(error, '')
         // That image is another command's.
@@ -73,9 +74,8 @@ export class NewImages {
   }
 
   async #removeAll(): Promise<void> {
-    const { io } = this.#session
-    const endMs = io.nowMs() + RESTART_MS
-    while ((await this.#remove()).length > 0 && io.nowMs() < endMs) await io.sleep(LOOK_MS)
+    const wait = new Wait(this.#session, RESTART_MS)
+    while ((await this.#remove()).length > 0) if (!(await wait.again())) break
     // Once more: a peer that has just restarted may have lacked the newest name.
     const left = await this.#remove()
     if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])

@@ -215,8 +215,7 @@ async function create(
     ignore()
     await images.end(answered !== undefined)
   }
-  if (order.start)
-    await untilRunning(session, answered.value.id, spec.name, session.io.nowMs() + session.timeoutMs)
+  if (order.start) await untilRunning(session, answered.value.id, spec.name)
   await session.show('vm-import', {
     ...answered,
     value: { ...answered.value, spec: written, leftBehind: left },

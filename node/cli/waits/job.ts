@@ -2,7 +2,7 @@
  * Follows a job until it ends. The job does not depend on this command: Ctrl-C ends only the command, a second Ctrl-C cancels the
  * job, and after a restart of a peer the command continues (job-poller.ts).
  */
-import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { clean } from '../../base/text.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { failureOfJob, INTERRUPTED } from '../failures.ts'
@@ -10,8 +10,8 @@ import { humanBytes, humanSeconds } from '../output/human.ts'
 import { ANSWER_MS, JobPoller, type PollTerms } from '../job-poller.ts'
 import { progress } from '../output/progress.ts'
 import type { Session } from '../session.ts'
+import { Wait } from './wait.ts'
 
-export const LOOK_MS = 250
 /** Within this time, a second Ctrl-C cancels the job. */
 const SECOND_MS = 2_000
 
@@ -31,6 +31,11 @@ export type FollowTerms = PollTerms & {
   readonly isOver?: () => boolean
 }
 
+/** The job that has ended, or the exit status after Ctrl-C. */
+export type JobEnd = { job: JobView } | { exit: number }
+
+export const exitOf = (end: JobEnd): number => ('exit' in end ? end.exit : 0)
+
 /** @throws Refused if the job fails; GodwitError TIMEOUT while it continues. */
 export async function follow(
   session: Session,
@@ -38,21 +43,21 @@ export async function follow(
   {
     isCancelled = false,
     needsCommand = false,
-    timeoutMs = session.timeoutMs,
+    timeoutMs,
     see,
     isSilent = false,
     batch,
     isOver,
     ...terms
   }: FollowTerms = {},
-): Promise<{ job: JobView } | { exit: number }> {
+): Promise<JobEnd> {
   const { io } = session
   const drawing = progress(session, isSilent || session.has('quiet'))
   const poller = new JobPoller(session, id, terms, (text) => {
     drawing.end()
     session.note(text)
   })
-  const endMs = io.nowMs() + timeoutMs
+  const wait = new Wait(session, timeoutMs)
   let interrupts = 0
   let detachMs = Number.POSITIVE_INFINITY
   let cancelling = false
@@ -65,7 +70,7 @@ export async function follow(
     session.note(`Ctrl-C again within ${SECOND_MS / 1_000} s cancels the job.`)
   })
   try {
-    for (;;) {
+    do {
       const job = await poller.look()
       if (job !== undefined) {
         see?.(job)
@@ -93,14 +98,11 @@ export async function follow(
         session.note(resume(id))
         return { exit: INTERRUPTED }
       }
-      if (io.nowMs() >= endMs) {
-        drawing.end()
-        if (!isCancelled) session.note(resume(id))
-        const what = isCancelled ? `the cancel of job ${id}, which goes on,` : `job ${id}`
-        throw new GodwitError({ code: 'TIMEOUT', what, afterMs: timeoutMs, next: `godwit job watch ${id}` })
-      }
-      await io.sleep(LOOK_MS)
-    }
+    } while (await wait.again())
+    drawing.end()
+    if (!isCancelled) session.note(resume(id))
+    const what = isCancelled ? `the cancel of job ${id}, which goes on,` : `job ${id}`
+    throw wait.timeout(what, `godwit job watch ${id}`)
   } finally {
     drawing.end()
     ignore()

@@ -4,18 +4,20 @@ import type { VmView } from '../../rpc/views.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
 import { AWAY_MS, isPeerAway } from '../job-poller.ts'
 import type { Session } from '../session.ts'
-
-/** One answer over a slow link. */
-const ANSWER_MS = 30_000
-const LOOK_MS = 250
+import { ANSWER_MS, Wait } from './wait.ts'
 
 /** @throws GodwitError HYPERVISOR when the start fails, DEFERRED when its host is lost, TIMEOUT while it goes on. */
-export async function untilRunning(session: Session, id: string, bare: string, endMs: number): Promise<void> {
-  const { io } = session
+export async function untilRunning(
+  session: Session,
+  id: string,
+  bare: string,
+  startMs?: number,
+): Promise<void> {
+  const wait = new Wait(session, session.timeoutMs, startMs)
   let name = bare
   let said = ''
-  for (;;) {
-    const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, endMs)
+  do {
+    const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, wait.leftMs)
     name = nameOfCreated(session, { name: bare, site })
     if (isHostSilent(hostState))
       throw new GodwitError({
@@ -33,18 +35,10 @@ export async function untilRunning(session: Session, id: string, bare: string, e
     if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
       session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
     said = now
-    if (io.nowMs() >= endMs) {
-      const next = `godwit vm show ${name}`
-      session.note(`${name} was created and is still starting: ${next}`)
-      throw new GodwitError({
-        code: 'TIMEOUT',
-        what: `the start of ${name}`,
-        afterMs: session.timeoutMs,
-        next,
-      })
-    }
-    await io.sleep(LOOK_MS)
-  }
+  } while (await wait.again())
+  const next = `godwit vm show ${name}`
+  session.note(`${name} was created and is still starting: ${next}`)
+  throw wait.timeout(`the start of ${name}`, next)
 }
 
 /** A VM that the command has sent to a site or host may have a namesake at the operator's site. */
@@ -54,9 +48,8 @@ export const nameOfCreated = (session: Session, { name, site }: Pick<VmView, 'na
 const isSentAway = (session: Session): boolean => (session.text('site') ?? session.text('host')) !== undefined
 
 /** Also across a restart of the peer. */
-async function look(session: Session, id: string, name: string, endMs: number): Promise<VmView> {
-  const { io } = session
-  const untilMs = Math.min(endMs, io.nowMs() + AWAY_MS)
+async function look(session: Session, id: string, name: string, leftMs: number): Promise<VmView> {
+  const wait = new Wait(session, Math.min(leftMs, AWAY_MS))
   for (let wasAway = false; ; wasAway = true) {
     try {
       return (await session.get('vm.show', { name: id }, ANSWER_MS)).vm
@@ -65,14 +58,13 @@ async function look(session: Session, id: string, name: string, endMs: number): 
       // A peer that has just restarted may not have applied its log yet.
       if (!isPeerAway(failure) && !(wasAway && failure.code === 'NOT_FOUND')) throw error
       if (failure.code === 'STOPPING') session.close()
-      if (!wasAway) session.note(`${name} was created; the peer does not answer. Waiting for it.`)
+      wait.report(`${name} was created; the peer does not answer. Waiting for it.`)
       const known = {
         meanwhile: `${name} was created, and its host starts it`,
         check: `godwit vm show ${isSentAway(session) ? id : name}`,
       }
-      if (io.nowMs() >= untilMs)
+      if (!(await wait.again()))
         throw failure.code === 'DAEMON_UNREACHABLE' ? new GodwitError({ ...failure, ...known }) : error
-      await io.sleep(LOOK_MS)
     }
   }
 }

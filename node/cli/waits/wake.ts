@@ -1,11 +1,10 @@
 /** Wakes the host that a request needs, and waits until the request can be repeated. */
-import { type Failure, GodwitError } from '../../../protocols/errors.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { failureOfJob } from '../failures.ts'
 import { JobPoller } from '../job-poller.ts'
-import { LOOK_MS } from './job.ts'
 import type { Session } from '../session.ts'
+import { ANSWER_MS, LOOK_MS, Wait } from './wait.ts'
 
-const ASK_MS = 30_000
 /** The largest sleep.timeoutSeconds. The job fails by that of its host. */
 const WAKE_MS = 3_600_000
 /** For this peer to hear of the host, once its site has. */
@@ -17,23 +16,18 @@ export async function wakeFor(
   { peer, vm }: Failure & { code: 'HOST_ASLEEP' },
 ): Promise<void> {
   const { io } = session
-  const { job: id } = await session.get('peer.wake', { name: peer, why: `${vm} needs it` }, ASK_MS)
+  const { job: id } = await session.get('peer.wake', { name: peer, why: `${vm} needs it` }, ANSWER_MS)
   session.note(`${vm} needs ${peer}, which is asleep: waking it (job ${id})`)
   const poller = new JobPoller(session, id, {}, (text) => session.note(text))
-  const afterMs = session.timeoutOr(WAKE_MS)
-  for (const endMs = io.nowMs() + afterMs; ; await io.sleep(LOOK_MS)) {
+  const wait = new Wait(session, session.timeoutOr(WAKE_MS))
+  for (;;) {
     const job = await poller.look()
     if (job?.state === 'done') break
     if (job !== undefined && job.state !== 'running') throw failureOfJob(job)
-    if (io.nowMs() >= endMs)
-      throw new GodwitError({
-        code: 'TIMEOUT',
-        what: `the wake of ${peer}`,
-        afterMs,
-        next: `godwit job watch ${id}, then the same command`,
-      })
+    if (!(await wait.again()))
+      throw wait.timeout(`the wake of ${peer}`, `godwit job watch ${id}, then the same command`)
   }
   for (const endMs = io.nowMs() + HEARD_MS; io.nowMs() < endMs; await io.sleep(LOOK_MS))
-    if ((await session.get('peer.show', { name: peer }, ASK_MS)).state === 'alive') break
+    if ((await session.get('peer.show', { name: peer }, ANSWER_MS)).state === 'alive') break
   session.note(`${peer} is awake`)
 }
