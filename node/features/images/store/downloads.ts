@@ -5,9 +5,9 @@ import { type Done, ok } from '../../../../protocols/outcome.ts'
 import type { DownloadRequest, Result } from '../../../../migration/swarm/download-requests.ts'
 import type { SwarmPorts } from '../../../../migration/swarm/ports.ts'
 import { BLANK } from '../../../../storage/images/blank.ts'
+import { type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import { LinkSpeeds } from './link-speeds.ts'
 import { openSwarm, type Swarm } from '../../../../migration/swarm/swarm.ts'
-import { inOrder } from '../../../base/tasks.ts'
 import type { Progress } from '../../../../migration/swarm/progress.ts'
 import type { Attempt, Budgets, OnWait } from '../../../observation/budgets.ts'
 
@@ -29,6 +29,7 @@ type Wanted = {
   readonly onWait?: OnWait | undefined
 }
 
+type Pulling = { readonly images: Wanted['images']; download?: { cancel(): void } }
 type Callbacks = Pick<DownloadRequest, 'onProgress' | 'done'>
 type Terms = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
 
@@ -37,13 +38,15 @@ export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cos
 
 export class Downloads {
   readonly #ports: SwarmPorts
+  /** It is never stopped, so that each pull reports its end. */
+  readonly #runner: Runner
   readonly #swarm: Swarm
   readonly #sources: () => readonly PeerId[]
   readonly #isSameSite: (peer: PeerId) => boolean
   readonly #budgets: Budgets
   readonly speeds: LinkSpeeds
   /** The pulls in progress. */
-  readonly #pulls = new Set<Wanted['images']>()
+  readonly #pulls = new Set<Pulling>()
 
   /** @param sources Peers to ask for any image, the nearest first. */
   constructor(
@@ -54,6 +57,7 @@ export class Downloads {
   ) {
     this.#budgets = budgets
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.#swarm = openSwarm(ports)
     this.#sources = sources
     this.#isSameSite = isSameSite
@@ -61,18 +65,26 @@ export class Downloads {
   }
 
   /** Several images, one after the other. Their costs are added up. */
-  readonly pull: Pull = (
-    { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose },
-    onCost,
-    done,
-  ) => {
-    const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
-    let cost: Cost = { ...NO_COST, totalBytes }
-    let cancel = (): void => {}
-    const fetch = (image: (typeof images)[number], next: Done<void>): void => {
-      if (image.image === BLANK.image) {
-        cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
-        return this.#ports.manifests.put(BLANK, next)
+  readonly pull: Pull = (wanted, onCost, done) => {
+    const pulling: Pulling = { images: [...wanted.images] }
+    this.#pulls.add(pulling)
+    this.#runner.run(this.#pull(wanted, onCost, pulling), (outcome) => {
+      this.#pulls.delete(pulling)
+      done(outcome)
+    })
+    return { cancel: () => pulling.download?.cancel() }
+  };
+
+  *#pull(wanted: Wanted, onCost: (cost: Cost) => void, pulling: Pulling): Routine<Cost> {
+    const { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose } = wanted
+    let cost: Cost = { ...NO_COST, totalBytes: images.reduce((sum, { bytes }) => sum + bytes, 0) }
+    const onProgress: Callbacks['onProgress'] = (progress) => onCost(addProgress(cost, progress))
+    for (const { bytes, image, like, only } of pulling.images) {
+      const whole = { doneBytes: bytes, totalBytes: bytes }
+      if (image === BLANK.image) {
+        cost = addProgress(cost, { ...NO_COST, ...whole })
+        yield* waitFor((done) => this.#ports.manifests.put(BLANK, done))
+        continue
       }
       const terms = {
         sources: holders,
@@ -80,29 +92,17 @@ export class Downloads {
         isUrgent,
         purpose,
         onWait,
-        like: image.like,
-        ...(image.only && { only: image.only }),
+        like,
+        ...(only && { only }),
       }
-      const download = this.download(image.image, terms, {
-        onProgress: (progress) => onCost(addProgress(cost, progress)),
-        done: (outcome) => {
-          if (!outcome.ok) return next(outcome)
-          const { dedupBytes, compressedBytes, wireBytes, sources } = outcome.value.report
-          const whole = { doneBytes: image.bytes, totalBytes: image.bytes }
-          cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
-          onCost(cost)
-          next(ok(undefined))
-        },
+      const { report } = yield* waitFor<Result>((done) => {
+        pulling.download = this.download(image, terms, { onProgress, done })
       })
-      cancel = () => download.cancel()
+      const { dedupBytes, compressedBytes, wireBytes, sources } = report
+      cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
+      onCost(cost)
     }
-    const own = [...images]
-    this.#pulls.add(own)
-    inOrder(images, fetch, (fetched) => {
-      this.#pulls.delete(own)
-      done(fetched.ok ? ok(cost) : fetched)
-    })
-    return { cancel: () => cancel() }
+    return cost
   }
 
   /** One image, from `sources` first; with `exclusive` from no other peer. */
@@ -147,7 +147,9 @@ export class Downloads {
 
   /** Images that are being pulled as changes of earlier ones. */
   derived(): ImageId[] {
-    return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
+    return [...this.#pulls]
+      .flatMap(({ images }) => images)
+      .flatMap(({ image, like }) => (like === undefined ? [] : [image]))
   }
 
   /** The store has lost chunks of this image. */

@@ -7,12 +7,13 @@
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
-import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { chunkCount } from '../../../../storage/images/manifest.ts'
 import { type HeldImage, heldIn, heldOp, notHeldOp } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
-import { countStoredChunksCb } from './stored-chunks.ts'
+import { attempt, Branch, type Routine, Runner, within } from '../../../base/routine.ts'
+import { countStoredChunks, readManifest } from './stored-chunks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'bytes' | 'sizes'>
@@ -26,14 +27,15 @@ const WAIT_MS = 100
 
 export class HeldImages {
   readonly #ports: Ports
+  readonly #runner: Runner
   readonly #held: Map<ImageId, HeldImage>
   /** To be counted, one after the other. */
   readonly #queue = new Set<ImageId>()
-  #isCounting = false
-  readonly #waiting = new Set<() => void>()
+  #counting: Branch<void> | undefined
 
   constructor(ports: Ports) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.#held = new Map(heldIn(ports.store).map((held) => [held.image, held]))
   }
 
@@ -46,30 +48,26 @@ export class HeldImages {
     this.forgetDeleted()
     for (const image of images)
       if (this.#ports.manifests.has(image) && !this.#isCurrent(image)) this.#queue.add(image)
-    this.#countNext()
-    if (!this.#isCounting) return done(this.#held)
-    const timer = this.#ports.clock.after(WAIT_MS, () => end())
-    const end = (): void => {
-      timer.cancel()
-      if (this.#waiting.delete(end)) done(this.#held)
-    }
-    this.#waiting.add(end)
+    if (this.#counting === undefined || this.#counting.outcome !== undefined)
+      this.#counting = new Branch(this.#runner, this.#countQueued())
+    if (this.#counting.outcome !== undefined) return done(this.#held)
+    this.#runner.run(within(WAIT_MS, this.#counting.join()), () => done(this.#held))
+  }
+
+  count(image: ImageId, done: Done<HeldImage>): void {
+    this.#runner.run(this.#count(image), done)
   }
 
   /** Counts again. Fails when the manifest is not here, or damaged. */
-  count(image: ImageId, done: Done<HeldImage>): void {
+  *#count(image: ImageId): Routine<HeldImage> {
     const { chunks, manifests, store } = this.#ports
-    manifests.get(image, (manifest) => {
-      if (!manifest.ok) return done(manifest)
-      const storeBytes = chunks.bytes()
-      countStoredChunksCb(manifest.value, chunks, (stored) => {
-        if (!stored.ok) return done(stored)
-        const held = { image, chunks: chunkCount(manifest.value), storeBytes, ...stored.value }
-        this.#held.set(image, held)
-        store.write([heldOp(held)], false, () => {})
-        done(ok(held))
-      })
-    })
+    const manifest = yield* readManifest(manifests, image)
+    const storeBytes = chunks.bytes()
+    const stored = yield* countStoredChunks(manifest, chunks)
+    const held = { image, chunks: chunkCount(manifest), storeBytes, ...stored }
+    this.#held.set(image, held)
+    store.write([heldOp(held)], false, () => {})
+    return held
   }
 
   forgetDeleted(): void {
@@ -86,18 +84,11 @@ export class HeldImages {
     return held !== undefined && (held.missing === 0 || held.storeBytes === this.#ports.chunks.bytes())
   }
 
-  #countNext(): void {
-    if (this.#isCounting) return
-    const [image] = this.#queue
-    if (image === undefined) {
-      for (const end of this.#waiting) end()
-      return
+  /** It also counts the images that are queued meanwhile. */
+  *#countQueued(): Routine {
+    for (const image of this.#queue) {
+      this.#queue.delete(image)
+      yield* attempt(this.#count(image))
     }
-    this.#queue.delete(image)
-    this.#isCounting = true
-    this.count(image, () => {
-      this.#isCounting = false
-      this.#countNext()
-    })
   }
 }

@@ -13,15 +13,15 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import type { Directory } from '../../../../protocols/directory.ts'
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, refuse } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
+import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type { Disks, KeptCopy } from '../../../drivers/disks.ts'
 import type { KeptView } from '../../../rpc/views.ts'
 import { deleteImage } from './pruning.ts'
 import { imagesOfCopy, type Owner, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
-import { inOrder, oneByOne } from '../../../base/tasks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'sizes'>
@@ -40,6 +40,7 @@ type Deletion = {
 
 export class KeptCopies {
   readonly #ports: Ports
+  readonly #runner: Runner
   readonly #facts: RetentionFacts
   readonly #remoteCopies: RemoteCopies
   /** Measured size of each copy, by name. */
@@ -48,6 +49,7 @@ export class KeptCopies {
 
   constructor(ports: Ports, facts: RetentionFacts, remoteCopies: RemoteCopies) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.#facts = facts
     this.#remoteCopies = remoteCopies
   }
@@ -55,29 +57,31 @@ export class KeptCopies {
   /** The size of all copies. A new one counts as 0 until it is measured, which this call starts. */
   bytes(): number {
     const names = this.#ports.disks.keptCopies().map(({ name }) => name)
-    if (!this.#measuring && names.some((name) => !this.#bytes.has(name))) this.measure(() => {})
+    if (!this.#measuring && names.some((name) => !this.#bytes.has(name))) this.#runner.run(this.#measure())
     return names.reduce((sum, name) => sum + (this.#bytes.get(name) ?? 0), 0)
   }
 
   /** Measures all copies: the size of one changes when another copy with the same base is deleted. */
-  measure(done: () => void): void {
-    const names = this.#ports.disks.keptCopies().map(({ name }) => name)
+  *#measure(): Routine {
+    const { disks } = this.#ports
+    const names = disks.keptCopies().map(({ name }) => name)
     for (const name of this.#bytes.keys()) if (!names.includes(name)) this.#bytes.delete(name)
     this.#measuring = true
-    const measureOne = (name: string, next: () => void): void =>
-      this.#ports.disks.keptCopyBytes(name, (outcome) => {
-        this.#bytes.set(name, outcome.ok ? outcome.value : 0)
-        next()
-      })
-    oneByOne(names, measureOne, () => {
-      this.#measuring = false
-      done()
-    })
+    for (const name of names) {
+      const bytes = yield* attempt(waitFor<number>((done) => disks.keptCopyBytes(name, done)))
+      this.#bytes.set(name, bytes.ok ? bytes.value : 0)
+    }
+    this.#measuring = false
+  }
+
+  list(done: Done<KeptView[]>): void {
+    this.#runner.run(this.#list(), done)
   }
 
   /** All copies, the oldest first, each with the peer that holds the same data. */
-  list(done: Done<KeptView[]>): void {
-    this.#survey((kept, remote) => done(ok(kept.map((copy) => this.#viewOf(copy, remote)))))
+  *#list(): Routine<KeptView[]> {
+    const { kept, remote } = yield* this.#survey()
+    return kept.map((copy) => this.#viewOf(copy, remote))
   }
 
   #viewOf(copy: KeptCopy, remote: ConfirmedCopies): KeptView {
@@ -91,68 +95,53 @@ export class KeptCopies {
   }
 
   /** Copies that can be deleted now, the oldest first, and how much space all of them would free at most. */
-  findDeletable(done: (copies: readonly KeptCopy[], bytes: number) => void): void {
-    this.#survey((kept, remote) => {
-      const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
-      const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
-      const references = this.#facts.references()
-      const isOwn = ({ kind, name }: Owner): boolean =>
-        kind === 'kept' && copies.some(({ vm }) => vm === name)
-      // The chunks of images to which only these copies refer are freed as well.
-      const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
-        references.get(image)?.every(isOwn),
-      )
-      measureImages(this.#ports, images, (sizes) =>
-        done(
-          copies,
-          sizes.reduce((sum, bytes) => sum + bytes, diskBytes),
-        ),
-      )
-    })
+  *findDeletable(): Routine<{ copies: readonly KeptCopy[]; bytes: number }> {
+    const { kept, remote } = yield* this.#survey()
+    const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
+    const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
+    const references = this.#facts.references()
+    const isOwn = ({ kind, name }: Owner): boolean => kind === 'kept' && copies.some(({ vm }) => vm === name)
+    // The chunks of images to which only these copies refer are freed as well.
+    const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
+      references.get(image)?.every(isOwn),
+    )
+    const sizes = yield* measureImages(this.#ports, images)
+    return { copies, bytes: sizes.reduce((sum, bytes) => sum + bytes, diskBytes) }
+  }
+
+  delete(copy: KeptCopy, terms: Deletion, done: Done<void>): void {
+    this.#runner.run(this.#delete(copy, terms), done)
   }
 
   /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
-  delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion, done: Done<void>): void {
+  *#delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion): Routine {
+    const { disks, manifests } = this.#ports
+    const { content, name } = copy
     const listed = imagesOfCopy(copy).filter((image) => this.#remoteCopies.beginDeletion(image))
-    const end: Done<void> = (outcome) => {
-      for (const image of listed) this.#remoteCopies.endDeletion(image)
-      done(outcome)
-    }
-    const busy = (by: string): void => end(failed({ code: 'BUSY', vm: copy.name, by }))
-    if (!copy.content.every(({ image }) => listed.includes(image)))
-      return busy('another command deletes its images')
-    this.#remoteCopies.find(listed, this.#facts.otherPeers(), (remote) => {
+    try {
+      if (!content.every(({ image }) => listed.includes(image)))
+        refuse({ code: 'BUSY', vm: name, by: 'another command deletes its images' })
+      const remote = yield* this.#remoteCopies.confirm(listed, this.#facts.otherPeers())
       const unknown = this.#facts.whyUnknown()
-      if (unknown !== undefined) return busy(unknown)
-      if (!force && this.#holderOf(copy, remote) === undefined)
-        return end(failed({ code: 'ONLY_COPY', copy: copy.name }))
-      if (dryRun) return end(ok(undefined))
-      this.#ports.disks.dropKeptCopy(copy.name, (dropped) => {
-        if (!dropped.ok) return end(dropped)
-        this.#bytes.delete(copy.name)
-        this.#deleteManifests(listed, remote, end)
-      })
-    })
-  }
-
-  /** Except those that have a reference, or that no other peer holds. */
-  #deleteManifests(images: readonly ImageId[], remote: ConfirmedCopies, done: Done<void>): void {
-    const deleteOne = (image: ImageId, next: Done<void>): void => {
-      const isStored = this.#ports.manifests.has(image)
-      const isDeletable = isStored && this.#isRemote(image, remote) && !this.#facts.references().has(image)
-      if (isDeletable) deleteImage(this.#ports, image, next)
-      else next(ok(undefined))
+      if (unknown !== undefined) refuse({ code: 'BUSY', vm: name, by: unknown })
+      if (!force && this.#holderOf(copy, remote) === undefined) refuse({ code: 'ONLY_COPY', copy: name })
+      if (dryRun) return
+      yield* waitFor((done) => disks.dropKeptCopy(name, done))
+      this.#bytes.delete(name)
+      for (const image of listed)
+        if (manifests.has(image) && this.#isRemote(image, remote) && !this.#facts.references().has(image))
+          yield* waitFor((done) => deleteImage(this.#ports, image, done))
+    } finally {
+      for (const image of listed) this.#remoteCopies.endDeletion(image)
     }
-    inOrder(images, deleteOne, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
   }
 
   /** Measures all copies, and asks which peers hold their images. */
-  #survey(done: (kept: readonly KeptCopy[], remote: ConfirmedCopies) => void): void {
-    this.measure(() => {
-      const kept = this.#ports.disks.keptCopies()
-      const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
-      this.#remoteCopies.find([...images], this.#facts.otherPeers(), (remote) => done(kept, remote))
-    })
+  *#survey(): Routine<{ kept: readonly KeptCopy[]; remote: ConfirmedCopies }> {
+    yield* this.#measure()
+    const kept = this.#ports.disks.keptCopies()
+    const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
+    return { kept, remote: yield* this.#remoteCopies.confirm([...images], this.#facts.otherPeers()) }
   }
 
   /** A peer that holds the same data; undefined when none is known, or when the disks were never captured. */

@@ -17,9 +17,10 @@ import type { Directory } from '../../../../protocols/directory.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { PRUNE_BYTES_PER_SECOND } from '../../../../protocols/limits.ts'
 import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { ChunkNames } from '../../../../storage/images/chunk-names.ts'
 import type { ChunkStore, Collected, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import type { Gateway, UnfinishedImport } from '../../../../migration/torrent/gateway.ts'
-import { inOrder } from '../../../base/tasks.ts'
+import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type { PruneItem } from '../../../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { describeOwner, type RetentionFacts } from './references.ts'
@@ -37,49 +38,55 @@ type Ports = {
   readonly manifests: ManifestStore
 }
 
+type Terms = { readonly dryRun: boolean; readonly force: boolean }
 type Decision = { readonly drops: boolean; readonly why: string }
 
 const BEING_DELETED: Decision = { drops: false, why: 'another command is deleting it' }
 
 export class Pruning {
   readonly #ports: Ports
+  readonly #runner: Runner
 
   constructor(ports: Ports) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
+  }
+
+  prune(terms: Terms, done: Done<PruneItem[]>): void {
+    this.#runner.run(this.#prune(terms), done)
   }
 
   /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
-  prune({ dryRun, force }: { dryRun: boolean; force: boolean }, done: Done<PruneItem[]>): void {
+  *#prune(terms: Terms): Routine<PruneItem[]> {
+    const { images, freed } = yield* this.#pruneImages(terms)
+    const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
+    return items.map((item) => withFreed(item, freed))
+  }
+
+  *#pruneImages({ dryRun, force }: Terms): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
     const { facts, manifests, remoteCopies } = this.#ports
-    const [references, mustSurvive] = [facts.references(), facts.mustSurvive()]
+    const references = facts.references()
+    const mustSurvive = facts.mustSurvive()
     const unreferenced = manifests.list().filter((image) => !references.has(image))
     const deleting = unreferenced.filter((image) => remoteCopies.beginDeletion(image))
-    const surviving = deleting.filter((image) => mustSurvive.has(image))
-    remoteCopies.find(surviving, facts.otherPeers(), (remote) =>
-      measureImages(this.#ports, unreferenced, (sizes) => {
-        const items = unreferenced.map((image, index): PruneItem => {
-          const decision = deleting.includes(image) ? this.#decide(image, remote, force) : BEING_DELETED
-          return {
-            kind: 'image',
-            id: image,
-            name: facts.imageName(image),
-            bytes: sizes[index] ?? 0,
-            ...decision,
-          }
-        })
-        this.#measureFreed(items, (freed) => {
-          const measured: Done<PruneItem[]> = (outcome) =>
-            done(outcome.ok ? ok(outcome.value.map((item) => withFreed(item, freed))) : outcome)
-          const deleteOne = (item: PruneItem, next: Done<PruneItem>): void =>
-            dryRun || !item.drops ? next(ok(item)) : this.#deleteImage(item, remote, force, next)
-          inOrder(items, deleteOne, (handled) => {
-            for (const image of deleting) remoteCopies.endDeletion(image)
-            if (handled.ok) this.#deleteUnreferenced(handled.value, dryRun, measured)
-            else done(handled)
-          })
-        })
-      }),
-    )
+    try {
+      const surviving = deleting.filter((image) => mustSurvive.has(image))
+      const remote = yield* remoteCopies.confirm(surviving, facts.otherPeers())
+      const sizes = yield* measureImages(this.#ports, unreferenced)
+      const images = unreferenced.map((id, index): PruneItem => {
+        const decision = deleting.includes(id) ? this.#decide(id, remote, force) : BEING_DELETED
+        return { kind: 'image', id, name: facts.imageName(id), bytes: sizes[index] ?? 0, ...decision }
+      })
+      const freed = yield* this.#measureFreed(images)
+      for (const item of images.filter(({ drops }) => drops && !dryRun)) {
+        // It is decided again, because a reference may have been added.
+        Object.assign(item, this.#decide(item.id, remote, force))
+        if (item.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
+      }
+      return { images, freed }
+    } finally {
+      for (const image of deleting) remoteCopies.endDeletion(image)
+    }
   }
 
   #decide(image: ImageId, remote: ConfirmedCopies, force: boolean): Decision {
@@ -95,54 +102,38 @@ export class Pruning {
     return { drops: force, why: 'no other copy is known' }
   }
 
-  #deleteImage(item: PruneItem, remote: ConfirmedCopies, force: boolean, done: Done<PruneItem>): void {
-    // Decided again: a reference may have been added.
-    const decided = { ...item, ...this.#decide(item.id, remote, force) }
-    if (!decided.drops) return done(ok(decided))
-    deleteImage(this.#ports, item.id, (outcome) => done(outcome.ok ? ok(decided) : outcome))
-  }
-
   /** Deletes interrupted imports, then chunks that nothing refers to. */
-  #deleteUnreferenced(items: readonly PruneItem[], dryRun: boolean, done: Done<PruneItem[]>): void {
+  *#deleteUnreferenced(images: readonly PruneItem[], dryRun: boolean): Routine<PruneItem[]> {
     const { garbage, gateway } = this.#ports
-    const options = { liveMax: 1, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }
-    gateway.unfinished((unfinished) => {
-      if (!unfinished.ok) return done(unfinished)
-      const all = [...items, ...unfinished.value.map(importItem)]
-      const fileBytes = unfinished.value.reduce((sum, each) => sum + each.fileBytes, 0)
-      const collected: Done<Collected> = (outcome) =>
-        done(outcome.ok ? ok([...all, chunksItem(outcome.value, fileBytes)]) : outcome)
-      if (dryRun) {
-        const dryRunWithout = new Set(all.filter(({ drops }) => drops).map(({ id }) => id))
-        return garbage.collect({ ...options, dryRunWithout }, collected)
-      }
-      inOrder(
-        unfinished.value,
-        ({ id }, next) => gateway.deleteUnfinished(id, next),
-        (deleted) => (deleted.ok ? garbage.collect(options, collected) : done(deleted)),
-      )
-    })
+    const unfinished = yield* this.#unfinishedImports()
+    const items = [...images, ...unfinished.map(importItem)]
+    const fileBytes = unfinished.reduce((sum, each) => sum + each.fileBytes, 0)
+    if (!dryRun) for (const { id } of unfinished) yield* waitFor((done) => gateway.deleteUnfinished(id, done))
+    const without = dryRun && { dryRunWithout: new Set(idsToDelete(items)) }
+    const options = { liveMax: 1, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND, ...without }
+    const collected = yield* waitFor<Collected>((done) => garbage.collect(options, done))
+    return [...items, chunksItem(collected, fileBytes)]
   }
 
   /** By id, what deleting each image and interrupted import frees: its chunks that nothing else contains, once. */
-  #measureFreed(items: readonly PruneItem[], done: (freed: ReadonlyMap<string, number>) => void): void {
-    const { garbage, gateway } = this.#ports
-    const images = items.filter(({ drops }) => drops).map(({ id }) => id)
-    gateway.unfinished((unfinished) => {
-      const imports = unfinished.ok ? unfinished.value.map(({ id }) => id) : []
-      if (images.length + imports.length === 0) return done(new Map())
-      garbage.mark(new Set([...images, ...imports]), (used) => {
-        // The collection fails for the same reason, and reports it.
-        if (!used.ok) return done(new Map())
-        const addImports = (sizes: readonly number[]): void =>
-          gateway.unfinished((rest) => {
-            const freed = new Map(images.map((image, index) => [image, sizes[index] ?? 0]))
-            for (const { id, bytes } of rest.ok ? rest.value.map(importItem) : []) freed.set(id, bytes)
-            done(freed)
-          }, used.value)
-        measureImages(this.#ports, images, addImports, used.value)
-      })
-    })
+  *#measureFreed(items: readonly PruneItem[]): Routine<Map<string, number>> {
+    const images = idsToDelete(items)
+    const unfinished = yield* attempt(this.#unfinishedImports())
+    const imports = unfinished.ok ? unfinished.value.map(({ id }) => id) : []
+    const without = new Set([...images, ...imports])
+    if (without.size === 0) return new Map()
+    const used = yield* attempt(waitFor<ChunkNames>((done) => this.#ports.garbage.mark(without, done)))
+    // The collection fails for the same reason, and reports it.
+    if (!used.ok) return new Map()
+    const sizes = yield* measureImages(this.#ports, images, used.value)
+    const freed = new Map(images.map((image, index) => [image, sizes[index] ?? 0]))
+    const rest = yield* attempt(this.#unfinishedImports(used.value))
+    for (const { id, bytes } of rest.ok ? rest.value.map(importItem) : []) freed.set(id, bytes)
+    return freed
+  }
+
+  #unfinishedImports(counted?: ChunkNames): Routine<UnfinishedImport[]> {
+    return waitFor((done) => this.#ports.gateway.unfinished(done, counted))
   }
 }
 
@@ -158,6 +149,9 @@ export function deleteImage(
     done(ok(undefined))
   })
 }
+
+const idsToDelete = (items: readonly PruneItem[]): string[] =>
+  items.filter(({ drops }) => drops).map(({ id }) => id)
 
 function withFreed(item: PruneItem, freed: ReadonlyMap<string, number>): PruneItem {
   const frees = item.drops ? freed.get(item.id) : undefined

@@ -12,7 +12,7 @@
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { PUBLICATIONS_MAX, REPUBLISH_MS } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, ok, refuse } from '../../../../protocols/outcome.ts'
 import { type Gateway, parseListen, type PublicationStatus } from '../../../../migration/torrent/gateway.ts'
 import { buildMetainfo, parseMetainfo, pieceBytesFor } from '../../../../migration/torrent/metainfo.ts'
 import type { ManifestStore } from '../../../../storage/images/chunk-store.ts'
@@ -22,7 +22,8 @@ import { key } from '../../../../storage/keyspace.ts'
 import { type Publication, publication } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
-import { inOrder, Tasks } from '../../../base/tasks.ts'
+import { attempt, cancellable, type Routine, Runner, sleep, waitFor } from '../../../base/routine.ts'
+import { readManifest } from './stored-chunks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -32,6 +33,7 @@ type Ports = {
   readonly events: Events
 }
 
+type OnProgress = (doneBytes: number, totalBytes: number) => void
 type Use = (image: ImageId) => { release(): void }
 
 /** Of this site. */
@@ -56,7 +58,9 @@ export type PublishedNow = Publication & Pick<PublicationStatus, 'address' | 'pe
 export class Publications {
   readonly #ports: Ports
   readonly #listen: string
-  readonly #tasks: Tasks
+  readonly #runner: Runner
+  /** It is never stopped, so that each request is answered. */
+  readonly #requests: Runner
   readonly #all = new Map<string, Publication>()
   readonly #use: Use
   readonly #uses = new Map<string, { release(): void }>()
@@ -74,7 +78,8 @@ export class Publications {
     this.#ports = ports
     this.#listen = listen
     this.#use = use
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
+    this.#requests = new Runner(ports.clock)
     for (const [, value] of ports.store.recovered(key('publication'))) {
       const found = publication.decode(value)
       this.#all.set(found.infoHash, found)
@@ -84,13 +89,13 @@ export class Publications {
   start(): void {
     for (const each of this.#all.values()) {
       this.#uses.set(each.infoHash, this.#use(each.image))
-      this.#resume(each)
+      this.#runner.run(this.#resume(each))
     }
     this.#heedBudget()
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** The address to publish on, or why this peer cannot publish. */
@@ -109,59 +114,62 @@ export class Publications {
       : { code: 'PEER_BUSY', peer: 'this peer', what: 'published images' }
   }
 
-  /** The image must be complete on this peer. */
   publish(
     manifest: Manifest,
     terms: PublishTerms,
-    onProgress: (doneBytes: number, totalBytes: number) => void,
+    onProgress: OnProgress,
     done: Done<PublishedNow>,
   ): { cancel(): void } {
-    const address = this.address(terms.listen)
-    if (!('listen' in address)) {
-      done(failed(address))
-      return { cancel: () => {} }
-    }
-    const pieceBytes = Math.max(pieceBytesFor(manifest.bytes), manifest.chunkBytes)
-    return this.#ports.gateway.hash(manifest, pieceBytes, onProgress, (hashed) => {
-      if (!hashed.ok) return done(hashed)
-      const { bytes, image } = manifest
-      const torrent = buildMetainfo({ ...terms, bytes, pieceBytes, pieces: hashed.value })
-      const { infoHash } = parseMetainfo(torrent)
-      const { trackers, private: isPrivate } = terms
-      const record = { image, infoHash, listen: address.listen, trackers: [...trackers], private: isPrivate }
-      this.#ports.gateway.saveTorrent(infoHash, torrent, terms.path, (kept) => {
-        if (!kept.ok) return done(kept)
-        this.#serve(manifest, torrent, record, (served) => {
-          if (!served.ok) return done(served)
-          this.#record(record, (recorded) => {
-            if (!recorded.ok) return done(recorded)
-            this.#note(image, `is published on ${served.value.address}`)
-            done(ok({ ...record, address: served.value.address, peers: 0, uploadedBytes: 0 }))
-          })
-        })
-      })
-    })
+    const controller = new AbortController()
+    this.#requests.run(this.#publish(manifest, terms, onProgress, controller.signal), done)
+    return { cancel: () => controller.abort() }
+  }
+
+  /** The image must be complete on this peer. */
+  *#publish(
+    manifest: Manifest,
+    terms: PublishTerms,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Routine<PublishedNow> {
+    const { gateway } = this.#ports
+    const { bytes, image } = manifest
+    const where = this.address(terms.listen)
+    if (!('listen' in where)) refuse(where)
+    const pieceBytes = Math.max(pieceBytesFor(bytes), manifest.chunkBytes)
+    const pieces = yield* cancellable<Uint8Array>(signal, (done) =>
+      gateway.hash(manifest, pieceBytes, onProgress, done),
+    )
+    const torrent = buildMetainfo({ ...terms, bytes, pieceBytes, pieces })
+    const { infoHash } = parseMetainfo(torrent)
+    const { trackers, private: isPrivate } = terms
+    const record = { image, infoHash, listen: where.listen, trackers: [...trackers], private: isPrivate }
+    yield* waitFor((done) => gateway.saveTorrent(infoHash, torrent, terms.path, done))
+    const { address } = yield* this.#serve(manifest, torrent, record)
+    yield* this.#record(record)
+    this.#note(image, `is published on ${address}`)
+    return { ...record, address, peers: 0, uploadedBytes: 0 }
+  }
+
+  unpublish(image: ImageId, done: Done<number>): void {
+    this.#requests.run(this.#unpublish(image), done)
   }
 
   /** Ends all publications of an image. @returns How many there were. */
-  unpublish(image: ImageId, done: Done<number>): void {
+  *#unpublish(image: ImageId): Routine<number> {
+    const { gateway, store } = this.#ports
     const own = [...this.#all.values()].filter((each) => each.image === image)
-    const end = ({ infoHash }: Publication, next: Done<void>): void => {
-      const { gateway, store } = this.#ports
+    for (const { infoHash } of own) {
       // The record goes first, so that the image is not served again after a crash.
-      store.write([{ kind: 'del', key: key('publication', infoHash) }], true, (written) => {
-        if (!written.ok) return next(written)
-        for (const each of [this.#all, this.#paused, this.#uploadedBytes]) each.delete(infoHash)
-        this.#uses.get(infoHash)?.release()
-        this.#uses.delete(infoHash)
-        gateway.unserve(infoHash, (ended) => {
-          if (!ended.ok) return next(ended)
-          this.#note(image, 'is not published any more')
-          gateway.deleteTorrent(infoHash, () => next(ok(undefined)))
-        })
-      })
+      yield* waitFor((done) => store.write([{ kind: 'del', key: key('publication', infoHash) }], true, done))
+      for (const each of [this.#all, this.#paused, this.#uploadedBytes]) each.delete(infoHash)
+      this.#uses.get(infoHash)?.release()
+      this.#uses.delete(infoHash)
+      yield* waitFor((done) => gateway.unserve(infoHash, done))
+      this.#note(image, 'is not published any more')
+      yield* attempt(waitFor((done) => gateway.deleteTorrent(infoHash, done)))
     }
-    inOrder(own, end, (ended) => done(ended.ok ? ok(own.length) : ended))
+    return own.length
   }
 
   list(done: Done<PublishedNow[]>): void {
@@ -178,57 +186,50 @@ export class Publications {
   }
 
   /** Replaces an earlier publication of the same torrent, which may have another address. */
-  #serve(
+  *#serve(
     manifest: Manifest,
     torrent: Uint8Array,
     { infoHash, listen }: Publication,
-    done: Done<{ address: string }>,
-  ) {
+  ): Routine<{ address: string }> {
     const { gateway } = this.#ports
-    const where = parseListen(listen)
-    if (where === undefined) return done(failed({ code: 'USAGE', why: `${listen} is not ADDRESS:PORT` }))
-    gateway.unserve(infoHash, () => gateway.serve({ manifest, torrent, listen: where }, done))
+    const where = parseListen(listen) ?? refuse({ code: 'USAGE', why: `${listen} is not ADDRESS:PORT` })
+    yield* attempt(waitFor((done) => gateway.unserve(infoHash, done)))
+    return yield* waitFor((done) => gateway.serve({ manifest, torrent, listen: where }, done))
   }
 
-  #record(record: Publication, done: Done<void>): void {
+  *#record(record: Publication): Routine {
     const { image, infoHash } = record
-    const value = publication.encode(record)
-    this.#ports.store.write([{ kind: 'put', key: key('publication', infoHash), value }], true, (written) => {
-      if (!written.ok) return done(written)
-      this.#all.set(infoHash, record)
-      if (!this.#uses.has(infoHash)) this.#uses.set(infoHash, this.#use(image))
-      this.#heedBudget()
-      done(written)
-    })
+    const op = { kind: 'put', key: key('publication', infoHash), value: publication.encode(record) } as const
+    yield* waitFor((done) => this.#ports.store.write([op], true, done))
+    this.#all.set(infoHash, record)
+    if (!this.#uses.has(infoHash)) this.#uses.set(infoHash, this.#use(image))
+    this.#heedBudget()
   }
 
-  #resume(each: Publication): void {
-    const { gateway, manifests } = this.#ports
-    const retry = (failure: Failure): void => {
-      if (this.#tasks.isStopped) return
-      this.#note(each.image, `cannot be published on ${each.listen} now: ${describeFailure(failure)}`)
-      this.#tasks.after(REPUBLISH_MS, () => this.#resume(each))
+  *#resume(record: Publication): Routine {
+    const { image, infoHash, listen } = record
+    while (this.#all.get(infoHash) === record) {
+      const served = yield* attempt(this.#serveRecorded(record))
+      if (served.ok) return
+      this.#note(image, `cannot be published on ${listen} now: ${describeFailure(served.failure)}`)
+      yield* sleep(REPUBLISH_MS)
     }
-    if (this.#tasks.isStopped || this.#all.get(each.infoHash) !== each) return
-    manifests.get(each.image, (manifest) => {
-      if (!manifest.ok) return retry(manifest.failure)
-      gateway.readTorrent(each.infoHash, (torrent) => {
-        if (!torrent.ok) return retry(torrent.failure)
-        if (this.#tasks.isStopped || this.#all.get(each.infoHash) !== each) return
-        this.#serve(manifest.value, torrent.value, each, (served) => {
-          if (!served.ok) retry(served.failure)
-        })
-      })
-    })
+  }
+
+  *#serveRecorded(record: Publication): Routine {
+    const { gateway, manifests } = this.#ports
+    const manifest = yield* readManifest(manifests, record.image)
+    const torrent = yield* waitFor<Uint8Array>((done) => gateway.readTorrent(record.infoHash, done))
+    if (this.#all.get(record.infoHash) === record) yield* this.#serve(manifest, torrent, record)
   }
 
   /** While there are publications: counts their uploads at a metered site, and pauses them while its budget is used up. */
   #heedBudget(): void {
     if (this.#all.size === 0) return
-    this.#tasks.soon('budget', BUDGET_MS, () => {
+    this.#runner.soon('budget', BUDGET_MS, () => {
       if (!this.#budget.isMetered() && this.#paused.size === 0) return this.#heedBudget()
       this.list(
-        this.#tasks.guard((listed) => {
+        this.#runner.guard((listed) => {
           for (const each of listed.ok ? listed.value : []) this.#meter(each)
           this.#heedBudget()
         }),
@@ -240,7 +241,8 @@ export class Publications {
     this.#budget.count(Math.max(0, uploadedBytes - (this.#uploadedBytes.get(infoHash) ?? 0)))
     this.#uploadedBytes.set(infoHash, uploadedBytes)
     if (!this.#budget.isSpent()) {
-      if (this.#paused.delete(infoHash)) this.#resume(this.#all.get(infoHash) as Publication)
+      if (this.#paused.delete(infoHash))
+        this.#runner.run(this.#resume(this.#all.get(infoHash) as Publication))
     } else if (address !== '') {
       this.#paused.add(infoHash)
       this.#ports.gateway.unserve(infoHash, () =>

@@ -10,17 +10,19 @@
  * A reservation is an estimate. It shrinks as the store grows, and a transfer that needs more than it reserved is
  * stopped when the quota is full (`watch`). Only one reservation frees space at a time; others wait.
  */
+import type { Clock } from '../../../../protocols/clock.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, ok, refuse } from '../../../../protocols/outcome.ts'
 import type { ChunkStore } from '../../../../storage/images/chunk-store.ts'
-import { oneByOne } from '../../../base/tasks.ts'
+import { attempt, type Routine, Runner, suspend, waitFor } from '../../../base/routine.ts'
 import type { Quota } from '../../../base/config/quota.ts'
 import type { RoomView } from '../../../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { KeptCopies } from './kept-copies.ts'
 
 type Ports = {
+  readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'bytes'>
   /** The file system of the data folder. */
   readonly disk: () => { readonly totalBytes: number; readonly freeBytes: number }
@@ -47,6 +49,7 @@ type Watch = Reservation & {
 
 export class StorageQuota {
   readonly #ports: Ports
+  readonly #runner: Runner
   readonly #keptCopies: KeptCopies
   readonly #garbage: GarbageCollection
   /** `storeBytes`: the size of the chunk store when the space was reserved. */
@@ -56,6 +59,7 @@ export class StorageQuota {
 
   constructor(ports: Ports, keptCopies: KeptCopies, garbage: GarbageCollection) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.#keptCopies = keptCopies
     this.#garbage = garbage
   }
@@ -75,7 +79,7 @@ export class StorageQuota {
   reserve(what: string, bytes: number, done: Done<Reservation>): void {
     const run = (): void => {
       this.#isFreeing = true
-      this.#freeAndReserve(what, bytes, (outcome) => {
+      this.#runner.run(this.#freeAndReserve(what, bytes), (outcome) => {
         this.#isFreeing = false
         done(outcome)
         this.#waiting.shift()?.()
@@ -131,32 +135,32 @@ export class StorageQuota {
     }
   }
 
-  /** Whether `reserve` would succeed now. Nothing is reserved or deleted. */
   canReserve(what: string, bytes: number, done: Done<void>): void {
-    if (this.#freeBytes() >= bytes) return done(ok(undefined))
-    this.#keptCopies.findDeletable((_, deletableBytes) =>
-      done(this.#freeBytes() + deletableBytes >= bytes ? ok(undefined) : failed(this.#refusal(what, bytes))),
-    )
+    this.#runner.run(this.#canReserve(what, bytes), done)
   }
 
-  #freeAndReserve(what: string, bytes: number, done: Done<Reservation>): void {
-    const end = (): void =>
-      done(this.#freeBytes() >= bytes ? ok(this.#addReservation(bytes)) : failed(this.#refusal(what, bytes)))
-    this.#garbage.freeSpace(() => {
-      if (this.#freeBytes() >= bytes) return end()
-      this.#keptCopies.findDeletable((copies, deletableBytes) => {
-        // If all of them together free too little, none is deleted.
-        if (this.#freeBytes() + deletableBytes < bytes) return end()
-        oneByOne(
-          copies,
-          (copy, next) =>
-            this.#freeBytes() >= bytes
-              ? next()
-              : this.#keptCopies.delete(copy, {}, () => this.#garbage.freeSpace(() => next())),
-          end,
-        )
-      })
-    })
+  /** Fails if `reserve` would fail now. Nothing is reserved or deleted. */
+  *#canReserve(what: string, bytes: number): Routine {
+    if (this.#freeBytes() >= bytes) return
+    const deletable = yield* this.#keptCopies.findDeletable()
+    if (this.#freeBytes() + deletable.bytes < bytes) refuse(this.#refusal(what, bytes))
+  }
+
+  *#freeAndReserve(what: string, bytes: number): Routine<Reservation> {
+    yield* suspend((resume) => this.#garbage.freeSpace(resume))
+    if (this.#freeBytes() < bytes) yield* this.#deleteKeptCopies(bytes)
+    return this.#freeBytes() >= bytes ? this.#addReservation(bytes) : refuse(this.#refusal(what, bytes))
+  }
+
+  *#deleteKeptCopies(neededBytes: number): Routine {
+    const deletable = yield* this.#keptCopies.findDeletable()
+    // If all of them together free too little, none is deleted.
+    if (this.#freeBytes() + deletable.bytes < neededBytes) return
+    for (const copy of deletable.copies) {
+      if (this.#freeBytes() >= neededBytes) return
+      yield* attempt(waitFor((done) => this.#keptCopies.delete(copy, {}, done)))
+      yield* suspend((resume) => this.#garbage.freeSpace(resume))
+    }
   }
 
   #addReservation(bytes: number): Reservation {

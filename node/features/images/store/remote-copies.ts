@@ -19,13 +19,12 @@ import {
   CONFIRM_COPY_PEERS_MAX,
   CONFIRM_COPY_WAIT_MS,
 } from '../../../../protocols/limits.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
-import { ok } from '../../../../protocols/outcome.ts'
-import { missingOf } from '../../../../migration/availability/missing-chunks.ts'
+import { type Done, must } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
-import { all, oneByOne } from '../../../base/tasks.ts'
-import type { Answer } from '../../../rpc/operations.ts'
+import { attempt, parallel, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
+import { ask } from '../../../toolkit/ask.ts'
+import { countMissingChunks } from './stored-chunks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -38,11 +37,13 @@ export type ConfirmedCopies = ReadonlyMap<ImageId, { readonly peer: PeerId; read
 
 export class RemoteCopies {
   readonly #ports: Ports
+  readonly #runner: Runner
   readonly #rpc: Pick<Rpc, 'call'>
   readonly #deleting = new Set<ImageId>()
 
   constructor(ports: Ports, rpc: Pick<Rpc, 'call'>) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.#rpc = rpc
   }
 
@@ -58,8 +59,13 @@ export class RemoteCopies {
     this.#deleting.delete(image)
   }
 
-  /** Asks all peers at once. @param peers Those most likely to hold the images first. */
   find(images: readonly ImageId[], peers: readonly PeerId[], done: (copies: ConfirmedCopies) => void): void {
+    this.#runner.run(this.confirm(images, peers), (found) => done(must(found)))
+  }
+
+  /** Asks all peers at once. @param peers Those most likely to hold the images first. */
+  *confirm(images: readonly ImageId[], peers: readonly PeerId[]): Routine<ConfirmedCopies> {
+    const rpc = this.#rpc
     const copies = new Map<ImageId, { peer: PeerId; untilMs: number }>()
     const batches: ImageId[][] = []
     for (let at = 0; at < images.length; at += CONFIRM_COPY_IMAGES_MAX)
@@ -68,44 +74,38 @@ export class RemoteCopies {
     const requests = peers
       .slice(0, CONFIRM_COPY_PEERS_MAX)
       .flatMap((peer) => batches.map((batch) => ({ peer, batch })))
-    const ask = ({ peer, batch }: (typeof requests)[number], next: () => void): void => {
-      const answered: Done<Answer<'image.vouch'>> = (outcome) => {
-        if (outcome.ok)
-          for (const [index, image] of batch.entries())
-            if (outcome.value.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
-        next()
-      }
-      this.#rpc.call(peer, 'image.vouch', { images: batch }, answered, { timeoutMs: CONFIRM_COPY_WAIT_MS })
-    }
-    all(requests, ask, () => done(copies))
+    yield* parallel(requests, function* ({ peer, batch }) {
+      const options = { timeoutMs: CONFIRM_COPY_WAIT_MS }
+      const answer = yield* attempt(ask({ rpc }, peer, 'image.vouch', { images: batch }, options))
+      if (!answer.ok) return
+      for (const [index, image] of batch.entries())
+        if (answer.value.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
+    })
+    return copies
+  }
+
+  answer(images: readonly ImageId[], done: Done<{ held: boolean[] }>): void {
+    this.#runner.run(this.#answer(images), done)
   }
 
   /** Answers another peer that wants to delete these images: which of them this peer holds, complete and synced. */
-  answer(images: readonly ImageId[], done: Done<{ held: boolean[] }>): void {
+  *#answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
+    const { chunks, manifests } = this.#ports
     // With the hold, chunks that are checked now are not collected, and `sync` fails if one of them turns out to be
     // lost.
-    const hold = this.#ports.chunks.hold()
-    const answer = (complete: boolean[]): void =>
-      this.#ports.chunks.sync((outcome) => {
-        hold.release()
-        const held = images.map(
-          (image, index) =>
-            outcome.ok && complete[index] === true && this.#hasManifest(image) && !this.#deleting.has(image),
-        )
-        done(ok({ held }))
-      }, hold)
-    oneByOne<ImageId, boolean>(images, (image, next) => this.#checkComplete(image, next), answer)
-  }
-
-  #hasManifest(image: ImageId): boolean {
-    return this.#ports.manifests.has(image)
-  }
-
-  #checkComplete(image: ImageId, done: (isComplete: boolean) => void): void {
-    const { chunks, manifests } = this.#ports
-    manifests.get(image, (manifest) => {
-      if (!manifest.ok) return done(false)
-      missingOf(manifest.value, chunks, (missing) => done(missing.ok && missing.value.count === 0))
-    })
+    const hold = chunks.hold()
+    try {
+      const complete: boolean[] = []
+      for (const image of images) {
+        const missing = yield* attempt(countMissingChunks(this.#ports, image))
+        complete.push(missing.ok && missing.value === 0)
+      }
+      const synced = yield* attempt(waitFor((done) => chunks.sync(done, hold)))
+      const isHeld = (image: ImageId, index: number): boolean =>
+        synced.ok && complete[index] === true && manifests.has(image) && !this.#deleting.has(image)
+      return { held: images.map(isHeld) }
+    } finally {
+      hold.release()
+    }
   }
 }

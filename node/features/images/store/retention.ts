@@ -91,7 +91,7 @@ export class Retention {
     this.pruning = new Pruning({ ...ports, facts: this.#facts, remoteCopies, garbage })
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } => ports.host.disk()
-    this.quota = new StorageQuota({ chunks: ports.chunks, disk, quota }, this.keptCopies, this.garbage)
+    this.quota = new StorageQuota({ ...ports, disk, quota }, this.keptCopies, this.garbage)
   }
 
   /** Keeps the image on this peer until `release` is called. */

@@ -13,7 +13,7 @@
  * needs it fetches the missing chunks as well. When a manifest is damaged, it is fetched first, and its damaged chunks
  * after that. A damaged chunk that no manifest refers to is not replaced.
  */
-import type { ImageId } from '../../../../protocols/ids.ts'
+import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
 import {
   COLLECT_LIVE_MAX,
   COLLECT_MS,
@@ -24,18 +24,25 @@ import {
   SCRUB_BYTES,
 } from '../../../../protocols/limits.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
+import type { Cost } from '../../../../protocols/move/messages.ts'
+import { must } from '../../../../protocols/outcome.ts'
 import { type Missing, missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import { isSameSize } from '../../../../storage/images/changes.ts'
 import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
-import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
+import type {
+  ChunkStore,
+  Collected,
+  ManifestStore,
+  Scrubbed,
+} from '../../../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../../../storage/images/manifest.ts'
 import { imagesWith } from '../../../../storage/images/mark.ts'
 import type { Events } from '../../../base/events/event-log.ts'
+import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type { Counters } from '../../../observation/counters.ts'
 import type { Pull } from './downloads.ts'
-import { Tasks } from '../../../base/tasks.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
+import { readManifest } from './stored-chunks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -55,7 +62,7 @@ export class StoreMaintenance {
   readonly #garbage: Pick<GarbageCollection, 'collect' | 'hasGarbage'>
   readonly #pull: Pull
   readonly #counts: Counters
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
   /** Number of damaged chunks found since the start of this peer. */
   #damagedChunks = 0
@@ -74,59 +81,80 @@ export class StoreMaintenance {
     this.#garbage = garbage
     this.#pull = pull
     this.#counts = counts
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.#collectAtMs = ports.clock.nowMs()
   }
 
   start(): void {
-    this.#tasks.after(HOUSEKEEPING_MS, () => this.#scrub())
+    this.#runner.after(HOUSEKEEPING_MS, () => this.#runner.run(this.#maintain(), () => this.start()))
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
-  #scrub(): void {
+  *#maintain(): Routine {
     this.#ports.tidy?.()
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
-    this.#ports.chunks.scrub(part, (outcome) => {
-      if (this.#tasks.isStopped) return
-      if (!outcome.ok) {
-        // Noted once, not every minute.
-        if (!this.#isFailing) this.#note('chunks', `reading the store again failed: ${outcome.failure.code}`)
-        this.#isFailing = true
-        return this.start()
-      }
-      this.#isFailing = false
-      const { bytes, damaged, wrapped } = outcome.value
-      this.#counts.grow('godwit_store_scrubbed_bytes_total', bytes)
-      this.#counts.grow('godwit_store_damaged_chunks_total', damaged.length)
-      this.#damagedChunks += damaged.length
-      const nowMs = this.#ports.clock.nowMs()
-      const isDaily = wrapped && nowMs >= this.#collectAtMs
-      const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
-      const then = (): void => (isDue ? this.#collect(isDaily) : this.start())
-      if (damaged.length === 0) return this.#repair(then)
-      const chunks = new ChunkNames()
-      for (const id of damaged) chunks.add(id)
-      imagesWith(chunks, this.#ports.manifests, (found) => {
-        if (this.#tasks.isStopped) return
-        const images = found.ok ? found.value : []
-        this.#note('chunks', `the disk has damaged ${damaged.length} chunks, of ${images.length} images`)
-        for (const { image, bytes: size } of images) {
-          this.#damagedImages.set(image, { bytes: size, retryAtMs: 0 })
-          this.#ports.imageDamaged?.(image)
-        }
-        this.#repair(then)
-      })
-    })
+    const scrubbed = yield* attempt(waitFor<Scrubbed>((done) => this.#ports.chunks.scrub(part, done)))
+    // A failure is noted once, not every minute.
+    if (!scrubbed.ok && !this.#isFailing)
+      this.#note('chunks', `reading the store again failed: ${scrubbed.failure.code}`)
+    this.#isFailing = !scrubbed.ok
+    const { bytes, damaged, wrapped } = must(scrubbed)
+    this.#counts.grow('godwit_store_scrubbed_bytes_total', bytes)
+    this.#counts.grow('godwit_store_damaged_chunks_total', damaged.length)
+    this.#damagedChunks += damaged.length
+    const nowMs = this.#ports.clock.nowMs()
+    const isDaily = wrapped && nowMs >= this.#collectAtMs
+    const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
+    if (damaged.length > 0) yield* this.#markDamagedImages(damaged)
+    yield* this.#repair()
+    if (isDue) yield* this.#collect(isDaily)
+  }
+
+  *#markDamagedImages(damaged: readonly ChunkId[]): Routine {
+    const chunks = new ChunkNames()
+    for (const id of damaged) chunks.add(id)
+    const found = yield* attempt(
+      waitFor<Pick<Manifest, 'image' | 'bytes'>[]>((done) => imagesWith(chunks, this.#ports.manifests, done)),
+    )
+    const images = found.ok ? found.value : []
+    this.#note('chunks', `the disk has damaged ${damaged.length} chunks, of ${images.length} images`)
+    for (const { image, bytes } of images) {
+      this.#damagedImages.set(image, { bytes, retryAtMs: 0 })
+      this.#ports.imageDamaged?.(image)
+    }
   }
 
   /**
    * Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. Thousands of points may
    * share a chunk, so each is compared with `complete`, the last image that was found to lack nothing.
    */
-  #repair(then: () => void, complete?: Manifest): void {
+  *#repair(): Routine {
+    const { chunks, manifests } = this.#ports
+    const damagedChunks = this.#damagedChunks
+    let complete: Manifest | undefined
+    function* needsChunks(image: ImageId): Routine<boolean> {
+      const found = yield* attempt(readManifest(manifests, image))
+      if (!found.ok) return false
+      const like = complete && isSameSize(complete, found.value) ? complete : undefined
+      const missing = yield* attempt(waitFor<Missing>((done) => missingOf(found.value, chunks, done, like)))
+      if (!missing.ok) return true
+      if (missing.value.count === 0) complete = found.value
+      // If more chunks are missing than were damaged, the image was never complete here, and is not completed now.
+      return missing.value.count > 0 && missing.value.count <= damagedChunks
+    }
+    for (let due = this.#nextToRepair(); due !== undefined; due = this.#nextToRepair()) {
+      const [image, damaged] = due
+      if (damaged.bytes === undefined || (yield* needsChunks(image))) {
+        yield* this.#fetch(image, damaged)
+        complete = undefined
+      } else this.#damagedImages.delete(image)
+    }
+  }
+
+  #nextToRepair(): [ImageId, DamagedImage] | undefined {
     const nowMs = this.#ports.clock.nowMs()
     for (const image of this.#ports.manifests.damaged()) {
       const known = this.#damagedImages.get(image)
@@ -134,57 +162,30 @@ export class StoreMaintenance {
       this.#note(image, 'the disk has damaged the manifest of this image')
       this.#damagedImages.set(image, { bytes: undefined, retryAtMs: 0 })
     }
-    const due = [...this.#damagedImages].find(([, { retryAtMs }]) => retryAtMs <= nowMs)
-    if (due === undefined) return then()
-    const [image, damaged] = due
-    const fetch = this.#tasks.guard(() => this.#fetch(image, damaged, () => this.#repair(then)))
-    if (damaged.bytes === undefined) return fetch()
-    const skip = (known = complete): void => {
-      if (this.#tasks.isStopped) return
-      this.#damagedImages.delete(image)
-      this.#repair(then, known)
-    }
-    this.#ports.manifests.get(image, (found) => {
-      if (!found.ok) return skip()
-      const manifest = found.value
-      const checked: Done<Missing> = (missing) => {
-        if (missing.ok && missing.value.count === 0) return skip(manifest)
-        // If more chunks are missing than were damaged, the image was never complete here, and is not completed now.
-        return missing.ok && missing.value.count > this.#damagedChunks ? skip() : fetch()
-      }
-      missingOf(
-        manifest,
-        this.#ports.chunks,
-        checked,
-        complete && isSameSize(complete, manifest) ? complete : undefined,
-      )
-    })
+    return [...this.#damagedImages].find(([, { retryAtMs }]) => retryAtMs <= nowMs)
   }
 
-  /** The manifest if that is damaged, else the chunks. */
-  #fetch(image: ImageId, damaged: DamagedImage, then: () => void): void {
+  /** Fetches the manifest if that is damaged, else the chunks. */
+  *#fetch(image: ImageId, damaged: DamagedImage): Routine {
     const { bytes } = damaged
     const wanted = bytes === undefined ? { image, bytes: 0, only: 'manifest' as const } : { image, bytes }
     const note = (text: string): void =>
       this.#note(image, `${bytes === undefined ? 'the manifest of this' : 'the'} image ${text}`)
-    const fetched: Parameters<Pull>[2] = (outcome) => {
-      if (!outcome.ok) {
-        damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
-        note(`stays damaged: ${outcome.failure.code}`)
-      } else if (bytes === undefined) {
-        // Damaged chunks of the image could not be assigned to it without its manifest, so its chunks are checked next.
-        this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })
-        note(`was fetched again, ${outcome.value.wireBytes} bytes`)
-      } else {
-        this.#damagedImages.delete(image)
-        note(`was repaired with ${outcome.value.dedupBytes} bytes from ${outcome.value.sources} peers`)
-      }
-      then()
+    const outcome = yield* attempt(waitFor<Cost>((done) => this.#pull({ images: [wanted] }, () => {}, done)))
+    if (!outcome.ok) {
+      damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
+      note(`stays damaged: ${outcome.failure.code}`)
+    } else if (bytes === undefined) {
+      // Damaged chunks of the image could not be assigned to it without its manifest, so its chunks are checked next.
+      this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })
+      note(`was fetched again, ${outcome.value.wireBytes} bytes`)
+    } else {
+      this.#damagedImages.delete(image)
+      note(`was repaired with ${outcome.value.dedupBytes} bytes from ${outcome.value.sources} peers`)
     }
-    this.#pull({ images: [wanted] }, () => {}, this.#tasks.guard(fetched))
   }
 
-  #collect(isDaily: boolean): void {
+  *#collect(isDaily: boolean): Routine {
     if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs() + COLLECT_MS
     const { hasGarbage } = this.#garbage
     this.#garbage.hasGarbage = false
@@ -194,21 +195,18 @@ export class StoreMaintenance {
       renew: isDaily,
       yields: true,
     }
-    this.#garbage.collect(options, (outcome) => {
-      if (this.#tasks.isStopped) return
-      this.#collectSoonMs = this.#ports.clock.nowMs() + COLLECT_SOON_MS
-      if (outcome.ok) {
-        const { bytes, chunks } = outcome.value
-        this.#counts.grow('godwit_store_collected_bytes_total', bytes)
-        // Expired points would fill the journal with these notes.
-        if (chunks > 0 && isDaily)
-          this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
-      } else if (outcome.failure.code === 'CANCELLED') {
-        if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs()
-        this.#garbage.hasGarbage ||= hasGarbage
-      } else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
-      this.start()
-    })
+    const outcome = yield* attempt(waitFor<Collected>((done) => this.#garbage.collect(options, done)))
+    this.#collectSoonMs = this.#ports.clock.nowMs() + COLLECT_SOON_MS
+    if (outcome.ok) {
+      const { bytes, chunks } = outcome.value
+      this.#counts.grow('godwit_store_collected_bytes_total', bytes)
+      // Expired points would fill the journal with these notes.
+      if (chunks > 0 && isDaily)
+        this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
+    } else if (outcome.failure.code === 'CANCELLED') {
+      if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs()
+      this.#garbage.hasGarbage ||= hasGarbage
+    } else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
   }
 
   #note(subject: string, text: string): void {

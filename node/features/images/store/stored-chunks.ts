@@ -1,7 +1,8 @@
 /** Counts how much of an image the chunk store of this peer has. Equal chunks of an image count once. */
+import { type Missing, missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, refuse } from '../../../../protocols/outcome.ts'
 import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import {
@@ -11,8 +12,8 @@ import {
   nextContent,
   pauseAfter,
 } from '../../../../storage/images/manifest.ts'
-import { oneByOne } from '../../../base/tasks.ts'
-import { waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
+import { runForCallback } from '../../../toolkit/old/bridge.ts'
 
 export type StoredChunks = {
   /** Number of chunks that are not stored. */
@@ -24,58 +25,73 @@ export type StoredChunks = {
 /** Chunks in one request to the store. */
 const BATCH_MAX = 4_096
 
+export const readManifest = (manifests: Pick<ManifestStore, 'get'>, image: ImageId): Routine<Manifest> =>
+  waitFor((done) => manifests.get(image, done))
+
+export function* countMissingChunks(
+  {
+    chunks,
+    manifests,
+  }: { readonly chunks: Pick<ChunkStore, 'has'>; readonly manifests: Pick<ManifestStore, 'get'> },
+  image: ImageId,
+): Routine<number> {
+  const manifest = yield* readManifest(manifests, image)
+  const missing = yield* waitFor<Missing>((done) => missingOf(manifest, chunks, done))
+  return missing.count
+}
+
+/** For code that reads stored data without a port, such as the hashes of a manifest. Whatever it throws is a failure, not a bug. */
+export function readOrRefuse<T>(read: () => T): T {
+  try {
+    return read()
+  } catch (error) {
+    refuse(failureOf(error))
+  }
+}
+
 /**
  * Fails with DATA_CORRUPT when the manifest is damaged.
  *
  * @param onChunk Called with the index of each chunk with content, equal ones once
  * @param counted Chunks that do not count any more; the others are added to them
  */
-export function countStoredChunksCb(
+export function* countStoredChunks(
   manifest: Manifest,
   chunks: Pick<ChunkStore, 'sizes'>,
-  done: Done<StoredChunks>,
   onChunk: (index: number) => void = () => {},
   counted: ChunkNames = new ChunkNames(),
-): void {
-  const count = chunkCount(manifest)
-  let [missing, bytes] = [0, 0]
-  const countFrom = (from: number): void => {
-    let batch: { readonly ids: ChunkId[]; readonly next: number }
-    try {
-      batch = batchOf(manifest, from, counted, onChunk)
-    } catch (error) {
-      return done(failed(failureOf(error)))
+): Routine<StoredChunks> {
+  const stored = { missing: 0, bytes: 0 }
+  let from = 0
+  do {
+    const { ids, next } = readOrRefuse(() => batchOf(manifest, from, counted, onChunk))
+    for (const size of yield* waitFor<number[]>((done) => chunks.sizes(ids, done))) {
+      if (size === 0) stored.missing++
+      stored.bytes += size
     }
-    chunks.sizes(batch.ids, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      for (const size of outcome.value) {
-        if (size === 0) missing++
-        bytes += size
-      }
-      if (batch.next < count) countFrom(batch.next)
-      else done(ok({ missing, bytes }))
-    })
-  }
-  countFrom(0)
+    from = next
+  } while (from < chunkCount(manifest))
+  return stored
 }
 
 /**
  * What each image takes in the store. Chunks that images share count for each, or with `counted` only for the first.
  * An unreadable image counts as 0.
  */
-export function measureImages(
+export function* measureImages(
   { chunks, manifests }: { readonly chunks: Pick<ChunkStore, 'sizes'>; readonly manifests: ManifestStore },
   images: readonly ImageId[],
-  done: (bytes: number[]) => void,
   counted?: ChunkNames,
-): void {
-  const measure = (image: ImageId, next: (bytes: number) => void): void => {
-    const add: Done<StoredChunks> = (stored) => next(stored.ok ? stored.value.bytes : 0)
-    manifests.get(image, (found) =>
-      found.ok ? countStoredChunksCb(found.value, chunks, add, undefined, counted) : add(found),
-    )
+): Routine<number[]> {
+  const sizes: number[] = []
+  for (const image of images) {
+    const found = yield* attempt(readManifest(manifests, image))
+    const stored = found.ok
+      ? yield* attempt(countStoredChunks(found.value, chunks, undefined, counted))
+      : found
+    sizes.push(stored.ok ? stored.value.bytes : 0)
   }
-  oneByOne(images, measure, done)
+  return sizes
 }
 
 function batchOf(
@@ -99,9 +115,9 @@ function batchOf(
   return { ids, next }
 }
 
-export const countStoredChunks = (
+export const countStoredChunksCb = (
   manifest: Manifest,
   chunks: Pick<ChunkStore, 'sizes'>,
+  done: Done<StoredChunks>,
   onChunk?: (index: number) => void,
-  counted?: ChunkNames,
-) => waitFor<StoredChunks>((done) => countStoredChunksCb(manifest, chunks, done, onChunk, counted))
+): void => runForCallback({}, countStoredChunks(manifest, chunks, onChunk), done)

@@ -51,7 +51,7 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
   const kept = new KeptCopies(ports, facts, host.remoteCopies)
   const disk = () => ({ totalBytes: diskBytes, freeBytes: diskBytes - chunks.bytes() })
   const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.stage.world) })
-  const storage = new StorageQuota({ chunks, disk, quota }, kept, garbage)
+  const storage = new StorageQuota({ ...ports, disk, quota }, kept, garbage)
   const reserve = (bytes: number): Outcome<Reservation> | undefined => {
     const answers: Outcome<Reservation>[] = []
     storage.reserve('image x', bytes, (outcome) => answers.push(outcome))
