@@ -4,8 +4,8 @@
  */
 import type { Claim } from '../../../../protocols/cards/messages.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { poll, type Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
-import type { Tasks } from '../../../base/tasks.ts'
 import type { RouterPlan, Routers } from '../../../drivers/network/router.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Tunnels } from '../tunnels/tunnels.ts'
@@ -32,15 +32,15 @@ export class HandOver {
   /** The routers may differ from their last plans. */
   hasSteered = false
   readonly #self: PeerId
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #deps: Dependencies
   /** Whether each guest with a move has stopped, as its driver said last. */
   readonly #stopped = new Map<VmId, boolean>()
   #kept = new Set<PeerId>()
 
-  constructor(self: PeerId, tasks: Tasks, deps: Dependencies) {
+  constructor(self: PeerId, runner: Runner, deps: Dependencies) {
     this.#self = self
-    this.#tasks = tasks
+    this.#runner = runner
     this.#deps = deps
   }
 
@@ -52,7 +52,7 @@ export class HandOver {
     const isKnown = (): boolean =>
       this.#deps.winners().some((card) => card.vm === vm && card.to === this.#self)
     if (!isKnown()) this.#deps.askForCards(from)
-    this.#tasks.until(CARD_MS, isKnown, () => {
+    this.#runner.run(poll(CARD_MS, isKnown), () => {
       this.#kept.add(from)
       this.#deps.tunnels.keep(from, reasonOf(from), () => done())
     })

@@ -18,8 +18,9 @@ import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import type { Transport } from '../../../../protocols/transport.ts'
 import type { Identity } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
+import { Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
-import { orAfter, Tasks } from '../../../base/tasks.ts'
+import { orAfter } from '../../../base/tasks.ts'
 import type { RouterPlan, Routers } from '../../../drivers/network/router.ts'
 import type { Liveness } from '../../../observation/liveness.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
@@ -58,7 +59,7 @@ export class Routing {
   readonly #identity: Identity
   readonly #ports: Ports
   readonly #deps: Dependencies
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #stored: StoredCards
   readonly #directory: Directory
   /** For each VM that has left: since when all hosts of its networks could have heard of that. */
@@ -74,15 +75,15 @@ export class Routing {
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
-    this.#tasks = new Tasks(ports.clock)
-    this.#stored = new StoredCards(ports.store, this.#tasks)
+    this.#runner = new Runner(ports.clock)
+    this.#stored = new StoredCards(ports.store, this.#runner)
     const spread = {
       neighbours: () => deps.liveness.compared(),
       isAdmitted: (peer: PeerId) => this.#isAdmitted(peer),
       learned: () => this.update(),
     }
     this.#directory = new Directory(identity, ports, spread, this.#stored.pages())
-    this.handOver = new HandOver(identity.peer, this.#tasks, {
+    this.handOver = new HandOver(identity.peer, this.#runner, {
       ...deps,
       routers: ports.routers,
       plans: () => this.plans(),
@@ -94,7 +95,7 @@ export class Routing {
 
   /** The routers go on. */
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
     this.#directory.stop()
   }
 
@@ -118,7 +119,7 @@ export class Routing {
 
   /** `done` when the routers match what this peer knows now, or with why they do not. */
   whenApplied(done: Done<void>): void {
-    if (this.#tasks.isStopped) return done(failed({ code: 'STOPPING', peer: this.#identity.peerName }))
+    if (this.#runner.isStopped) return done(failed({ code: 'STOPPING', peer: this.#identity.peerName }))
     this.#refresh()
     if (this.#plans !== undefined) return this.#ports.routers.apply(this.#plans, done)
     done(
@@ -131,7 +132,7 @@ export class Routing {
   /** A log, a guest or a page has changed. Also called every few seconds, for hosts that fall silent. */
   update(): void {
     if (this.#plans?.length !== 0 || this.#networks().length > 0)
-      this.#tasks.soon('refresh', 0, () => this.#refresh())
+      this.#runner.soon('refresh', 0, () => this.#refresh())
   }
 
   #refresh(): void {

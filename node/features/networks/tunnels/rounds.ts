@@ -6,7 +6,7 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { answerOf, type Codec } from '../../../../protocols/codec.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import type { Transport } from '../../../../protocols/transport.ts'
 import {
   type Offer,
@@ -20,7 +20,7 @@ import {
   tunnelSeen,
   tunnelTerms,
 } from '../../../../protocols/tunnel/messages.ts'
-import type { Tasks } from '../../../base/tasks.ts'
+import { attempt, poll, type Routine, waitFor } from '../../../base/routine.ts'
 import type { OwnEnd } from '../../../drivers/network/tunnel-devices.ts'
 import type { MeshState } from '../../../state/mesh.ts'
 import { hostsOf, relaysOf, relaysToTry } from './candidates.ts'
@@ -44,13 +44,12 @@ export type OpenTunnel = Tunnel & {
 export type RoundHost = {
   readonly clock: Clock
   readonly transport: Transport
-  readonly tasks: Tasks
   readonly tunnels: ReadonlyMap<PeerId, OpenTunnel>
   peers(): MeshState['peers']
   reaches(peer: PeerId): boolean
   open(peer: PeerId): OpenTunnel
   isRelay(peer: PeerId): boolean
-  apply(done: Done<OwnEnd | undefined>): void
+  apply(): Routine<OwnEnd | undefined>
   probe(peer: PeerId, path: TunnelPath): void
   /** Does what is due. */
   step(tunnel: OpenTunnel): void
@@ -58,103 +57,80 @@ export type RoundHost = {
 
 type Relayed = Pick<Terms, 'relay' | 'seen'>
 
-export function offer(host: RoundHost, tunnel: OpenTunnel): void {
+export function* offer(host: RoundHost, tunnel: OpenTunnel): Routine {
   const { peer } = tunnel
   const round: Round = (tunnel.current = {})
-  const end = (failure?: Failure): void => {
-    Object.assign(tunnel, { current: undefined, failure })
-    endRound(tunnel, host.clock.nowMs(), host.transport.rttMs(peer) ?? 0, failure ? 'failed' : 'asked')
-    host.step(tunnel)
-    if (failure === undefined) host.transport.send(peer, PACKETS, tunnelFrame.encode({ kind: 'knock' }))
-  }
-  const then =
-    <T>(next: (value: T) => void): Done<T | undefined> =>
-    (outcome) => {
-      if (tunnel.current !== round) return
-      if (outcome.ok && outcome.value !== undefined) next(outcome.value)
-      else end(outcome.ok ? busy(peer) : outcome.failure)
-    }
-  const answered = (terms: Terms): void => {
-    if (isTaken(host, peer, terms.key) || (terms.relay ?? round.relay) !== round.relay) return end(busy(peer))
-    setUp(
-      host,
-      tunnel,
-      terms,
-      then(() => end()),
-    )
-  }
-  const send = (own: OwnEnd, relayed: Relayed): void => {
-    if (tunnel.current !== round) return
-    round.isOffered = true
-    const path = workingPath(tunnel)
-    const terms = { ...own, ...relayed, ...(path && { path }), carries: tunnel.isWanted || tunnel.carries }
-    const needsRelay = host.isRelay(peer)
-    host.transport.prepare(peer, PACKETS)
-    ask(host, peer, { kind: 'offer', ...terms, round: tunnel.round, needsRelay }, tunnelTerms, then(answered))
-  }
-  host.apply(
-    then((own) => findRelay(host, tunnel, round, relaysFor(host, tunnel), (found) => send(own, found))),
-  )
+  const outcome = yield* attempt(negotiate(host, tunnel, round))
+  if (tunnel.current !== round) return
+  Object.assign(tunnel, { current: undefined, failure: outcome.ok ? undefined : outcome.failure })
+  endRound(tunnel, host.clock.nowMs(), host.transport.rttMs(peer) ?? 0, outcome.ok ? 'asked' : 'failed')
+  host.step(tunnel)
+  if (outcome.ok) host.transport.send(peer, PACKETS, tunnelFrame.encode({ kind: 'knock' }))
 }
 
-export function answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer, done: Done<Terms>): void {
+/** Ends early when the tunnel is removed, or an offer of the other host replaces the round. */
+function* negotiate(host: RoundHost, tunnel: OpenTunnel, round: Round): Routine {
+  const { peer } = tunnel
+  const own = (yield* host.apply()) ?? refuse(busy(peer))
+  const relayed = yield* findRelay(host, tunnel, round, relaysFor(host, tunnel))
+  if (tunnel.current !== round) return
+  round.isOffered = true
+  const path = workingPath(tunnel)
+  const offered = { ...own, ...relayed, ...(path && { path }), carries: tunnel.isWanted || tunnel.carries }
+  const needsRelay = host.isRelay(peer)
+  host.transport.prepare(peer, PACKETS)
+  const question: Offer = { kind: 'offer', ...offered, round: tunnel.round, needsRelay }
+  const terms = yield* ask(host, peer, question, tunnelTerms)
+  if (tunnel.current !== round) return
+  if (isTaken(host, peer, terms.key) || (terms.relay ?? round.relay) !== round.relay) refuse(busy(peer))
+  if ((yield* setUp(host, tunnel, terms)) === undefined) refuse(busy(peer))
+}
+
+export function* answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer): Routine<Terms> {
   const { peer } = tunnel
   const { self } = host.transport
+  const { key, port, seen, carries } = offered
   // Of two offers that cross, that of the lower id goes on.
-  if ((tunnel.current?.isOffered === true && self < peer) || isTaken(host, peer, offered.key))
-    return done(failed(busy(self)))
+  if ((tunnel.current?.isOffered === true && self < peer) || isTaken(host, peer, key)) refuse(busy(self))
   const round: Round = (tunnel.current = {})
   const relays = Object.keys(host.peers()).filter((id) => id === offered.relay && id !== self && id !== peer)
   host.transport.prepare(peer, PACKETS)
-  findRelay(host, tunnel, round, relays, (relayed) =>
-    pathToKeep(host, tunnel, offered, (path) => {
-      if (tunnel.current !== round) return done(failed(busy(self)))
-      const { key, port, seen, carries } = offered
-      const agreed = { carries, ...(path && { path }), ...(relayed.relay && { relay: relayed.relay }) }
-      tunnel.round = offered.round
-      setUp(host, tunnel, { ...agreed, key, port, ...(seen && { seen }) }, (own) => {
-        if (tunnel.current === round) Object.assign(tunnel, { current: undefined, failure: undefined })
-        endRound(tunnel, host.clock.nowMs(), host.transport.rttMs(peer) ?? 0, 'answered')
-        if (!own.ok) return done(own)
-        done(own.value === undefined ? failed(busy(self)) : ok({ ...agreed, ...relayed, ...own.value }))
-      })
-    }),
+  const relayed = yield* findRelay(host, tunnel, round, relays)
+  const path = yield* pathToKeep(host, tunnel, offered)
+  if (tunnel.current !== round) refuse(busy(self))
+  const agreed = { carries, ...(path && { path }), ...(relayed.relay && { relay: relayed.relay }) }
+  tunnel.round = offered.round
+  try {
+    const own = yield* setUp(host, tunnel, { ...agreed, key, port, ...(seen && { seen }) })
+    return own === undefined ? refuse(busy(self)) : { ...agreed, ...relayed, ...own }
+  } finally {
+    if (tunnel.current === round) Object.assign(tunnel, { current: undefined, failure: undefined })
+    endRound(tunnel, host.clock.nowMs(), host.transport.rttMs(peer) ?? 0, 'answered')
+  }
+}
+
+export function ask<T>(host: RoundHost, peer: PeerId, question: TunnelAsk, kind: Codec<T>): Routine<T> {
+  const frame = tunnelAsk.encode(question)
+  return waitFor((done) =>
+    host.transport.request(peer, PROTOCOL, frame, ASK_MS, (outcome) => done(answerOf(kind, outcome))),
   )
 }
 
-export function ask<T>(
-  host: RoundHost,
-  peer: PeerId,
-  question: TunnelAsk,
-  kind: Codec<T>,
-  done: Done<T>,
-): void {
-  const answered: Done<Uint8Array> = (outcome) => done(answerOf(kind, outcome))
-  host.transport.request(peer, PROTOCOL, tunnelAsk.encode(question), ASK_MS, host.tasks.guard(answered))
-}
-
-function setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms, done: Done<OwnEnd | undefined>): void {
+function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms): Routine<OwnEnd | undefined> {
   const { peer } = tunnel
   agree(tunnel, terms, hostsOf(host.peers()[peer]?.addresses ?? [], host.transport.hostOf?.(peer)))
-  host.apply(done)
+  return yield* host.apply()
 }
 
 /** An offer may have waited through a cut, after which the path has come back by itself. */
-function pathToKeep(
-  host: RoundHost,
-  tunnel: Tunnel,
-  offered: Offer,
-  done: (path?: TunnelPath) => void,
-): void {
-  if (offered.key !== tunnel.key) return done()
-  if (tunnel.path === undefined || !isBetter(tunnel.path, offered.path)) return done(offered.path)
+function* pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer): Routine<TunnelPath | undefined> {
+  if (offered.key !== tunnel.key) return undefined
+  if (tunnel.path === undefined || !isBetter(tunnel.path, offered.path)) return offered.path
   const before = tunnel.echoedMs
   host.probe(tunnel.peer, tunnel.path)
-  host.tasks.until(
-    PROBE_MS + Math.min(tunnel.rttMs ?? 0, PROBE_MS),
-    () => tunnel.echoedMs > before,
-    (hasEchoed) => done(hasEchoed ? tunnel.path : offered.path),
-  )
+  const limitMs = PROBE_MS + Math.min(tunnel.rttMs ?? 0, PROBE_MS)
+  const hasEchoed = yield* poll(limitMs, () => tunnel.echoedMs > before)
+  return hasEchoed ? tunnel.path : offered.path
 }
 
 function relaysFor(host: RoundHost, tunnel: OpenTunnel): PeerId[] {
@@ -168,29 +144,28 @@ function relaysFor(host: RoundHost, tunnel: OpenTunnel): PeerId[] {
 }
 
 /** Goes on after a refusal, but not after silence: where UDP is blocked, every relay would make its devices in vain. */
-function findRelay(
+function* findRelay(
   host: RoundHost,
   tunnel: OpenTunnel,
   round: Round,
-  [relay, ...others]: readonly PeerId[],
-  done: (found: Relayed) => void,
-): void {
-  if (relay === undefined || tunnel.current !== round) return done({})
-  tunnel.relayTurn++
-  round.relay = relay
-  const leg = host.open(relay)
-  // The probe also shows the relay a new address of this host.
-  const hasEchoed = recheck(leg, host.clock.nowMs())
-  host.step(leg)
-  const isDirect = (): boolean => hasEchoed() && leg.path === 'direct'
-  host.tasks.until(
-    RELAY_MS,
-    () => isDirect() || leg.failure !== undefined,
-    (hasEnded) => {
-      if (!isDirect()) return findRelay(host, tunnel, round, hasEnded ? others : [], done)
-      ask(host, relay, { kind: 'where' }, tunnelSeen, (seen) => done({ relay, ...(seen.ok && seen.value) }))
-    },
-  )
+  relays: readonly PeerId[],
+): Routine<Relayed> {
+  for (const relay of relays) {
+    if (tunnel.current !== round) break
+    tunnel.relayTurn++
+    round.relay = relay
+    const leg = host.open(relay)
+    // The probe also shows the relay a new address of this host.
+    const hasEchoed = recheck(leg, host.clock.nowMs())
+    host.step(leg)
+    const isDirect = (): boolean => hasEchoed() && leg.path === 'direct'
+    const hasAnswered = yield* poll(RELAY_MS, () => isDirect() || leg.failure !== undefined)
+    if (!hasAnswered) break
+    if (!isDirect()) continue
+    const seen = yield* attempt(ask(host, relay, { kind: 'where' }, tunnelSeen))
+    return { relay, ...(seen.ok && seen.value) }
+  }
+  return {}
 }
 
 /** WireGuard knows hosts by their keys, so a peer that named another's key would take over that tunnel. */

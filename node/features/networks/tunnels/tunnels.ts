@@ -6,7 +6,7 @@
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, failed, ok, refuse } from '../../../../protocols/outcome.ts'
 import type { Transport } from '../../../../protocols/transport.ts'
 import {
   ENDPOINT,
@@ -22,7 +22,7 @@ import {
   tunnelSeen,
   tunnelTerms,
 } from '../../../../protocols/tunnel/messages.ts'
-import { Tasks } from '../../../base/tasks.ts'
+import { attempt, poll, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type {
   OwnEnd,
   Probe,
@@ -74,7 +74,7 @@ export type TunnelReport = { path: TunnelPath | 'down'; via?: PeerId; rttMs?: nu
 export class Tunnels {
   readonly #ports: Ports
   readonly #mesh: Mesh
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #host: RoundHost
   readonly #tunnels = new Map<PeerId, OpenTunnel>()
   /** By reason. */
@@ -85,17 +85,16 @@ export class Tunnels {
   constructor(ports: Ports, mesh: Mesh) {
     this.#ports = ports
     this.#mesh = mesh
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.#host = {
       clock: ports.clock,
       transport: ports.transport,
-      tasks: this.#tasks,
       tunnels: this.#tunnels,
       peers: () => mesh.state().peers,
       reaches: (peer) => mesh.reaches(peer),
       open: (peer) => this.#open(peer),
       isRelay: (peer) => this.#isRelay(peer),
-      apply: (done) => this.#apply(done),
+      apply: () => waitFor((done) => this.#apply(done)),
       probe: (peer, path) => this.#probe(peer, path),
       step: (tunnel) => this.#step(tunnel),
     }
@@ -103,26 +102,26 @@ export class Tunnels {
 
   start(): void {
     const { transport, tunnels } = this.#ports
-    const tasks = this.#tasks
+    const runner = this.#runner
     tunnels.watch(
       {
         peers: () => this.#mesh.known(),
-        wanted: tasks.guard((peer) => void this.#want(peer)),
-        echoed: tasks.guard((peer, probe) => this.#echoed(peer, probe)),
-        probed: tasks.guard((peer, path) => this.#try(peer, path)),
-        packet: tasks.guard((peer, data) => this.#carry(peer, data)),
-        left: tasks.guard(() => this.#left()),
+        wanted: runner.guard((peer) => void this.#want(peer)),
+        echoed: runner.guard((peer, probe) => this.#echoed(peer, probe)),
+        probed: runner.guard((peer, path) => this.#try(peer, path)),
+        packet: runner.guard((peer, data) => this.#carry(peer, data)),
+        left: runner.guard(() => this.#left()),
       },
-      tasks.guard((plans) => {
+      runner.guard((plans) => {
         for (const plan of plans) this.#adopt(plan)
         this.#apply()
       }),
     )
     transport.serve(PROTOCOL, {
-      request: tasks.guard((from, frame, reply) => this.#asked(from, tunnelAsk.decode(frame), reply)),
+      request: runner.guard((from, frame, reply) => this.#asked(from, tunnelAsk.decode(frame), reply)),
     })
     transport.serve(PACKETS, {
-      frame: tasks.guard((from, frame) => this.#received(from, tunnelFrame.decode(frame))),
+      frame: runner.guard((from, frame) => this.#received(from, tunnelFrame.decode(frame))),
     })
     transport.watch((peer, isConnected) => {
       const tunnel = this.#tunnels.get(peer)
@@ -133,13 +132,13 @@ export class Tunnels {
   /** The tunnels stay, unless this peer has left its mesh. */
   stop(): void {
     for (const tunnel of this.#tunnels.values()) if (!this.#mesh.admits(tunnel.peer)) this.#remove(tunnel)
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** Opens the tunnel and keeps it until `release`, also after a failure. `done` once it carries packets. */
   keep(peer: PeerId, reason: string, done: Done<void>): void {
     this.#kept.set(reason, (this.#kept.get(reason) ?? new Set<PeerId>()).add(peer))
-    this.#whenUp(peer, done)
+    this.#runner.run(this.#bringUp(peer), done)
   }
 
   release(reason: string): void {
@@ -156,37 +155,35 @@ export class Tunnels {
     return [...this.#tunnels.values()].filter(({ carries, isUp, isWanted }) => carries || isUp || isWanted)
   }
 
-  /** Opens the tunnel if need be, and measures it with packets. */
   probe(peer: PeerId, done: Done<TunnelReport>): void {
-    this.#whenUp(peer, (opened) => {
-      const tunnel = this.#tunnels.get(peer)
-      if (!opened.ok || tunnel === undefined) return done(ok({ path: 'down' }))
-      const found = { peer, mtu: 0 }
-      const look = (): boolean => {
-        for (const bytes of SIZES) if (bytes > found.mtu && tunnel.path) this.#probe(peer, tunnel.path, bytes)
-        return found.mtu === NETWORK_MTU
-      }
-      const report = (): void => {
-        this.#measurements.delete(found)
-        done(ok(found.mtu === 0 ? { path: 'down' } : { ...reportOf(tunnel), mtu: found.mtu }))
-      }
-      this.#measurements.add(found)
-      this.#tasks.until(SIZES_MS, look, report, TICK_MS)
-    })
+    this.#runner.run(this.#measure(peer), done)
+  }
+
+  /** Opens the tunnel if need be, and measures it with packets. */
+  *#measure(peer: PeerId): Routine<TunnelReport> {
+    const opened = yield* attempt(this.#bringUp(peer))
+    const tunnel = this.#tunnels.get(peer)
+    if (!opened.ok || tunnel === undefined) return { path: 'down' }
+    const found = { peer, mtu: 0 }
+    const tryLargerSizes = (): boolean => {
+      for (const bytes of SIZES) if (bytes > found.mtu && tunnel.path) this.#probe(peer, tunnel.path, bytes)
+      return found.mtu === NETWORK_MTU
+    }
+    this.#measurements.add(found)
+    yield* poll(SIZES_MS, tryLargerSizes, TICK_MS)
+    this.#measurements.delete(found)
+    return found.mtu === 0 ? { path: 'down' } : { ...reportOf(tunnel), mtu: found.mtu }
   }
 
   /** Waits for a fresh echo: the other host may have booted since the last one. */
-  #whenUp(peer: PeerId, done: Done<void>): void {
+  *#bringUp(peer: PeerId): Routine {
     const tunnel = this.#want(peer)
     const hasEchoed = tunnel && recheck(tunnel, this.#ports.clock.nowMs())
     if (tunnel !== undefined) this.#step(tunnel)
-    const isUp = (): boolean => this.has(peer) && hasEchoed?.() === true
-    const end = (): void => {
-      if (isUp()) return this.#apply((applied) => done(applied.ok ? ok(undefined) : applied))
-      const what = `the tunnel to ${this.#mesh.state().peers[peer]?.name ?? peer}`
-      done(failed(tunnel?.failure ?? { code: 'TIMEOUT', what, afterMs: OPEN_MS }))
-    }
-    this.#tasks.until(OPEN_MS, isUp, end)
+    const isUp = yield* poll(OPEN_MS, () => this.has(peer) && hasEchoed?.() === true)
+    const what = `the tunnel to ${this.#mesh.state().peers[peer]?.name ?? peer}`
+    if (!isUp) refuse(tunnel?.failure ?? { code: 'TIMEOUT', what, afterMs: OPEN_MS })
+    yield* this.#host.apply()
   }
 
   #want(peer: PeerId): OpenTunnel | undefined {
@@ -223,9 +220,9 @@ export class Tunnels {
   }
 
   #schedule(): void {
-    this.#tasks.soon('guests', READ_MS.guests, () => this.#readGuests())
-    this.#tasks.soon('wires', READ_MS.wires, () => this.#readWires())
-    this.#tasks.soon('tick', TICK_MS, () => {
+    this.#runner.soon('guests', READ_MS.guests, () => this.#readGuests())
+    this.#runner.soon('wires', READ_MS.wires, () => this.#readWires())
+    this.#runner.soon('tick', TICK_MS, () => {
       for (const tunnel of this.#tunnels.values()) this.#step(tunnel)
       if (this.#tunnels.size > 0) this.#schedule()
     })
@@ -242,7 +239,7 @@ export class Tunnels {
       if (effect.kind === 'probe') this.#probe(tunnel.peer, effect.path)
       else if (effect.kind === 'apply') this.#apply()
       else if (effect.kind === 'close') this.#close(tunnel)
-      else if (tunnel.current === undefined) offer(this.#host, tunnel)
+      else if (tunnel.current === undefined) this.#runner.run(offer(this.#host, tunnel))
     }
   }
 
@@ -256,10 +253,10 @@ export class Tunnels {
 
   #apply(done?: Done<OwnEnd | undefined>): void {
     const applied: Done<OwnEnd | undefined> = (outcome) => {
-      if (!outcome.ok) this.#tasks.soon('apply', READ_MS.guests, () => this.#apply())
+      if (!outcome.ok) this.#runner.soon('apply', READ_MS.guests, () => this.#apply())
       done?.(outcome)
     }
-    this.#ports.tunnels.apply(() => [...this.#tunnels.values()].map(planOf), this.#tasks.guard(applied))
+    this.#ports.tunnels.apply(() => [...this.#tunnels.values()].map(planOf), this.#runner.guard(applied))
   }
 
   #probe(peer: PeerId, path: TunnelPath, bytes = 0): void {
@@ -284,7 +281,7 @@ export class Tunnels {
   #close(tunnel: OpenTunnel): void {
     if (tunnel.key === undefined) return this.#remove(tunnel)
     const hasLeft = !this.#ports.tunnels.hasRouters()
-    ask(this.#host, tunnel.peer, { kind: 'close', hasLeft }, tunnelClosed, (outcome) => {
+    this.#runner.run(ask(this.#host, tunnel.peer, { kind: 'close', hasLeft }, tunnelClosed), (outcome) => {
       if (!tunnel.isUp || (outcome.ok && outcome.value.isClosed)) this.#closed(tunnel)
     })
   }
@@ -331,7 +328,7 @@ export class Tunnels {
     }
     const isNew = !this.#tunnels.has(from)
     const tunnel = this.#open(from)
-    answer(this.#host, tunnel, { ...offered, carries }, (terms) => {
+    this.#runner.run(answer(this.#host, tunnel, { ...offered, carries }), (terms) => {
       if (!terms.ok && isNew && !tunnel.isWanted && tunnel.current === undefined) this.#remove(tunnel)
       reply(terms.ok ? ok(tunnelTerms.encode(terms.value)) : terms)
     })
@@ -345,7 +342,7 @@ export class Tunnels {
   #received(from: PeerId, frame: TunnelFrame): void {
     const window = this.#tunnels.get(from)?.window
     if (window === undefined) return
-    if (frame.kind === 'knock') return this.#tasks.soon(from, KNOCK_MS, () => this.#try(from, 'direct'))
+    if (frame.kind === 'knock') return this.#runner.soon(from, KNOCK_MS, () => this.#try(from, 'direct'))
     if (frame.kind === 'ack') return window.acknowledge(frame.sent)
     this.#ports.tunnels.deliver(from, frame.data)
     if (window.receive(frame.sent)) this.#send(from, { kind: 'ack', sent: frame.sent })
@@ -370,7 +367,7 @@ export class Tunnels {
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
       // Devices may go on forwarding in a namespace that can no longer be entered.
-      if (!read.ok && !this.#tasks.isStopped) this.#apply()
+      if (!read.ok && !this.#runner.isStopped) this.#apply()
       for (const [peer, { bytes }] of read.ok ? read.value : []) {
         this.#mesh.count(peer, bytes)
         const tunnel = this.#tunnels.get(peer)
