@@ -9,10 +9,11 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
+import { poll, Runner } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import { caughtUp } from '../toolkit/old/logs.ts'
+import { catchUp } from '../toolkit/logs.ts'
 import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../cluster/data-folder/grant-proof.ts'
 import {
   type Evidence,
@@ -33,7 +34,6 @@ import {
 import { Vms } from '../reconcile/vms.ts'
 import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
 import { isUnheard, silentIn } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
@@ -89,14 +89,17 @@ export class Guests {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
-  readonly #tasks: Tasks
+  readonly #untilStopped: Runner
+  /** Shared by moves, points and volumes. It is never stopped, so work on disks that has begun runs to its end. */
+  readonly #runner: Runner
 
   constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
     const hosts = (): string[] => Object.keys(deps.agreement.site.state.hosts)
     const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts })
-    const ports = { ...given, userData: secrets.files }
+    this.#runner = new Runner(given.clock)
+    const ports = { ...given, runner: this.#runner, userData: secrets.files }
     this.secrets = secrets
-    this.#tasks = new Tasks(ports.clock)
+    this.#untilStopped = new Runner(ports.clock)
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
@@ -124,7 +127,7 @@ export class Guests {
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       reaches: (peer) => deps.observation().liveness.reaches(peer),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
-      caughtUp: (group, done) => caughtUp({ agreement, rpc, ports }, group, done),
+      catchUp: (group) => catchUp({ agreement, rpc, ports }, group),
     })
     const { unconfirmedGrants, vms } = this
     this.points = new Points({
@@ -164,7 +167,7 @@ export class Guests {
       reaches: (peer) => deps.observation().liveness.reaches(peer),
       hasTakenCopy: (vm) => vms.grants().some((grant) => grant.vm === vm && demands.hasTakenCopy(grant)),
       isUnconfirmed: (vm) => demands.whyUnconfirmed(vm) !== undefined,
-      caughtUp: (done) => caughtUp({ agreement, rpc, ports }, 'site', done),
+      catchUp: () => catchUp({ agreement, rpc, ports }, 'site'),
     })
     this.health = new HealthWatcher({
       ...ports,
@@ -195,7 +198,7 @@ export class Guests {
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#untilStopped.stop()
     this.pairs.host.stop()
     this.pairs.standby.stop()
     this.health.stop()
@@ -266,9 +269,8 @@ export class Guests {
 
   /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */
   #resumeMoves(): void {
-    if (this.#tasks.isStopped) return
-    if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.start()
-    else this.#tasks.after(RESUME_MS, () => this.#resumeMoves())
+    const hasCaughtUp = (): boolean => this.unconfirmedGrants.whyCatchingUp() === undefined
+    this.#untilStopped.run(poll(Infinity, hasCaughtUp, RESUME_MS), () => this.moves.start())
   }
 
   #demands(): Demands {
@@ -317,8 +319,10 @@ export class Guests {
       hasTakenCopy: (grant) => this.pairs.standby.hasTaken(grant),
       promoteCopy: (grant, done) => this.pairs.standby.promote(grant, done),
       hasPoint: (vm) => this.points.holdings.of(vm).length > 0,
-      keepSnapshot: (...args) => this.points.capturer.keep(...args),
-      prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
+      keepSnapshot: (grant, disks, terms, done) =>
+        this.#runner.run(this.points.capturer.keep(grant, disks, terms), done),
+      prepareOrigin: (grant, origin, done) =>
+        this.#runner.run(this.points.capturer.prepare(grant, origin), done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),
       proposeStopped: (vm) =>
         this.#proposals.run(`stopped ${vm}`, (done) =>

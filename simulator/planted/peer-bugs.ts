@@ -227,8 +227,10 @@ export const PEER_BUGS: readonly Bug[] = [
     edits: {
       'node/features/points/host/following.ts': [
         [
-          `read(() => this.#holdings.add({ point, role: 'own' }, done), done)`,
-          `rpc.call(holder, 'point.delete', named, () => this.#holdings.add({ point, role: 'own' }, answer))`,
+          `yield* ask(this.#ports, holder, 'point.read', named) yield* waitFor(`,
+          `yield* waitFor((done) => this.#ports.rpc.call(holder, 'point.delete', named, () => this.#holdings.add({ point, role: 'own' }, done)))
+          return false
+          yield* waitFor(`,
         ],
       ],
     },

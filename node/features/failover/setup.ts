@@ -4,10 +4,11 @@ import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import { PAIRS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
-import { contentOf } from '../../../protocols/points.ts'
+import { contentOf, type Point } from '../../../protocols/points.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { type Grant, replacedIn } from '../../../storage/records.ts'
+import { attempt, type Routine, Runner, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { majorityOf } from '../../cluster/agreement/site-majority.ts'
 import { WitnessContact } from '../../cluster/agreement/witness-contact.ts'
@@ -19,7 +20,7 @@ import type { HostPorts, StandbyPorts, Wish } from './pairing/ports.ts'
 import { Standby } from './pairing/standby.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { placeCopy, whyNoTakeover } from '../../placement/place-copy.ts'
-import { readBytesCb, restoreUserData } from '../points/host/attachments.ts'
+import { readBytes, restoreUserData } from '../points/host/attachments.ts'
 import type { Points } from '../points/host/points.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { Ports } from '../../ports.ts'
@@ -69,6 +70,7 @@ const STANDBY_FREE_BYTES_MIN = 1024 ** 2
 export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   const { agreement, self, vms } = deps
   const { copies, links } = ports.drivers.pairing
+  const runner = new Runner(ports.clock)
   const shared = {
     ...ports,
     self,
@@ -90,14 +92,6 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   })
   // A grant that is being written may be that of a take.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
-  const remove = (vm: VmId, done: Done<void>): void => {
-    const copy = copies.of(vm)
-    if (copy !== undefined && mayBeLast(deps, copy)) return keepCopy(ports, copy, done)
-    const record = agreement.site.state.vms[vm]
-    const isNeeded = vms.grantOf(vm) !== undefined || record?.host === self || record?.move?.host === self
-    if (isNeeded) copies.remove(vm, done)
-    else ports.userData.remove(vm, () => copies.remove(vm, done))
-  }
   deps.images.retention.register(() =>
     heldBy(agreement.site.state, self).copies.map((vm) => {
       const needed = imagesToStart(vm, copies.of(vm.id)?.point.disks ?? vm.disks)
@@ -107,12 +101,30 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   const standby = new Standby({
     ...shared,
     isReady,
-    copies: { ...copies, remove },
+    copies: { ...copies, remove: (vm, done) => runner.run(removeCopy(ports, deps, vm), done) },
+    unpack: (point, done) => runner.run(unpack(ports, point), done),
     followTpms: tpmFollower({ ...shared, copies, rpc: deps.rpc }),
     ...forStandby(ports, deps),
   })
   const markOfProcess = processMarks(ports, deps)
   return { host, standby, copies, markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm) }
+}
+
+function* removeCopy(ports: Ports, deps: Dependencies, vm: VmId): Routine {
+  const { agreement, self, vms } = deps
+  const { copies } = ports.drivers.pairing
+  const copy = copies.of(vm)
+  if (copy !== undefined && mayBeLast(deps, copy)) return yield* keepCopy(ports, copy)
+  const record = agreement.site.state.vms[vm]
+  const needsUserData = vms.grantOf(vm) !== undefined || record?.host === self || record?.move?.host === self
+  if (!needsUserData) yield* attempt(waitFor((done) => ports.userData.remove(vm, done)))
+  yield* waitFor((done) => copies.remove(vm, done))
+}
+
+function* unpack(ports: Ports, { userData, variables, vm }: Point): Routine<Uint8Array | undefined> {
+  const own = yield* attempt(waitFor((done) => ports.userData.get(vm, done)))
+  if (!own.ok || own.value === undefined) yield* restoreUserData(ports, vm, userData)
+  return yield* readBytes(ports, variables)
 }
 
 /** A container keeps its isolation until its next start, so it may lack a copy that its spec asks for. */
@@ -248,7 +260,7 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
 function forStandby(
   ports: Ports,
   { agreement, images, vms, ...deps }: Dependencies,
-): Pick<StandbyPorts, 'fetch' | 'hasGrant' | 'highestEpoch' | 'isGone' | 'unpack'> {
+): Pick<StandbyPorts, 'fetch' | 'hasGrant' | 'highestEpoch' | 'isGone'> {
   return {
     fetch(point, from, done) {
       const content = contentOf(point.disks, point)
@@ -262,12 +274,6 @@ function forStandby(
         },
       }
     },
-    unpack: ({ userData, variables, vm }, done) =>
-      ports.userData.get(vm, (own) =>
-        restoreUserData(ports, vm, own.ok && own.value !== undefined ? undefined : userData, (stored) =>
-          stored.ok ? readBytesCb(ports, variables, done) : done(stored),
-        ),
-      ),
     // After a restore of the data folder, its guest may be the only trace of a take.
     highestEpoch: (vm) =>
       [

@@ -1,10 +1,8 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Volumes: disks that outlive their VMs, and pass from one VM of a site to another. node/state/volumes.ts has their states.
+ * volumes.ts answers operators, and host-volumes.ts stores the data of volumes that no VM holds.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { VOLUME_HANDLERS } from './volumes.ts'
 
-export const VOLUMES_FEATURE = {
-  handlers: {
-    ...fromCallbacks(VOLUME_HANDLERS),
-  },
-} satisfies Feature
+export const VOLUMES_FEATURE = { handlers: VOLUME_HANDLERS } satisfies Feature

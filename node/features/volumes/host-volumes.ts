@@ -16,17 +16,19 @@ import { type DiskImage, type DiskState, imagesOf } from '../../../protocols/dis
 import { compareEpochs, compareHomes, type Epoch, nextPlacement } from '../../../protocols/epoch.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import type { Store } from '../../../storage/store.ts'
+import { type Routine, type Runner, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
-import { backoffMs, inOrder } from '../../base/tasks.ts'
+import { backoffMs } from '../../base/tasks.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
 import type { Events } from '../../base/events/event-log.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Reference } from '../images/store/references.ts'
+import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Holding, Holdings } from '../points/host/holdings.ts'
 import type { Vms } from '../../reconcile/vms.ts'
 import { isRemoved, refusesVms } from '../../state/mesh.ts'
@@ -34,7 +36,6 @@ import { isWitness, type SiteVm } from '../../state/site.ts'
 import { isResting } from '../../state/sleep.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import {
-  type HeldVolume,
   holderOf,
   isLeaving,
   isTaken,
@@ -52,6 +53,7 @@ type Ports = {
   readonly self: PeerId
   readonly agreement: Agreement
   readonly clock: Clock
+  readonly runner: Runner
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
   readonly holdings: Pick<Holdings, 'add' | 'of' | 'ofCopies'>
@@ -65,11 +67,11 @@ type Ports = {
   readonly hasTakenCopy: (vm: VmId) => boolean
   /** Its disks came with a replaced data folder, and may be old. */
   readonly isUnconfirmed: (vm: VmId) => boolean
-  /** `done` once this peer has applied all that the site has committed. */
-  readonly caughtUp: (done: Done<unknown>) => void
+  /** Ends once this peer has applied all that the site has committed. */
+  readonly catchUp: () => Routine
 }
 
-type Chore = readonly [volume: string, run: (done: Done<unknown>) => void]
+type Chore = readonly [volume: string, work: () => Routine<unknown>]
 type Holder = { readonly vm: VmId; readonly epoch: Epoch }
 
 /** After failures in a row. Each attempt may read a whole disk. */
@@ -107,7 +109,7 @@ export class VolumeKeeper {
   }
 
   update(): void {
-    const { agreement, clock, events, holdings, vms } = this.#ports
+    const { agreement, clock, events, holdings, runner, vms } = this.#ports
     const { state } = agreement.site
     const chores = [
       ...vms.grants().flatMap(({ vm }) => (state.vms[vm] ? this.#forHolder(state.vms[vm]) : [])),
@@ -116,16 +118,16 @@ export class VolumeKeeper {
       ...this.#shelf
         .all()
         .flatMap((item): Chore[] =>
-          this.#isNeeded(item) ? [] : [[item.volume.name, (done) => this.#clear(item, done)]],
+          this.#isNeeded(item) ? [] : [[item.volume.name, () => this.#clear(item)]],
         ),
     ]
     for (const name of this.#failures.keys())
       if (chores.every(([volume]) => volume !== name)) this.#failures.delete(name)
-    for (const [volume, run] of chores) {
+    for (const [volume, work] of chores) {
       const { count = 0, untilMs = 0 } = this.#failures.get(volume) ?? {}
       if (this.#busy.has(volume) || this.#busy.size >= AT_ONCE || clock.nowMs() < untilMs) continue
       this.#busy.add(volume)
-      run((outcome) => {
+      runner.run(work(), (outcome) => {
         this.#busy.delete(volume)
         if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
           return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
@@ -154,10 +156,10 @@ export class VolumeKeeper {
       if (isLeaving(vm, name))
         return this.isInUse(vm.id, disk.slot)
           ? []
-          : [[name, (done) => this.#store(vm, disk, recordFrom(vm, held), done)]]
+          : [[name, () => this.#store(vm, disk, recordFrom(vm, held))]]
       if (!record || !vms.isAsGranted(vm.id) || isGap(drivers.disks.stateOf(vm.id)?.[disk.slot])) return []
       const made = { name, ...holder, ...(record.content && { image: record.content.image }) }
-      return [[name, (done) => agreement.proposeSite({ kind: 'volume-attached', ...made }, done)]]
+      return [[name, () => proposeSite(this.#ports, { kind: 'volume-attached', ...made })]]
     })
   }
 
@@ -169,26 +171,25 @@ export class VolumeKeeper {
       // The VM's host may have written more than its standby has.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
       const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
-      return found ? [[name, (done) => this.#release(lostWith, record, found, done)]] : []
+      return found ? [[name, () => this.#release(lostWith, record, found)]] : []
     }
     if (content === undefined) return []
-    if (host === self)
-      return this.#shelf.find(name, content.image)?.generation === agreement.site.generation
-        ? []
-        : [[name, (done) => this.#ifCurrent(record, done, () => this.#shelve(record, content, done))]]
-    if (!this.#isNextHost(record)) return []
-    const kept = {
-      kind: 'volume-keep',
-      name,
-      image: content.image,
-      host: self,
-      ...(host && { from: host }),
-    } as const
-    const take = (done: Done<unknown>): void =>
-      this.#shelve(record, content, (stored) =>
-        stored.ok ? agreement.proposeSite(kept, done) : done(stored),
-      )
-    return [[name, (done) => this.#ifCurrent(record, done, () => take(done))]]
+    const isShelved = this.#shelf.find(name, content.image)?.generation === agreement.site.generation
+    const isDue = host === self ? !isShelved : this.#isNextHost(record)
+    return isDue ? [[name, () => this.#keep(record, content)]] : []
+  }
+
+  /** Shelves a free volume, and has the log name this host for it. */
+  *#keep(record: VolumeRecord, content: DiskImage): Routine {
+    const { agreement, catchUp, self } = this.#ports
+    const { host, name } = record
+    // A log that is being replayed names images that are long gone.
+    yield* catchUp()
+    if (recordNamed(agreement.site.state, name) !== record) return
+    yield* this.#shelve(record, content)
+    if (host === self) return
+    const kept = { name, image: content.image, host: self, ...(host && { from: host }) }
+    yield* proposeSite(this.#ports, { kind: 'volume-keep', ...kept })
   }
 
   /**
@@ -196,27 +197,26 @@ export class VolumeKeeper {
    * data, so it is added as a free volume. The point is then marked, so that a volume which an operator deletes later is not added again.
    */
   #forKept(kept: Holding): Chore[] {
-    const { agreement, caughtUp, holdings } = this.#ports
     const { point } = kept
-    const [vm, generation] = [agreement.site.state.vms[point.vm], point.epoch[2]]
+    const vm = this.#ports.agreement.site.state.vms[point.vm]
     if (kept.isSalvaged === true || vm === undefined) return []
+    const generation = point.epoch[2]
     if (compareHomes(vm.epoch, point.epoch) !== 0 || vm.epoch[2] === generation) return []
-    const salvage = (held: HeldVolume, next: Done<unknown>): void => {
-      const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
-      if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) return next(ok(undefined))
-      this.#shelve(recordFrom(point, held), content, next, generation)
-    }
-    const run = (done: Done<unknown>): void =>
-      caughtUp((read) => {
-        if (!read.ok) return done(read)
-        inOrder(volumesOf(point), salvage, (all) =>
-          all.ok && holdings.of(point.vm).includes(kept)
-            ? holdings.add({ ...kept, isSalvaged: true }, done)
-            : done(all),
-        )
-      })
     const [first] = volumesOf(point)
-    return first === undefined ? [] : [[first.volume, run]]
+    return first === undefined ? [] : [[first.volume, () => this.#salvage(kept, generation)]]
+  }
+
+  *#salvage(kept: Holding, generation: number): Routine {
+    const { agreement, catchUp, holdings } = this.#ports
+    const { point } = kept
+    yield* catchUp()
+    for (const held of volumesOf(point)) {
+      const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
+      if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) continue
+      yield* this.#shelve(recordFrom(point, held), content, generation)
+    }
+    if (holdings.of(point.vm).includes(kept))
+      yield* waitFor((done) => holdings.add({ ...kept, isSalvaged: true }, done))
   }
 
   /**
@@ -240,14 +240,6 @@ export class VolumeKeeper {
       ?.point
   }
 
-  /** A log that is being replayed names images that are long gone. */
-  #ifCurrent(record: VolumeRecord, done: Done<unknown>, run: () => void): void {
-    const { agreement, caughtUp } = this.#ports
-    caughtUp((read) =>
-      read.ok && recordNamed(agreement.site.state, record.name) === record ? run() : done(read),
-    )
-  }
-
   /** The host with the largest disk. Two that disagree both fetch it, and the log takes one. */
   #isNextHost({ host }: VolumeRecord): boolean {
     const { agreement, reaches, self } = this.#ports
@@ -260,68 +252,53 @@ export class VolumeKeeper {
     return first?.id === self
   }
 
-  #store(vm: SiteVm, { slot, source }: SlottedDisk, record: VolumeRecord, done: Done<unknown>): void {
-    const { agreement, discard, drivers, vms } = this.#ports
+  *#store(vm: SiteVm, { slot, source }: SlottedDisk, record: VolumeRecord): Routine {
+    const { agreement, discard, drivers, hasTakenCopy, vms } = this.#ports
     const holder = { vm: vm.id, epoch: vm.epoch }
-    const release = (disks: DiskState, then: Done<unknown>): void => {
-      const unmade = recordNamed(agreement.site.state, record.name) ? undefined : source
-      this.#release(holder, record, (isGap(disks[slot]) ? unmade : disks[slot]) ?? GAP, then)
+    const isAttaching = (): boolean => recordNamed(agreement.site.state, record.name) !== undefined
+    const contentIn = (disks: DiskState): DiskImage => {
+      const unmade = isAttaching() ? undefined : source
+      return (isGap(disks[slot]) ? unmade : disks[slot]) ?? GAP
     }
     // A VM that was never started can be deleted without the images of its other disks.
-    if (
-      !drivers.disks.has(vm.id) &&
-      !vms.lacksDisks(vm.id) &&
-      vm.origin === undefined &&
-      !this.#ports.hasTakenCopy(vm.id)
-    )
-      return release(
-        recordNamed(agreement.site.state, record.name) && vm.disks[slot]?.image === source?.image
-          ? []
-          : vm.disks,
-        done,
-      )
-    vms.capture(vm.id, (captured) => {
-      if (!captured.ok) return done(captured)
-      release(captured.value.disks, (outcome) => {
-        discard(imagesOf(captured.value.disks))
-        done(outcome)
-      })
-    })
+    const hasMadeDisks = drivers.disks.has(vm.id) || vms.lacksDisks(vm.id)
+    if (!hasMadeDisks && vm.origin === undefined && !hasTakenCopy(vm.id)) {
+      const isUnchanged = isAttaching() && vm.disks[slot]?.image === source?.image
+      return yield* this.#release(holder, record, isUnchanged ? GAP : contentIn(vm.disks))
+    }
+    const { disks } = yield* waitFor<{ disks: DiskState }>((done) => vms.capture(vm.id, done))
+    try {
+      yield* this.#release(holder, record, contentIn(disks))
+    } finally {
+      discard(imagesOf(disks))
+    }
   }
 
-  #release(holder: Holder, record: VolumeRecord, { bytes, image }: DiskImage, done: Done<unknown>): void {
-    const { agreement, self } = this.#ports
-    const command = { kind: 'volume-release', name: record.name, ...holder, host: self } as const
-    if (isGap({ image, bytes })) return agreement.proposeSite(command, done)
-    this.#shelve(record, { image, bytes }, (stored) =>
-      stored.ok ? agreement.proposeSite({ ...command, stored: stored.value }, done) : done(stored),
-    )
+  *#release(holder: Holder, record: VolumeRecord, { bytes, image }: DiskImage): Routine {
+    const command = { kind: 'volume-release', name: record.name, ...holder, host: this.#ports.self } as const
+    const stored = isGap({ image, bytes }) ? undefined : yield* this.#shelve(record, { image, bytes })
+    yield* proposeSite(this.#ports, { ...command, ...(stored && { stored }) })
   }
 
   /** The download completes an image that was captured too: a capture stores only what the guest has changed. */
-  #shelve(
+  *#shelve(
     { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
     content: DiskImage,
-    done: Done<VolumeRecord>,
     generation?: number,
-  ): void {
+  ): Routine<VolumeRecord> {
     const { agreement, manifests, pull } = this.#ports
     const { image } = content
     const use = this.#ports.use(image)
-    const end: Done<VolumeRecord> = (outcome) => {
+    try {
+      const holders = record.host ? [record.host] : []
+      yield* waitFor((done) => pull({ images: [content], holders }, () => {}, done))
+      const manifest = yield* readManifest(manifests, image)
+      const volume = { ...record, content, dataBytes: dataBytesOf(manifest) }
+      yield* this.#shelf.put({ volume, image, generation: generation ?? agreement.site.generation })
+      return volume
+    } finally {
       use.release()
-      done(outcome)
     }
-    const pulled: Done<unknown> = (outcome) => {
-      if (!outcome.ok) return end(outcome)
-      manifests.get(image, (found) => {
-        if (!found.ok) return end(found)
-        const volume = { ...record, content, dataBytes: dataBytesOf(found.value) }
-        const item = { volume, image, generation: generation ?? agreement.site.generation }
-        this.#shelf.put(item, (written) => end(written.ok ? ok(volume) : written))
-      })
-    }
-    pull({ images: [content], holders: record.host ? [record.host] : [] }, () => {}, pulled)
   }
 
   /** Also while a command that names this host may still be committed. */
@@ -335,23 +312,25 @@ export class VolumeKeeper {
       : !!record?.lostWith && [record.host, record.standby].includes(self)
   }
 
-  #clear(item: Shelved, done: Done<unknown>): void {
-    const { agreement, caughtUp, discard, self } = this.#ports
+  *#clear(item: Shelved): Routine {
+    const { agreement, catchUp, discard, self } = this.#ports
     const { image, volume } = item
-    caughtUp((read) => {
-      if (!read.ok || this.#isNeeded(item)) return done(read)
-      const { generation, state } = agreement.site
-      const isKnown =
-        volumeIn(holderOf(state, volume.name), volume.name)?.source?.image === image ||
-        state.volumes?.some(
-          ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
-        )
-      if (item.generation !== generation && !isKnown)
-        return agreement.proposeSite({ kind: 'volume-present', volume, host: self }, done)
-      this.#shelf.remove(item, (removed) => {
-        discard([image])
-        done(removed)
-      })
-    })
+    yield* catchUp()
+    if (this.#isNeeded(item)) return
+    const { generation, state } = agreement.site
+    const isKnown =
+      volumeIn(holderOf(state, volume.name), volume.name)?.source?.image === image ||
+      state.volumes?.some(
+        ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
+      )
+    if (item.generation !== generation && !isKnown) {
+      yield* proposeSite(this.#ports, { kind: 'volume-present', volume, host: self })
+      return
+    }
+    try {
+      yield* this.#shelf.remove(item)
+    } finally {
+      discard([image])
+    }
   }
 }

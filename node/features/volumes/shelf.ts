@@ -1,10 +1,10 @@
 /** The free volumes whose images this host keeps, on disk. */
 import { codec } from '../../../protocols/codec.ts'
 import { type ImageId, imageId } from '../../../protocols/ids.ts'
-import type { Done } from '../../../protocols/outcome.ts'
 import { integer, type Of, record } from '../../../protocols/shape.ts'
 import { key } from '../../../storage/keyspace.ts'
 import type { Store } from '../../../storage/store.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
 
 /** `generation`: of the site's log when it last had the volume. */
@@ -33,19 +33,16 @@ export class Shelf {
     return this.#items.get(key('volume', name, image))
   }
 
-  put(item: Shelved, done: Done<void>): void {
+  *put(item: Shelved): Routine {
     const at = key('volume', item.volume.name, item.image)
-    this.#store.write([{ kind: 'put', key: at, value: shelved.encode(item) }], true, (outcome) => {
-      if (outcome.ok) this.#items.set(at, item)
-      done(outcome)
-    })
+    const value = shelved.encode(item)
+    yield* waitFor((done) => this.#store.write([{ kind: 'put', key: at, value }], true, done))
+    this.#items.set(at, item)
   }
 
-  remove(item: Shelved, done: Done<void>): void {
+  *remove(item: Shelved): Routine {
     const at = key('volume', item.volume.name, item.image)
-    this.#store.write([{ kind: 'del', key: at }], true, (outcome) => {
-      if (outcome.ok) this.#items.delete(at)
-      done(outcome)
-    })
+    yield* waitFor((done) => this.#store.write([{ kind: 'del', key: at }], true, done))
+    this.#items.delete(at)
   }
 }

@@ -1,21 +1,20 @@
 /** The volumes of this site as operators see them: what its log has, and what the hosts of their holders tell. */
-import type { PeerId } from '../../../protocols/ids.ts'
-import { all } from '../../base/tasks.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { VolumeView } from '../../rpc/operations/volumes.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import { holderOf, isLeaving, recordFrom, recordNamed, volumeIn, volumesOf } from '../../state/volumes.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { diskIn, MIB } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { isHostLost } from '../vms/list.ts'
 import type { Lost } from '../monitoring/problems/row.ts'
-import { failed, type Outcome } from '../../../protocols/outcome.ts'
+import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'
 
 /** An operator waits. Without the answer the bytes in use are unknown. */
 const USE_MS = 3_000
@@ -111,43 +110,36 @@ export function showVolume(context: Context, name: string): VolumeView {
   }
 }
 
-export function withUse(context: Context, views: VolumeView[], done: (views: VolumeView[]) => void): void {
+/** Completes the views with what the hosts of their holders report. */
+export function* addUse(context: Context, views: readonly VolumeView[]): Routine {
   const byHost = Map.groupBy(views, ({ name }) => holderOf(context.agreement.site.state, name)?.host)
-  const ask = ([host, own]: [PeerId | undefined, VolumeView[]], asked: () => void): void => {
-    if (host === undefined || isHostLost(context, host)) return asked()
-    context.rpc.call(
-      host,
-      'volume.use',
-      { names: own.map(({ name }) => name) },
-      (told) => {
-        for (const [at, view] of own.entries()) {
-          const use = told.ok ? told.value[at] : undefined
-          view.usedBytes ??= use?.usedBytes ?? null
-          view.why ||= use?.why ?? ''
-          if (view.state === 'detaching' && use?.isInUse === false) view.state = 'storing'
-        }
-        asked()
-      },
-      { timeoutMs: USE_MS },
-    )
-  }
-  all([...byHost], ask, () => done(views))
+  yield* parallel(byHost, function* ([host, own]) {
+    if (host === undefined || isHostLost(context, host)) return
+    const names = own.map(({ name }) => name)
+    const uses = yield* attempt(ask(context, host, 'volume.use', { names }, { timeoutMs: USE_MS }))
+    for (const [at, view] of own.entries()) {
+      const use = uses.ok ? uses.value[at] : undefined
+      view.usedBytes ??= use?.usedBytes ?? null
+      view.why ||= use?.why ?? ''
+      if (view.state === 'detaching' && use?.isInUse === false) view.state = 'storing'
+    }
+  })
 }
 
-/** At the host of its holder. */
-export function useOf(
+/** Runs at the host of the volume's holder. */
+export function* measureUse(
   { agreement, ports, volumes }: Context,
   name: string,
-  done: (use: Answer<'volume.use'>[number]) => void,
-): void {
+): Routine<Answer<'volume.use'>[number]> {
   const vm = holderOf(agreement.site.state, name)
   const slot = vm && volumeDisk(specOf(vm), name)?.slot
   const why = (volumes.whyStuck(name) ?? '').slice(0, 300)
-  if (vm === undefined || slot === undefined) return done({ usedBytes: null, why, isInUse: false })
+  if (vm === undefined || slot === undefined) return { usedBytes: null, why, isInUse: false }
   const isInUse = !vm.deleting && volumes.isInUse(vm.id, slot)
   const waits = isInUse && !diskIn(specOf(vm), slot) ? `${vm.name} has it until it stops or restarts` : ''
-  const answer = (usedBytes: number | null): void => done({ usedBytes, why: why || waits, isInUse })
+  const use = { usedBytes: null, why: why || waits, isInUse }
   const { disks } = ports.drivers.of(vm.id)
-  if (disks.usedBytes === undefined) answer(null)
-  else disks.usedBytes(vm.id, slot, (read) => answer(read.ok ? read.value : null))
+  if (disks.usedBytes === undefined) return use
+  const read = yield* attempt(waitFor<number>((done) => disks.usedBytes?.(vm.id, slot, done)))
+  return read.ok ? { ...use, usedBytes: read.value } : use
 }

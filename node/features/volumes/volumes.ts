@@ -1,20 +1,19 @@
 /** `volume create`, `list`, `show` and `delete`. A spec attaches and detaches. */
 import { RUNTIMES } from '../../../protocols/features.ts'
 import { VOLUME_RECORDS_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
-import { all } from '../../base/tasks.ts'
-import type { Answer, CallOfCb, Params } from '../../rpc/operations.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { VOLUMES_PAGE, type VolumeView } from '../../rpc/operations/volumes.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { applySite, type SiteCommand } from '../../state/site-machine.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import { holderOf } from '../../state/volumes.ts'
+import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { DEFAULT_VOLUME_MIB } from '../../vm/volume-disks.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   askSite,
   atNamedSite,
@@ -22,9 +21,9 @@ import {
   type Site,
   SITES_AT_ONCE,
   sitesWithPeers,
-} from '../../toolkit/old/ask-site.ts'
+} from '../../toolkit/ask-site.ts'
 import { imageNamed } from '../vms/creation.ts'
-import { namesIn, showRecord, showVolume, useOf, withUse } from './views.ts'
+import { addUse, measureUse, namesIn, showRecord, showVolume } from './views.ts'
 
 /** A dial over a slow link, a read from the site's leader, and the answers of hosts. */
 const READ = { timeoutMs: 8_000 }
@@ -33,65 +32,58 @@ const CHANGE = { ...READ, check: 'godwit volume list' }
 const MEASURED_AT_ONCE = 4
 
 export const VOLUME_HANDLERS = {
-  'volume.list'(context, { done, params }) {
+  *'volume.list'(context, { params }) {
     const sites = params.site === undefined ? sitesWithPeers(context) : [findSite(context, params.site)]
-    all(
-      sites.sort((a, b) => compare(a.name, b.name)),
-      (site, read: Done<VolumeView[]>) => readPages(context, site, [], read),
-      (told) =>
-        done(
-          ok({
-            volumes: told.flatMap((each) => (each.ok ? each.value : [])),
-            silent: sites.flatMap(({ name }, at) => (told[at]?.ok ? [] : name)),
-          }),
-        ),
-      SITES_AT_ONCE,
-    )
+    sites.sort((a, b) => compare(a.name, b.name))
+    const lists = yield* parallel(sites, (site) => attempt(readPages(context, site)), SITES_AT_ONCE)
+    return {
+      volumes: lists.flatMap((each) => (each.ok ? each.value : [])),
+      silent: sites.flatMap(({ name }, at) => (lists[at]?.ok ? [] : name)),
+    }
   },
 
-  'volume.show': (context, call) =>
-    atNamedSite(context, call, READ, () => {
-      const view = showVolume(context, call.params.name)
-      withUse(context, [view], () => call.done(ok(view)))
-    }),
+  *'volume.show'(context, call) {
+    yield* atNamedSite(context, call, READ)
+    const view = showVolume(context, call.params.name)
+    yield* addUse(context, [view])
+    return view
+  },
 
-  'volume.create': (context, call) =>
-    atNamedSite(context, call, CHANGE, () => {
-      const volume = newRecord(context, call.params)
-      commit(context, { kind: 'volume-create', volume }, showRecord(context, volume), call)
-    }),
+  *'volume.create'(context, call) {
+    yield* atNamedSite(context, call, CHANGE)
+    const volume = newRecord(context, call.params)
+    return yield* commit(context, { kind: 'volume-create', volume }, showRecord(context, volume), call.params)
+  },
 
-  'volume.delete': (context, call) =>
-    atNamedSite(context, call, CHANGE, () => {
-      const { name } = call.params
-      commit(context, { kind: 'volume-delete', name }, showVolume(context, name), call)
-    }),
+  *'volume.delete'(context, call) {
+    yield* atNamedSite(context, call, CHANGE)
+    const { name } = call.params
+    return yield* commit(context, { kind: 'volume-delete', name }, showVolume(context, name), call.params)
+  },
 
-  'volume.page': (context, { done, params }) =>
-    withCurrent(context, ['site'], () => {
-      const names = namesIn(context.agreement.site.state).filter((name) => name > params.after)
-      const views = names.slice(0, VOLUMES_PAGE).map((name) => showVolume(context, name))
-      withUse(context, views, () => done(ok(views)))
-    }),
+  *'volume.page'(context, { params }) {
+    yield* tryToCatchUp(context, 'site')
+    const names = namesIn(context.agreement.site.state).filter((name) => name > params.after)
+    const views = names.slice(0, VOLUMES_PAGE).map((name) => showVolume(context, name))
+    yield* addUse(context, views)
+    return views
+  },
 
-  'volume.use': (context, { done, params }) =>
-    all<string, Answer<'volume.use'>[number]>(
-      params.names,
-      (name, next) => useOf(context, name, next),
-      (uses) => done(ok(uses)),
-      MEASURED_AT_ONCE,
-    ),
-} satisfies HandlersCb
+  'volume.use': (context, { params }) =>
+    parallel(params.names, (name) => measureUse(context, name), MEASURED_AT_ONCE),
+} satisfies Handlers
 
-function readPages(context: Context, site: Site, read: VolumeView[], done: Done<VolumeView[]>): void {
-  const answered: Done<VolumeView[]> = (page) => {
+function* readPages(context: Context, site: Site): Routine<VolumeView[]> {
+  const views: VolumeView[] = []
+  for (;;) {
+    const after = views.at(-1)?.name ?? ''
+    const answer = yield* attempt(askSite(context, site, 'volume.page', { after }, READ))
     // A site with an older peer has no volumes.
-    if (!page.ok) return done(page.failure.code === 'UNSUPPORTED' ? ok(read) : page)
-    read.push(...page.value.map((view) => ({ ...view, site: site.name })))
-    if (page.value.length < VOLUMES_PAGE || read.length >= VOLUME_RECORDS_MAX) done(ok(read))
-    else readPages(context, site, read, done)
+    if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return views
+    const page = must(answer)
+    views.push(...page.map((view) => ({ ...view, site: site.name })))
+    if (page.length < VOLUMES_PAGE || views.length >= VOLUME_RECORDS_MAX) return views
   }
-  askSite(context, site, ['volume.page', { after: read.at(-1)?.name ?? '' }], answered, READ)
 }
 
 /** @throws GodwitError */
@@ -107,26 +99,20 @@ function newRecord({ agreement }: Context, params: Params<'volume.create'>): Vol
   return { name, project, sizeMiB, isMountable: false, content: { image, bytes }, dataBytes }
 }
 
-/** Tries the command on a copy of what it may change first. @throws GodwitError */
-function commit(
-  { agreement, ports }: Context,
+/** Tries the command first, on a clone of the state that it may change. */
+function* commit(
+  context: Context,
   command: SiteCommand,
   view: VolumeView,
-  { done, params }: CallOfCb<'volume.create' | 'volume.delete'>,
-): void {
-  const { state } = agreement.site
-  const [off, vm] = [agreement.site.lacks(RUNTIMES), holderOf(state, view.name)]
-  must(
-    off
-      ? failed(off)
-      : applySite({ ...state, vms: { ...state.vms, ...(vm && { [vm.id]: { ...vm } }) } }, command),
-  )
-  if (params.dryRun) return done(ok(view))
-  agreement.proposeSite(command, (outcome) => {
-    if (outcome.ok)
-      ports.events.record(command.kind === 'volume-create' ? 'volume-created' : 'volume-deleted', {
-        volume: view.name,
-      })
-    done(outcome.ok ? ok(view) : outcome)
-  })
+  { dryRun }: Params<'volume.create' | 'volume.delete'>,
+): Routine<VolumeView> {
+  const { state } = context.agreement.site
+  refuseIf(context.agreement.site.lacks(RUNTIMES))
+  const vm = holderOf(state, view.name)
+  must(applySite({ ...state, vms: { ...state.vms, ...(vm && { [vm.id]: { ...vm } }) } }, command))
+  if (dryRun) return view
+  yield* proposeSite(context, command)
+  const event = command.kind === 'volume-create' ? 'volume-created' : 'volume-deleted'
+  context.ports.events.record(event, { volume: view.name })
+  return view
 }

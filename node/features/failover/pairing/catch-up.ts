@@ -9,11 +9,13 @@
 import type { Failure } from '../../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../../protocols/ids.ts'
 import { COPY_OPEN_MS } from '../../../../protocols/limits.ts'
-import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import type { PairNote } from '../../../../storage/pair-records.ts'
+import { type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import { backoffMs } from '../../../base/tasks.ts'
 import type { CopyAddress } from '../../../drivers/pairing.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import type { HostPorts } from './ports.ts'
 
 /** Between attempts; doubles with each failure. */
@@ -32,6 +34,7 @@ export class CatchUp {
   /** Of the newest attempt, and since when they fail. */
   failure: { readonly failure: Failure; readonly sinceMs: number } | undefined
   readonly #ports: HostPorts
+  readonly #runner: Runner
   #seed: { readonly standby: PeerId; readonly point: Point } | undefined
   #failures = 0
   #stale = 0
@@ -39,6 +42,7 @@ export class CatchUp {
 
   constructor(ports: HostPorts, note: PairNote | undefined) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     this.copy = note?.incarnation === ports.incarnation ? note.copy : undefined
   }
 
@@ -54,25 +58,19 @@ export class CatchUp {
 
   /** Takes the next step of the diagram above. `isWanted`: whether the note still asks for it. */
   advance(note: PairNote, isWanted: () => boolean, answer: () => void): void {
-    const { links, rpc } = this.#ports
+    this.#runner.run(this.#advance(note, isWanted), this.#noting(answer))
+  }
+
+  *#advance(note: PairNote, isWanted: () => boolean): Routine {
     const { copy, epoch, n, standby = '', vm } = note
-    const done = this.#noting(answer)
-    if (copy === undefined || copy !== this.copy || copy !== links.of(vm)?.tracks)
-      return this.#makeSeed(note, done)
+    if (copy === undefined || copy !== this.copy || copy !== this.#ports.links.of(vm)?.tracks)
+      return yield* this.#makeSeed(note)
     const point = this.#seed?.standby === standby ? this.#seed.point : undefined
-    rpc.call(
-      standby,
-      'pair.open',
-      { vm, epoch, n, copy, ...(point && { point }) },
-      (outcome) => {
-        if (!outcome.ok || !isWanted()) return done(outcome)
-        const { address, isMissing } = outcome.value
-        if (address !== undefined) this.#pair(note, address, done)
-        else if (isMissing) this.#makeSeed(note, done)
-        else done(outcome)
-      },
-      { timeoutMs: 2 * COPY_OPEN_MS },
-    )
+    const order = { vm, epoch, n, copy, ...(point && { point }) }
+    const opened = yield* ask(this.#ports, standby, 'pair.open', order, { timeoutMs: 2 * COPY_OPEN_MS })
+    if (!isWanted()) return
+    if (opened.address !== undefined) yield* this.#pair(note, opened.address)
+    else if (opened.isMissing) yield* this.#makeSeed(note)
   }
 
   settle({ standby = '', vm }: PairNote, answer: () => void): void {
@@ -88,32 +86,24 @@ export class CatchUp {
     this.#ports.rpc.call(standby, 'pair.settle', { vm, session }, settled, { timeoutMs: 2 * COPY_OPEN_MS })
   }
 
-  #makeSeed({ standby = '', vm }: PairNote, done: Done<unknown>): void {
+  *#makeSeed({ standby = '', vm }: PairNote): Routine {
     const { clock, dice, links } = this.#ports
     const copy = newUlid(Math.round(clock.wallMs()), dice)
     this.#seed = undefined
-    links.track(vm, copy, (tracked) => {
-      if (!tracked.ok) return done(tracked)
-      this.#ports.seed(vm, (made) => {
-        if (!made.ok) return done(made)
-        this.copy = copy
-        this.#seed = { standby, point: made.value }
-        done(ok(undefined))
-      })
-    })
+    yield* waitFor((done) => links.track(vm, copy, done))
+    const point = yield* waitFor<Point>((done) => this.#ports.seed(vm, done))
+    this.copy = copy
+    this.#seed = { standby, point }
   }
 
-  #pair({ vm }: PairNote, address: CopyAddress, done: Done<unknown>): void {
+  *#pair({ vm }: PairNote, address: CopyAddress): Routine {
     // From here on the driver forgets blocks that the copy has, so the point could not make another one.
     this.#seed = undefined
     this.session = address.session
     this.isSettled = false
-    this.#ports.links.pair(vm, address, (paired) => {
-      if (!paired.ok) return done(paired)
-      const name = this.#ports.site.state.vms[vm]?.name ?? vm
-      this.#ports.events.record('copy-caught-up', { vm, name, bytes: paired.value })
-      done(paired)
-    })
+    const bytes = yield* waitFor<number>((done) => this.#ports.links.pair(vm, address, done))
+    const name = this.#ports.site.state.vms[vm]?.name ?? vm
+    this.#ports.events.record('copy-caught-up', { vm, name, bytes })
   }
 
   /** A log that is behind at the standby for a moment, or a capture in progress, is no fault of the standby. */

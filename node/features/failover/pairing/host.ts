@@ -8,8 +8,8 @@ import { DISARM_STOP_MS, LEASE_RENEW_MS } from '../../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import { pairNote, type PairNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
+import { poll, Runner } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { Tasks } from '../../../base/tasks.ts'
 import { pairOf, standbyOf } from '../../../state/pair-status.ts'
 import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { IN_DOUBT, isForgotten, isFree, isInDoubt, type Sight, type Step, stepsOf } from './host-rules.ts'
@@ -23,7 +23,7 @@ const AGAIN_MS = 200
 
 export class PairHost {
   readonly #ports: HostPorts
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #notes: Notes<PairNote>
   readonly #leases: Leases
   readonly #vms = new Map<VmId, PairedVm>()
@@ -34,15 +34,15 @@ export class PairHost {
 
   constructor(ports: HostPorts) {
     this.#ports = ports
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.#notes = new Notes(ports.store, 'pair', pairNote)
-    this.#leases = new Leases(ports, this.#notes, this.#tasks, () => this.update())
+    this.#leases = new Leases(ports, this.#notes, this.#runner, () => this.update())
     ports.links.onChange(() => this.update())
   }
 
   /** Before the guests are found: their leases run. */
   start(): void {
-    this.#tasks.nowAndEvery(LEASE_RENEW_MS, () => {
+    this.#runner.nowAndEvery(LEASE_RENEW_MS, () => {
       this.#leases.renew()
       this.update()
     })
@@ -54,20 +54,20 @@ export class PairHost {
     const isHeld = (): boolean =>
       this.#notes.all().every(({ lease, vm }) => !lease && this.#ports.links.of(vm)?.isFenced !== true)
     this.update()
-    this.#tasks.until(DISARM_STOP_MS, isHeld, done)
+    this.#runner.run(poll(DISARM_STOP_MS, isHeld), done)
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** A standby has connected, and may have missed renewals. */
   renew(): void {
-    if (!this.#tasks.isStopped) this.#leases.renew()
+    if (!this.#runner.isStopped) this.#leases.renew()
   }
 
   update(): void {
-    this.#tasks.soon('update', 0, () => this.#update())
+    this.#runner.soon('update', 0, () => this.#update())
   }
 
   markOf(vm: VmId): CopyMark | undefined {
@@ -180,7 +180,7 @@ export class PairHost {
       this.#work.run(`${step.kind} ${vm}`, (end) =>
         this.#perform(step, sight, grant, () => {
           end()
-          this.#tasks.soon('again', AGAIN_MS, () => this.#update())
+          this.#runner.soon('again', AGAIN_MS, () => this.#update())
         }),
       )
   }
@@ -232,7 +232,7 @@ export class PairHost {
       this.#ports.changed()
       this.update()
     }
-    this.#notes.write(vm, note, this.#tasks.guard(written))
+    this.#notes.write(vm, note, this.#runner.guard(written))
   }
 
   #report({ name, vm }: Grant): void {

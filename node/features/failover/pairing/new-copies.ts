@@ -2,26 +2,26 @@
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { COPY_OPEN_MS } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
-import type { Tasks } from '../../../base/tasks.ts'
+import { poll, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import { pairOf } from '../../../state/pair-status.ts'
 import type { StandbyPorts } from './ports.ts'
 
 type Making = {
   readonly copy: string
   state: 'fetching' | 'creating' | 'made' | Failure
-  release(): void
+  download?: { release(): void }
 }
 
 export class NewCopies {
   readonly #ports: StandbyPorts
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #makings = new Map<VmId, Making>()
 
-  constructor(ports: StandbyPorts, tasks: Tasks) {
+  constructor(ports: StandbyPorts, runner: Runner) {
     this.#ports = ports
-    this.#tasks = tasks
+    this.#runner = runner
   }
 
   get isBusy(): boolean {
@@ -33,24 +33,21 @@ export class NewCopies {
     return making?.copy === copy && making.state === 'made' && this.#ports.copies.of(vm)?.id === copy
   }
 
-  make(
+  *make(
     vm: VmId,
     copy: string,
     point: Point | undefined,
     from: PeerId,
-    done: Done<'made' | 'missing' | 'making'>,
-  ): void {
+  ): Routine<'made' | 'missing' | 'making'> {
     const earlier = this.#makings.get(vm)
     if (earlier?.state !== 'creating' && (earlier?.copy !== copy || earlier.state === 'made')) this.#end(vm)
     const making = this.#makings.get(vm) ?? (point?.vm === vm ? this.#begin(copy, point, from) : undefined)
-    if (making === undefined) return done(ok('missing'))
-    const isOver = (): boolean => making.state !== 'fetching' && making.state !== 'creating'
-    this.#tasks.until(COPY_OPEN_MS, isOver, () => {
-      const { state } = making
-      if (typeof state === 'string') return done(ok(this.hasMade(vm, copy) ? 'made' : 'making'))
-      if (this.#makings.get(vm) === making) this.#end(vm)
-      done(failed(state))
-    })
+    if (making === undefined) return 'missing'
+    yield* poll(COPY_OPEN_MS, () => making.state !== 'fetching' && making.state !== 'creating')
+    const { state } = making
+    if (typeof state === 'string') return this.hasMade(vm, copy) ? 'made' : 'making'
+    if (this.#makings.get(vm) === making) this.#end(vm)
+    refuse(state)
   }
 
   /** Those that the site's log no longer names, or that are in use. */
@@ -65,25 +62,27 @@ export class NewCopies {
   }
 
   #begin(copy: string, point: Point, from: PeerId): Making {
-    const { vm } = point
-    const making: Making = { copy, state: 'fetching', release: () => {} }
-    this.#makings.set(vm, making)
-    const fetched: Done<void> = (outcome) => {
-      const record = this.#ports.site.state.vms[vm]
-      if (!outcome.ok) return void (making.state = outcome.failure)
-      // The earlier copy may have been taken meanwhile.
-      if (this.#makings.get(vm) !== making || record?.host !== from) return
-      making.state = 'creating'
-      this.#ports.copies.create(copy, point, (made) => void (making.state = made.ok ? 'made' : made.failure))
-    }
-    const download = this.#ports.fetch(point, from, this.#tasks.guard(fetched))
-    making.release = () => download.release()
+    const making: Making = { copy, state: 'fetching' }
+    this.#makings.set(point.vm, making)
+    this.#runner.run(this.#create(making, point, from), (outcome) => {
+      if (!outcome.ok) making.state = outcome.failure
+    })
     return making
+  }
+
+  *#create(making: Making, point: Point, from: PeerId): Routine {
+    const { copies, site } = this.#ports
+    yield* waitFor((done) => (making.download = this.#ports.fetch(point, from, done)))
+    // The earlier standby copy may have been taken meanwhile.
+    if (this.#makings.get(point.vm) !== making || site.state.vms[point.vm]?.host !== from) return
+    making.state = 'creating'
+    yield* waitFor((done) => copies.create(making.copy, point, done))
+    making.state = 'made'
   }
 
   #end(vm: VmId): void {
     const making = this.#makings.get(vm)
     this.#makings.delete(vm)
-    making?.release()
+    making?.download?.release()
   }
 }

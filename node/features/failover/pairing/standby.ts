@@ -8,15 +8,16 @@
  */
 import { type DiskState, hasImages, imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { DISARM_STOP_MS } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, failed, must, ok, type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import { attachedTo, withoutMemory } from '../../../../protocols/points.ts'
 import { standbyNote, type StandbyNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
+import { attempt, poll, type Routine, Runner, suspend, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { inOrder, oneByOne, Tasks } from '../../../base/tasks.ts'
-import type { Copy } from '../../../drivers/pairing.ts'
+import type { Copy, CopyAddress } from '../../../drivers/pairing.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
 import { isArmed, pairOf } from '../../../state/pair-status.ts'
 import { generationOf } from '../../../state/recovery.ts'
@@ -46,7 +47,7 @@ const OBTAIN_MS = 5_000
 
 export class Standby {
   readonly #ports: StandbyPorts
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #notes: Notes<StandbyNote>
   readonly #new: NewCopies
   readonly #work = new SingleFlight()
@@ -60,9 +61,9 @@ export class Standby {
 
   constructor(ports: StandbyPorts) {
     this.#ports = ports
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.#notes = new Notes(ports.store, 'standby', standbyNote)
-    this.#new = new NewCopies(ports, this.#tasks)
+    this.#new = new NewCopies(ports, this.#runner)
     this.#startedMs = ports.clock.nowMs()
   }
 
@@ -74,11 +75,11 @@ export class Standby {
   disarm(done: () => void): void {
     this.#isStopping = true
     const isFree = (): boolean => !this.#notes.all().some(({ vm }) => this.#isArmed(vm))
-    this.#tasks.until(DISARM_STOP_MS, isFree, done)
+    this.#runner.run(poll(DISARM_STOP_MS, isFree), done)
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** A peer that stops begins no lease. */
@@ -102,7 +103,7 @@ export class Standby {
       return done(ok(false))
     // The bar of a forced take stays, because that may still be committed.
     if (note === undefined || isTaking({ ...sight, note }, arming)) return done(ok(true))
-    // As in `open`: the epoch of a void take may be one that this log never gives.
+    // As in `#noteToOpen`: the epoch of a void take may be one that this log never gives.
     const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
     if (isVoid) this.#bars.delete(vm)
     const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
@@ -110,46 +111,61 @@ export class Standby {
     this.#notes.write(vm, { ...note, bar }, (outcome) => done(outcome.ok ? ok(true) : outcome))
   }
 
-  /** Opens the copy, which is first made from the point if it is missing. The VM's host asks again until it has an address. */
   open(order: Params<'pair.open'>, done: Done<Answer<'pair.open'>>): void {
-    const { copies, incarnation, self, site } = this.#ports
-    const { copy, epoch, n, point, vm } = order
+    this.#runner.run(this.#open(order), done)
+  }
+
+  /** Opens the copy, which is first made from the point if it is missing. The VM's host asks again until it has an address. */
+  *#open(order: Params<'pair.open'>): Routine<Answer<'pair.open'>> {
+    const { copies } = this.#ports
+    const { copy, point, vm } = order
+    let record = this.#checkOrder(order)
+    const isTrusted = this.#noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
+    if (copies.of(vm)?.id !== copy || !isTrusted) {
+      this.#watch()
+      const state = yield* this.#new.make(vm, copy, point, record.host)
+      if (state !== 'made') return { isMissing: state === 'missing' }
+      record = this.#checkOrder(order)
+    }
+    const note = this.#noteToOpen(order)
+    const unlock = yield* this.#lock(record)
+    try {
+      const written = yield* attempt(waitFor((done) => this.#notes.write(vm, note, done)))
+      this.#watch()
+      must(written)
+      const address = yield* waitFor<CopyAddress>((done) => copies.open(vm, record.host, done))
+      return { isMissing: false, address }
+    } finally {
+      unlock()
+    }
+  }
+
+  /** Fails unless the site's log has the terms of the order, and this host can act on it now. */
+  #checkOrder({ copy, epoch, n, vm }: Params<'pair.open'>): SiteVm {
+    const { self, site } = this.#ports
     const record = site.state.vms[vm]
     const pair = record && pairOf(record)
     const isAgreed = pair?.n === n && pair.standby === self && pair.copy === copy && pair.state === 'behind'
     if (record === undefined || !isAgreed || compareEpochs(pair.epoch, epoch) !== 0)
-      return done(failed({ code: 'STALE', what: `the pair of ${vm}`, expected: `${n}`, found: `${pair?.n}` }))
-    if (!this.#ports.isReady() || this.#work.isRunning(vm))
-      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
-    const isTrusted = this.#noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
-    if (copies.of(vm)?.id !== copy || !isTrusted) {
-      this.#watch()
-      return this.#new.make(vm, copy, point, record.host, (made) =>
-        made.ok && made.value === 'made'
-          ? this.open(order, done)
-          : done(made.ok ? ok({ isMissing: made.value === 'missing' }) : made),
-      )
-    }
+      refuse({ code: 'STALE', what: `the pair of ${vm}`, expected: `${n}`, found: `${pair?.n}` })
+    if (!this.#ports.isReady() || this.#work.isRunning(vm)) refuse(busy(record))
+    return record
+  }
+
+  /** The note that is synced before the copy opens. It also lifts the bar in memory, if that is of a void take. */
+  #noteToOpen(order: Params<'pair.open'>): StandbyNote {
+    const { incarnation, site } = this.#ports
+    const { epoch, n, vm } = order
     // Later terms have made the take void that the bar was for.
     const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
-    const position = { generation: generationOf(site.state), index: site.appliedIndex }
+    const generation = generationOf(site.state)
+    const note = { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const forced = this.#notes.of(vm)?.bar
-    const isOpen = forced?.takes !== undefined && isBarred(forced, order)
+    if (forced?.takes === undefined || !isBarred(forced, order)) return { ...note, bar }
+    if (forced.generation === generation || this.#ports.hasGrant(vm)) return { ...note, bar: forced }
     // A take in a log that has given way is void. Its epoch may be later than any of this log, and would bar each lease.
-    const isVoid = isOpen && forced.generation !== position.generation && !this.#ports.hasGrant(vm)
-    if (isVoid) this.#bars.delete(vm)
-    const kept = isVoid ? { epoch, n, generation: position.generation } : isOpen ? forced : bar
-    this.#work.run(vm, (end) =>
-      this.#notes.write(vm, { vm, epoch, incarnation, ...position, bar: kept }, (written) => {
-        const opened: Done<Answer<'pair.open'>['address']> = (outcome) => {
-          end()
-          done(outcome.ok ? ok({ isMissing: false, address: outcome.value }) : outcome)
-        }
-        this.#watch()
-        if (written.ok) copies.open(vm, record.host, opened)
-        else opened(written)
-      }),
-    )
+    this.#bars.delete(vm)
+    return { ...note, bar: { epoch, n, generation } }
   }
 
   /** An operator takes the VM from its host, whatever its pair says. `done` once the log has it. */
@@ -157,9 +173,7 @@ export class Standby {
     const [record, copy] = [this.#ports.site.state.vms[vm], this.#ports.copies.of(vm)]
     if (record === undefined || copy === undefined)
       return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: vm }))
-    if (this.#work.isRunning(vm))
-      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
-    this.#take(record, copy, true, done)
+    this.#runner.run(this.#take(record, copy, true), done)
   }
 
   /** Whether the disks of this grant are to be made from a copy. A recovery may have lost its origin. */
@@ -188,7 +202,7 @@ export class Standby {
   #watch(): void {
     if (this.#isLooking) return
     this.#isLooking = true
-    const timer = this.#tasks.every(LOOK_MS, () => {
+    const timer = this.#runner.every(LOOK_MS, () => {
       this.#update()
       if (this.#notes.all().length > 0 || this.#ports.copies.all().length > 0 || this.#new.isBusy) return
       timer.cancel()
@@ -210,26 +224,26 @@ export class Standby {
       return sight.record !== undefined && !isGone && isTakeDue(sight) ? [sight.record] : []
     })
     // Until the log has its take, a VM that others depend on counts as running on the lost host.
-    if (due.length > 0)
-      this.#work.run('takes', (end) =>
-        oneByOne(inStartOrder(due), ({ id }, next) => this.#takeIfDue(id, next), end),
-      )
+    if (due.length > 0) this.#work.run('takes', (end) => this.#runner.run(this.#takeDue(due), end))
     for (const { vm } of this.#notes.all()) if (copies.of(vm) === undefined) this.#forget(vm)
   }
 
-  #takeIfDue(vm: VmId, done: () => void): void {
-    const [sight, copy] = [this.#look(vm), this.#ports.copies.of(vm)]
-    if (sight.record === undefined || copy === undefined || !isTakeDue(sight) || this.#work.isRunning(vm))
-      return done()
-    // A member of its group has come here since it was armed, so the log would refuse the take.
-    if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) return done()
-    this.#take(sight.record, copy, false, done)
+  *#takeDue(due: readonly SiteVm[]): Routine {
+    for (const { id } of inStartOrder(due)) {
+      const sight = this.#look(id)
+      const copy = this.#ports.copies.of(id)
+      if (sight.record === undefined || copy === undefined || !isTakeDue(sight)) continue
+      // A member of its group has come here since it was armed, so the log would refuse the take.
+      if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) continue
+      yield* attempt(this.#take(sight.record, copy, false))
+    }
   }
 
-  #take(record: SiteVm, copy: Copy, force: boolean, done: Done<void>): void {
+  *#take(record: SiteVm, copy: Copy, force: boolean): Routine {
     const { copies, events, incarnation, self, site } = this.#ports
     const { epoch, host, id: vm, name } = record
-    const [n, generation] = [pairOf(record)?.n ?? 0, generationOf(site.state)]
+    const n = pairOf(record)?.n ?? 0
+    const generation = generationOf(site.state)
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const before = this.#notes.of(vm)?.bar
     // A force that fails must not turn into a take by lease: the VM's host may have gone on without the copy.
@@ -241,61 +255,39 @@ export class Standby {
     const attached = attachedTo(withoutMemory(copy.point))
     const origin = { id: copy.id, lineage: [], ...attached, isCopy: true, takeover }
     const take = { vm, epoch, n, host: self, disks: copy.point.disks, origin, ...(force && { force }) }
-    const steps: ((next: Done<unknown>) => void)[] = [
-      (next) => this.#notes.write(vm, { ...note, bar }, next),
-      (next) => copies.close(vm, next),
-      (next) => {
-        const read = { ...record }
-        findTakenSpec(
-          site.state,
-          { record: read, copy, force },
-          this.#obtain.bind(this, copy, host),
-          (spec) => {
-            const entry = transition(
-              site,
-              { kind: 'pair-take', ...take },
-              { read, spec, revision: copy.point.revision },
-            )
-            this.#ports.propose(entry, (outcome) => {
-              if (outcome.ok && 'spec' in entry) events.record('vm-disks-of-copy', { vm, name })
-              next(outcome)
-            })
-          },
-        )
-      },
-    ]
-    this.#bars.set(vm, bar)
-    this.#work.run(vm, (end) =>
-      inOrder(
-        steps,
-        (step, next: Done<unknown>) => step(this.#tasks.guard(next)),
-        (outcome) => {
-          end()
-          const terms = { vm, name, from: this.#ports.nameOf(host) }
-          if (outcome.ok && force)
-            events.record('vm-copy-forced', { ...terms, at: new Date(copy.atMs).toISOString() })
-          else if (outcome.ok) events.record('vm-failed-over', terms)
-          done(outcome.ok ? ok(undefined) : outcome)
-        },
-      ),
-    )
+    const unlock = yield* this.#lock(record)
+    try {
+      this.#bars.set(vm, bar)
+      yield* waitFor((done) => this.#notes.write(vm, { ...note, bar }, done))
+      yield* waitFor((done) => copies.close(vm, done))
+      const read = { ...record }
+      const obtain = (images: DiskState): Routine<boolean> => this.#obtain(copy, host, images)
+      const spec = yield* findTakenSpec(site.state, { record: read, copy, force }, obtain)
+      const { revision } = copy.point
+      const entry = transition(site, { kind: 'pair-take', ...take }, { read, spec, revision })
+      yield* waitFor((done) => this.#ports.propose(entry, done))
+      if ('spec' in entry) events.record('vm-disks-of-copy', { vm, name })
+    } finally {
+      unlock()
+    }
+    const terms = { vm, name, from: this.#ports.nameOf(host) }
+    if (force) events.record('vm-copy-forced', { ...terms, at: new Date(copy.atMs).toISOString() })
+    else events.record('vm-failed-over', terms)
   }
 
-  #obtain({ point }: Copy, from: string, images: DiskState, done: (areHere: boolean) => void): void {
-    let areHere: boolean | undefined
-    const download = this.#ports.fetch(
-      { ...point, disks: [...images] },
-      from,
-      (outcome) => (areHere = outcome.ok),
-    )
-    this.#tasks.until(
-      OBTAIN_MS,
-      () => areHere !== undefined,
-      () => {
-        download.release()
-        done(areHere === true)
-      },
-    )
+  /** @returns Whether the images have arrived within OBTAIN_MS. */
+  *#obtain({ point }: Copy, from: string, images: DiskState): Routine<boolean> {
+    let fetched: Outcome<void> | undefined
+    const download = this.#ports.fetch({ ...point, disks: [...images] }, from, (end) => (fetched = end))
+    const outcome = yield* poll(OBTAIN_MS, () => fetched)
+    download.release()
+    return outcome?.ok === true
+  }
+
+  /** Keeps other work off the VM's standby copy until the result is called. It never waits, but fails with BUSY. */
+  #lock(record: SiteVm): Routine<() => void> {
+    if (this.#work.isRunning(record.id)) refuse(busy(record))
+    return suspend((resume) => this.#work.run(record.id, resume))
   }
 
   #forget(vm: VmId): void {
@@ -338,3 +330,5 @@ export class Standby {
     }
   }
 }
+
+const busy = ({ name }: SiteVm): Failure => ({ code: 'BUSY', vm: name, by: 'other work on its copy' })

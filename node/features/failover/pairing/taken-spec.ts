@@ -5,6 +5,7 @@
  * Invariant: no volume gets a blank disk in place of its data, or the data of another.
  */
 import type { DiskState } from '../../../../protocols/disk-state.ts'
+import type { Routine } from '../../../base/routine.ts'
 import type { Copy } from '../../../drivers/pairing.ts'
 import { imagesToStart } from '../../../placement/start-needs.ts'
 import { pairOf } from '../../../state/pair-status.ts'
@@ -16,17 +17,16 @@ import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 
 export type Take = { readonly record: SiteVm; readonly copy: Copy; readonly force: boolean }
 
-/** `done` with nothing if the VM keeps its spec. A change whose images only the lost host has would keep it from starting. */
-export function findTakenSpec(
+/** Returns undefined if the VM keeps its spec. A change whose images only the lost host has would keep it from starting. */
+export function* findTakenSpec(
   site: SiteState,
   take: Take,
-  obtain: (images: DiskState, done: (areHere: boolean) => void) => void,
-  done: (spec: string | undefined) => void,
-): void {
-  if (hasMissedChange(site, take)) return done(withDisksOfCopy(take))
+  obtain: (images: DiskState) => Routine<boolean>,
+): Routine<string | undefined> {
+  if (hasMissedChange(site, take)) return withDisksOfCopy(take)
   const images = imagesToStart(take.record, take.copy.point.disks)
-  if (images.length === 0) return done(undefined)
-  obtain(images, (areHere) => done(areHere ? undefined : withDisksOfCopy(take)))
+  const areHere = images.length === 0 || (yield* obtain(images))
+  return areHere ? undefined : withDisksOfCopy(take)
 }
 
 function hasMissedChange(site: SiteState, { copy, force, record }: Take): boolean {

@@ -5,11 +5,13 @@
 import { hash } from 'node:crypto'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import type { Copies, Copy } from '../../../drivers/pairing.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import { pairOf } from '../../../state/pair-status.ts'
 import type { SiteState } from '../../../state/site.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 
 /** Each request has the VM's host read 0.5 MiB from its cache. */
@@ -24,6 +26,7 @@ type Ports = {
 
 /** @returns What the standby calls whenever it looks at its copies. */
 export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
+  const runner = new Runner(clock)
   const work = new SingleFlight()
   /** Of the state that each copy has, by the copy's id. */
   const digests = new Map<string, string>()
@@ -36,15 +39,13 @@ export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
     return pair?.copy === copy && pair.state !== 'behind' ? record?.host : undefined
   }
 
-  const follow = ({ id, vm }: Copy, host: PeerId, done: () => void): void =>
-    rpc.call(host, 'vm.variables', { name: vm, unless: digests.get(id) }, (told) => {
-      if (!told.ok || told.value.variables === '' || hostOf(vm, id) !== host) return done()
-      const variables = Buffer.from(told.value.variables, 'base64')
-      copies.keepVariables(vm, id, variables, (kept) => {
-        if (kept.ok) digests.set(id, hash('sha256', variables))
-        done()
-      })
-    })
+  function* follow({ id, vm }: Copy, host: PeerId): Routine {
+    const answer = yield* ask({ rpc }, host, 'vm.variables', { name: vm, unless: digests.get(id) })
+    if (answer.variables === '' || hostOf(vm, id) !== host) return
+    const variables = Buffer.from(answer.variables, 'base64')
+    yield* waitFor((done) => copies.keepVariables(vm, id, variables, done))
+    digests.set(id, hash('sha256', variables))
+  }
 
   return () => {
     if (clock.nowMs() < dueMs) return
@@ -53,7 +54,7 @@ export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
     for (const id of digests.keys()) if (!all.some((copy) => copy.id === id)) digests.delete(id)
     for (const copy of all) {
       const host = hostOf(copy.vm, copy.id)
-      if (host !== undefined) work.run(copy.vm, (done) => follow(copy, host, done))
+      if (host !== undefined) work.run(copy.vm, (done) => runner.run(follow(copy, host), done))
     }
   }
 }

@@ -14,6 +14,7 @@ import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../../../protocols/move/messages.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../../../storage/records.ts'
+import { type Routine, waitFor } from '../../../base/routine.ts'
 import { presentToSite } from '../../../reconcile/grant-presentation.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import type { Tasks } from '../../../base/tasks.ts'
@@ -63,11 +64,12 @@ export class Departures {
   }
 
   tick(): void {
-    const { clock, vms } = this.#deps
+    const { clock, runner, vms } = this.#deps
     const departures = vms.promises().flatMap(({ vm }) => this.#departureOf(vm) ?? [])
     const moves = new Set(departures.map(({ m }) => m))
     for (const m of this.#confirmed) if (!moves.has(m)) this.#confirmed.delete(m)
-    if (vms.grants().some((each) => this.#isUnknown(each))) this.#presentUnknown()
+    if (vms.grants().some((each) => this.#isUnknown(each)))
+      this.#proposals.run('present', (done) => runner.run(this.#presentUnknown(), done))
     if (clock.nowMs() - this.#askedMs < ASK_MS) return
     this.#askedMs = clock.nowMs()
     for (const each of departures) if (this.isUnconfirmed(each.grant.vm)) this.#ask(each)
@@ -117,20 +119,14 @@ export class Departures {
     return !isTaken && compareHomes(home.epoch, epoch) <= 0 && whyUnconfirmed(vm) === undefined
   }
 
-  /** Once this peer has caught up with both logs. A promised VM stays off until its move is cancelled there. */
-  #presentUnknown(): void {
+  /** A promised VM that is presented stays off until its move is cancelled in the logs. */
+  *#presentUnknown(): Routine {
     const { agreement, events, self, vms } = this.#deps
-    this.#proposals.run('present', (done) =>
-      catchUpWithBoth(this.#deps, (isCurrent) => {
-        const next = isCurrent && !this.#tasks.isStopped && vms.grants().find((each) => this.#isUnknown(each))
-        if (!next) return done()
-        const { vm, name } = next
-        const generation = generationOf(agreement.site.state)
-        presentToSite(agreement, { host: self, generation, held: next }, ({ ok }) => {
-          done()
-          if (ok) events.record('vm-presented', { vm, name })
-        })
-      }),
-    )
+    yield* catchUpWithBoth(this.#deps)
+    const held = vms.grants().find((each) => this.#isUnknown(each))
+    if (held === undefined || this.#tasks.isStopped) return
+    const generation = generationOf(agreement.site.state)
+    yield* waitFor((done) => presentToSite(agreement, { host: self, generation, held }, done))
+    events.record('vm-presented', { vm: held.vm, name: held.name })
   }
 }

@@ -10,7 +10,7 @@ import {
   type Message,
   PROTOCOL,
 } from '../../../../protocols/move/messages.ts'
-import { type Done, ok } from '../../../../protocols/outcome.ts'
+import { type Done, must, refuse } from '../../../../protocols/outcome.ts'
 import {
   type Destination,
   type DestinationEffect,
@@ -21,15 +21,17 @@ import {
   startDestination,
   stepDestination,
 } from '../../../../migration/move/destination.ts'
+import { attempt, type Routine, suspend, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { takenEpoch } from '../../../state/mesh.ts'
 import { generationOf, isUnheard } from '../../../state/recovery.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isWithheld } from '../../../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'
 import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
-import { storeCopyCb } from './standby-chunks.ts'
+import { storeCopy } from './standby-chunks.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
@@ -210,9 +212,11 @@ export class Inbound {
       case 'pull':
         return this.#fetch(effect)
       case 'prepare':
-        return this.#prepare(effect.offer)
+        return this.#runPreparation(this.#prepare(effect.offer))
       case 'ready':
-        return this.#ready(effect.offer)
+        // The guest is paused until its take is committed.
+        this.#deps.agreement[effect.offer.scope].prepare()
+        return this.#runPreparation(this.#ready(effect.offer))
       case 'take':
         return this.#take(effect.offer)
       case 'discard':
@@ -231,8 +235,8 @@ export class Inbound {
     if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
     let isCancelled = false
     this.#pull = { cancel: () => void (isCancelled = true) }
-    storeCopyCb(this.#deps.drivers, this.destination.vm, (images) => {
-      this.#keepCopied(images)
+    this.#deps.runner.run(storeCopy(this.#deps.drivers, this.destination.vm), (images) => {
+      this.#keepCopied(must(images))
       if (!isCancelled) return this.#download(effect)
       this.#pull = undefined
       this.#keepCopied([])
@@ -326,100 +330,98 @@ export class Inbound {
     return isUnreported || whyCatchingUp() !== undefined
   }
 
-  /** Makes the disks for an offer, and takes it. */
-  #prepare(offer: Offer): void {
-    this.#makeDisks(offer, (done) => {
-      done()
-      this.feed({ kind: 'prepared' })
-    })
+  /** Feeds the result to the state machine. Without one, or while another preparation of the VM runs, the next tick asks again. */
+  #runPreparation(preparation: Routine<DestinationEvent | undefined>): void {
+    this.#preparing.run(this.destination.vm, (done) =>
+      this.#deps.runner.run(preparation, (outcome) => {
+        done()
+        if (!outcome.ok) this.feed({ kind: 'failed', failure: outcome.failure })
+        else if (outcome.value !== undefined) this.feed(outcome.value)
+      }),
+    )
+  }
+
+  *#prepare(offer: Offer): Routine<DestinationEvent | undefined> {
+    return (yield* this.#makeDisks(offer)) ? { kind: 'prepared' } : undefined
   }
 
   /** Makes the disks, and starts a machine on them that waits for the guest's memory. */
-  #ready(offer: Offer & { kind: 'make-ready' }): void {
-    const { agreement, vms } = this.#deps
-    const { vm, m, name, epoch, spec, images, attempt, scope } = offer
-    // The guest is paused until its take is committed.
-    agreement[scope].prepare()
-    this.#makeDisks(offer, (done) => {
-      const { bytesPerSecond } = this.destination
-      const order = { m: attemptName(m, attempt), from: this.#source, bytesPerSecond }
-      vms.moving.receive({ vm, name, epoch, spec, disks: images, ...order }, (outcome) => {
-        // The move ended while the machine started. No memory comes for it.
-        if (this.destination.phase === 'dropped') return vms.moving.giveUp(vm, done)
-        done()
-        this.feed(outcome.ok ? { kind: 'awaiting', attempt } : { kind: 'failed', failure: outcome.failure })
-      })
-    })
+  *#ready(offer: Offer & { kind: 'make-ready' }): Routine<DestinationEvent | undefined> {
+    const { moving } = this.#deps.vms
+    const { vm, m, name, epoch, spec, images } = offer
+    if (!(yield* this.#makeDisks(offer))) return undefined
+    const { bytesPerSecond } = this.destination
+    const order = { m: attemptName(m, offer.attempt), from: this.#source, bytesPerSecond }
+    const machine = { vm, name, epoch, spec, disks: images, ...order }
+    const started = yield* attempt(waitFor((done) => moving.receive(machine, done)))
+    if (this.destination.phase === 'dropped') {
+      // The move ended while the machine started. No memory comes for it.
+      yield* suspend((resume) => moving.giveUp(vm, resume))
+      return undefined
+    }
+    must(started)
+    return { kind: 'awaiting', attempt: offer.attempt }
   }
 
   /**
-   * Older disks of the VM on this host are kept as a copy first, unless a move made them and no guest has run on them. What is ready only
-   * after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
+   * What is ready only after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
+   *
+   * @returns Whether the disks are made, and the move still waits for them. A failure refuses the move.
    */
-  #makeDisks(offer: Offer, then: (done: () => void) => void): void {
+  *#makeDisks(offer: Offer): Routine<boolean> {
     const { drivers, vms } = this.#deps
-    const { disks } = drivers
     const { vm, m, phase } = this.destination
-    this.#preparing.run(vm, (done) => {
-      // The VM is still being archived, or the group not told of it: the next tick asks again.
-      if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return done()
-      const end = (failure: Failure): void => {
-        done()
-        this.feed({ kind: 'failed', failure })
-      }
-      const prepared: Done<unknown> = (outcome) => {
-        if (!outcome.ok) return end(outcome.failure)
-        return this.destination.phase === phase ? then(done) : done()
-      }
-      const makeDisks = (): void => disks.prepare(vm, offer.images, prepared, this.#variables)
-      const fetchVariables = (): void =>
-        this.#fetchVariables(offer, (fetched) => (fetched.ok ? makeDisks() : done()))
-      const fetchUserData = (): void =>
-        this.#fetchUserData(offer, (fetched) => (fetched.ok ? fetchVariables() : done()))
-      const expect: Done<void> = (outcome) => {
-        if (!outcome.ok) return end(outcome.failure)
-        const readied = offer.kind === 'make-ready' && { readied: imagesOf(offer.images) }
-        const arrival = { vm, m, ...(offer.rest && { rest: offer.rest }), ...readied }
-        vms.moving.expect(arrival, (noted) => (noted.ok ? fetchUserData() : end(noted.failure)))
-      }
-      const archive = (): void => {
-        if (!disks.has(vm)) return expect(ok(undefined))
-        if (vms.moving.isBusy(vm)) return done()
-        if (vms.moving.isArriving(vm)) return vms.moving.giveUp(vm, () => disks.remove(vm, expect))
-        // Which images have the same content is unknown, so this copy is never evicted for room.
-        const terms = { atMs: this.#deps.clock.wallMs(), content: [] }
-        disks.archive(vm, `before-${m}`, terms, expect)
-      }
-      if (offer.scope === 'site') return archive()
-      const { name, spec, epoch } = offer
-      this.#reservations.renew({ m, vm, name, spec, epoch }, (outcome) => {
-        if (outcome.ok) return archive()
-        if (REFUSALS.has(outcome.failure.code)) end(outcome.failure)
-        else done()
-      })
-    })
+    const { epoch, images, name, rest, spec } = offer
+    // The VM is still being archived, or the group was not told of it.
+    if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return false
+    if (offer.scope !== 'site') {
+      const renewed = yield* attempt(this.#reservations.renew({ m, vm, name, spec, epoch }))
+      if (!renewed.ok) return REFUSALS.has(renewed.failure.code) ? refuse(renewed.failure) : false
+    }
+    if (drivers.disks.has(vm)) {
+      if (vms.moving.isBusy(vm)) return false
+      yield* this.#clearOlderDisks()
+    }
+    const readied = offer.kind === 'make-ready' && { readied: imagesOf(images) }
+    yield* waitFor((done) => vms.moving.expect({ vm, m, ...(rest && { rest }), ...readied }, done))
+    if (!(yield* attempt(this.#fetchUserData(offer))).ok) return false
+    if (!(yield* attempt(this.#fetchVariables(offer))).ok) return false
+    yield* waitFor((done) => drivers.disks.prepare(vm, images, done, this.#variables))
+    return this.destination.phase === phase
   }
 
-  /** Copies cloud-init's user data from the source, before the VM is taken. After a failure the next tick asks again. */
-  #fetchUserData({ vm, spec }: Offer, done: Done<void>): void {
-    const { rpc, userData } = this.#deps
-    if (!isWithheld(specOf({ spec }))) return done(ok(undefined))
-    rpc.call(this.#source, 'vm.user-data', { name: vm }, (outcome) => {
-      if (outcome.ok) return userData.put(vm, outcome.value.userData, done)
-      // The source has lost it. The guest does not need it after its first boot.
-      done(outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome)
-    })
+  /** Older disks of the VM on this host become a kept copy, unless a move made them and no guest has run on them. */
+  *#clearOlderDisks(): Routine {
+    const { clock, drivers, vms } = this.#deps
+    const { vm, m } = this.destination
+    if (vms.moving.isArriving(vm)) {
+      yield* suspend((resume) => vms.moving.giveUp(vm, resume))
+      yield* waitFor((done) => drivers.disks.remove(vm, done))
+    } else {
+      // Which images have the same content is unknown, so this kept copy is never evicted for room.
+      const terms = { atMs: clock.wallMs(), content: [] }
+      yield* waitFor((done) => drivers.disks.archive(vm, `before-${m}`, terms, done))
+    }
   }
 
-  /** Copies what the guest has stored in its firmware and its TPM, such as its boot entry. After a failure the next tick asks again. */
-  #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
+  /** Copies cloud-init's user data from the source, before the VM is taken. */
+  *#fetchUserData({ vm, spec }: Offer): Routine {
+    if (!isWithheld(specOf({ spec }))) return
+    const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.user-data', { name: vm }))
+    // The source has lost it. The guest does not need it after its first boot.
+    if (!answer.ok && answer.failure.code === 'NOT_FOUND') return
+    const { userData } = must(answer)
+    yield* waitFor((done) => this.#deps.userData.put(vm, userData, done))
+  }
+
+  /** Copies what the guest has stored in its firmware and its TPM, such as its boot entry. */
+  *#fetchVariables({ vm, spec }: Offer): Routine {
     const { firmware, tpm } = specOf({ spec })
-    if (firmware !== 'uefi' && tpm !== true) return done(ok(undefined))
-    this.#deps.rpc.call(this.#source, 'vm.variables', { name: vm }, (outcome) => {
-      if (outcome.ok && outcome.value.variables !== '')
-        this.#variables = Buffer.from(outcome.value.variables, 'base64')
-      // An older source does not know the question. The guest gets new variables then.
-      done(outcome.ok || outcome.failure.code === 'UNSUPPORTED' ? ok(undefined) : outcome)
-    })
+    if (firmware !== 'uefi' && tpm !== true) return
+    const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.variables', { name: vm }))
+    // An older source does not know the question. The guest gets new variables then.
+    if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return
+    const { variables } = must(answer)
+    if (variables !== '') this.#variables = Buffer.from(variables, 'base64')
   }
 }

@@ -397,7 +397,7 @@ export class Moves {
   /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */
   #whenCaughtUp(name: string, then: () => void): void {
     this.#proposals.run(name, (done) =>
-      catchUpWithBoth(this.#deps, (isCurrent) => {
+      this.#deps.runner.run(catchUpWithBoth(this.#deps), ({ ok: isCurrent }) => {
         done()
         if (isCurrent && !this.#tasks.isStopped) then()
       }),

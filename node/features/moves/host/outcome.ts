@@ -3,10 +3,11 @@ import type { DiskState } from '../../../../protocols/disk-state.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
+import { must } from '../../../../protocols/outcome.ts'
 import type { WallTime } from '../../../../protocols/rate/schedule.ts'
 import type { Transport } from '../../../../protocols/transport.ts'
 import type { Events } from '../../../base/events/event-log.ts'
+import { attempt, type Routine, type Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
@@ -23,6 +24,7 @@ export type Dependencies = {
   readonly self: PeerId
   readonly site: string
   readonly clock: Clock
+  readonly runner: Runner
   readonly transport: Transport
   readonly wallTime: (ms: number) => WallTime
   readonly agreement: Agreement
@@ -53,8 +55,8 @@ export type Dependencies = {
   readonly whyCatchingUp: () => string | undefined
   /** Whether a peer is connected, or would be on demand. */
   readonly reaches: (peer: PeerId) => boolean
-  /** `done` once this peer has applied everything that the group committed before the call. */
-  readonly caughtUp: (group: 'mesh' | 'site', done: Done<void>) => void
+  /** Ends once this peer has applied everything that the group committed before the call. */
+  readonly catchUp: (group: 'mesh' | 'site') => Routine
 }
 
 /**
@@ -101,7 +103,9 @@ export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteC
 export const nameOf = ({ agreement }: Dependencies, peer: PeerId): string =>
   fullName(agreement.mesh.state, peer) ?? peer
 
-/** Calls `then` once this peer has applied all that the mesh and its site had committed, or with false when it cannot. */
-export function catchUpWithBoth({ caughtUp }: Dependencies, then: (isCurrent: boolean) => void): void {
-  caughtUp('mesh', (mesh) => caughtUp('site', (site) => then(mesh.ok && site.ok)))
+/** Ends once this peer has applied all that the mesh and its site had committed. It tries both logs before it fails. */
+export function* catchUpWithBoth({ catchUp }: Dependencies): Routine {
+  const mesh = yield* attempt(catchUp('mesh'))
+  yield* catchUp('site')
+  must(mesh)
 }

@@ -10,9 +10,11 @@
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import type { Routine } from '../../../base/routine.ts'
 import { refusesVms } from '../../../state/mesh.ts'
 import { hostsOf, logsOf, requestOf } from '../../../placement/hosts.ts'
 import { place } from '../../../placement/place.ts'
+import { proposeSite } from '../../../toolkit/logs.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import type { Params } from '../../../rpc/operations.ts'
@@ -74,29 +76,26 @@ export class Reservations {
       if (move?.m === m || nowMs - seenMs <= RESERVATION_MS) continue
       const keepsName = !lapsed && agreement.site.level >= MOVES_ACROSS_RECOVERIES
       this.#proposals.run(m, (done) =>
-        keepsName ? agreement.proposeSite({ ...unreserve, keepsName }, done) : this.#release(unreserve, done),
+        keepsName
+          ? agreement.proposeSite({ ...unreserve, keepsName }, done)
+          : this.#deps.runner.run(this.#release(unreserve), done),
       )
     }
   }
 
   /** Releases the name too, if the mesh's log does not have the move after this peer has caught up with it. */
-  #release(unreserve: { readonly kind: 'unreserve'; m: string; vm: VmId }, done: () => void): void {
-    const { agreement, caughtUp } = this.#deps
-    caughtUp('mesh', ({ ok: isCurrent }) => {
-      const isKnown = agreement.mesh.state.moves[unreserve.vm]?.m === unreserve.m
-      if (isCurrent && !isKnown) agreement.proposeSite(unreserve, done)
-      else done()
-    })
+  *#release(unreserve: { readonly kind: 'unreserve'; m: string; vm: VmId }): Routine {
+    yield* this.#deps.catchUp('mesh')
+    const isKnown = this.#deps.agreement.mesh.state.moves[unreserve.vm]?.m === unreserve.m
+    if (!isKnown) yield* proposeSite(this.#deps, unreserve)
   }
 
   /** At the destination of a move: reserves again what has lapsed. */
-  renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes' | 'diskMiB'>, done: Done<unknown>): void {
+  *renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes' | 'diskMiB'>): Routine {
     const { agreement, self } = this.#deps
     const held = agreement.site.state.reservations[params.vm]
-    if (held?.m === params.m && held.lapsed !== true) return done(ok(undefined))
-    agreement.proposeSite(
-      { kind: 'reserve', ...params, host: self, ...withDiskSize(agreement.site.state, held ?? params) },
-      done,
-    )
+    if (held?.m === params.m && held.lapsed !== true) return
+    const size = withDiskSize(agreement.site.state, held ?? params)
+    yield* proposeSite(this.#deps, { kind: 'reserve', ...params, host: self, ...size })
   }
 }

@@ -8,9 +8,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { PLACEMENT } from '../../../../protocols/features.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../../../base/routine.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { deletedUnder } from '../../../state/site.ts'
 import { fellowsIn, groupsOfMesh, isBySite, tiesOf } from '../../../state/ties.ts'
+import { proposeMesh } from '../../../toolkit/logs.ts'
 import { isHard } from '../../../vm/placement-rules.ts'
 import type { Dependencies } from './outcome.ts'
 import type { MeshCommand } from '../../../state/mesh-machine.ts'
@@ -32,30 +34,35 @@ export class SiteTies {
     this.#deps = deps
   }
 
-  /** Runs `commit`, which writes the spec to the site's log, once the mesh's log has its hard rules by site. */
   join(vm: Vm, commit: (done: Done<unknown>) => void, done: Done<unknown>): void {
+    this.#deps.runner.run(this.#join(vm, waitFor(commit)), done)
+  }
+
+  /** Runs `commit`, which writes the spec to the site's log, once the mesh's log has its hard rules by site. */
+  *#join<T>(vm: Vm, commit: Routine<T>): Routine<T> {
     const { agreement } = this.#deps
-    const [{ id, name }, ties, before] = [vm, tiesOf(vm).filter(isBySite), agreement.site.state.vms[vm.id]]
+    const { id, name } = vm
+    const ties = tiesOf(vm).filter(isBySite)
+    const before = agreement.site.state.vms[id]
     const added = ties.filter((tie) => !(before && tiesOf(before).some((old) => isDeepStrictEqual(old, tie))))
     const binds = added.some(
       (tie) =>
         isHard(tie) ||
         fellowsIn(groupsOfMesh(agreement.mesh.state), tie, id).some((each) => isHard(each.tie)),
     )
-    if (!binds) return commit(done)
+    if (!binds) return yield* commit
     this.#joining.add(id)
-    const end: Done<unknown> = (outcome) => {
+    try {
+      yield* proposeMesh(this.#deps, { kind: 'vm-ties', vm: id, name, ties, isNew: before === undefined })
+      return yield* commit
+    } finally {
       this.#joining.delete(id)
       this.#agreedAt = ''
-      done(outcome)
     }
-    agreement.proposeMesh({ kind: 'vm-ties', vm: id, name, ties, isNew: before === undefined }, (joined) =>
-      joined.ok ? commit(end) : end(joined),
-    )
   }
 
   tick(): void {
-    const { agreement, caughtUp, clock } = this.#deps
+    const { agreement, clock, runner } = this.#deps
     const { mesh, site } = agreement
     const at = `${mesh.appliedIndex} ${site.appliedIndex}`
     if (
@@ -67,13 +74,14 @@ export class SiteTies {
       return
     if (this.#correction() === undefined) return void (this.#agreedAt = at)
     this.#dueMs = Infinity
-    const end: Done<unknown> = ({ ok }) => void (this.#dueMs = ok ? 0 : clock.nowMs() + RETRY_MS)
+    runner.run(this.#correct(), ({ ok }) => (this.#dueMs = ok ? 0 : clock.nowMs() + RETRY_MS))
+  }
+
+  *#correct(): Routine {
     // A new leader may not have applied the VM that the last one created.
-    caughtUp('site', (read) => {
-      const command = read.ok ? this.#correction() : undefined
-      if (command === undefined) end(read)
-      else agreement.proposeMesh(command, end)
-    })
+    yield* this.#deps.catchUp('site')
+    const command = this.#correction()
+    if (command !== undefined) yield* proposeMesh(this.#deps, command)
   }
 
   #correction(): MeshCommand | undefined {

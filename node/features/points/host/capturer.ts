@@ -10,7 +10,7 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { type Done, must, refuse } from '../../../../protocols/outcome.ts'
 import {
   attachedTo,
   type Cause,
@@ -20,7 +20,7 @@ import {
   withoutMemory,
 } from '../../../../protocols/points.ts'
 import type { Grant } from '../../../../storage/records.ts'
-import { inOrder } from '../../../base/tasks.ts'
+import { attempt, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Moment, Taken } from '../../../drivers/moment.ts'
@@ -28,7 +28,9 @@ import { asRunning } from '../../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
-import { readBytesCb, restoreUserData, storeBytesCb, type Stores } from './attachments.ts'
+import type { Reservation } from '../../images/store/quota.ts'
+import { readManifest } from '../../images/store/stored-chunks.ts'
+import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../../../vm/disk-slots.ts'
 import type { SnapshotTerms } from '../../../reconcile/wanted-state.ts'
@@ -36,6 +38,7 @@ import type { DiskRevision } from '../../../../protocols/fleets.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
+  readonly runner: Runner
   readonly dice: () => number
   readonly drivers: Drivers
   readonly userData: UserDataFiles
@@ -46,7 +49,7 @@ export type CapturerPorts = Stores & {
   use(image: string): { release(): void }
   readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
-  reserve(what: string, bytes: number, done: Done<{ release(): void }>): void
+  reserve(what: string, bytes: number, done: Done<Reservation>): void
 }
 
 /** `keepMs` absent: until an operator deletes it. */
@@ -62,6 +65,8 @@ type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
 }
 
 type Terms = Omit<Holding, 'point' | 'storedMs'>
+/** The UEFI variables of a guest, if it has any. */
+type Variables = Uint8Array | undefined
 
 /** What a point is expected to take. The store leaves a share of the disk to guests (node/features/images/store/quota.ts). */
 const POINT_BYTES = 1024 ** 2
@@ -82,27 +87,25 @@ export class Capturer {
     return this.#inProgress.has(vm)
   }
 
-  /** BUSY while the VM is started, stopped, captured or handed over. */
-  capture(vm: VmId, { keepMs, moment, ...order }: Order, answer: Done<Point>): void {
+  capture(vm: VmId, order: Order, done: Done<Point>): void {
+    this.#ports.runner.run(this.#capture(vm, order), done)
+  }
+
+  /** Fails with BUSY while the VM is started, stopped, captured or handed over. */
+  *#capture(vm: VmId, { keepMs, moment, ...order }: Order): Routine<Point> {
     const { clock, dice, drivers, vms } = this.#ports
-    const grant = vms.grantOf(vm)
-    if (grant === undefined)
-      return answer(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+    const grant = vms.grantOf(vm) ?? refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
     const { epoch, name } = grant
-    if (this.#inProgress.has(vm))
-      return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
+    if (this.#inProgress.has(vm)) refuse({ code: 'BUSY', vm: name, by: 'another recovery point' })
     this.#inProgress.add(vm)
+    let room: Reservation | undefined
     let taken: Taken = {}
     const note = (now: Taken): void => {
       taken = now
       moment?.taken?.(now)
     }
-    const end: Done<Point> = (outcome) => {
-      this.#inProgress.delete(vm)
-      if (taken.unused !== undefined) this.#ports.discard(imagesOf(taken.unused))
-      answer(outcome)
-    }
-    this.#withRoom(name, end, (done) => {
+    try {
+      room = yield* this.#reserveRoom(name)
       // Before the capture: all that the guest has written by this time is in the point.
       const atMs = Math.round(clock.wallMs())
       const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
@@ -110,90 +113,64 @@ export class Capturer {
       const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
       const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
-      vms.capture(
-        vm,
-        (captured) => {
-          if (!captured.ok) return done(captured)
-          const { disks, guest } = captured.value
-          const draft = {
-            id: newUlid(atMs, dice),
-            vm,
-            name,
-            epoch,
-            atMs,
-            guest,
-            spec,
-            disks,
-            ...order,
-            ...(revision && { revision }),
-            ...partsOf(taken, spec, started),
-          }
-          drivers.disks.variables(vm, (read) =>
-            read.ok
-              ? this.#attach(
-                  draft,
-                  read.value,
-                  { role: 'own', ...(keepMs !== undefined && { keepMs }) },
-                  done,
-                )
-              : done(read),
-          )
-        },
-        { ...moment, taken: note },
+      const { disks, guest } = yield* waitFor<Pick<Draft, 'disks' | 'guest'>>((done) =>
+        vms.capture(vm, done, { ...moment, taken: note }),
       )
-    })
+      const captured = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks }
+      const draft = { ...captured, ...order, ...(revision && { revision }), ...partsOf(taken, spec, started) }
+      const variables = yield* waitFor<Variables>((done) => drivers.disks.variables(vm, done))
+      return yield* this.#attach(draft, variables, { role: 'own', ...(keepMs !== undefined && { keepMs }) })
+    } finally {
+      room?.release()
+      this.#inProgress.delete(vm)
+      if (taken.unused !== undefined) this.#ports.discard(imagesOf(taken.unused))
+    }
   }
 
-  /** Makes a snapshot of disks that reconciliation has captured while the guest is off. `done` with its name. */
-  keep(
+  /** Makes a snapshot of disks that reconciliation has captured while the guest is off. @returns Its name. */
+  *keep(
     { epoch, name, spec, vm }: Grant,
     disks: DiskState,
     { keepMs, ...terms }: SnapshotTerms,
-    done: Done<string>,
-  ): void {
+  ): Routine<string> {
     const { clock, dice, drivers } = this.#ports
     const earlier = this.#holdings.of(vm).find(({ point }) => point.id === terms.id)?.point.snapshot
-    if (earlier !== undefined) return done(ok(earlier))
+    if (earlier !== undefined) return earlier
     const atMs = Math.round(clock.wallMs())
     const snapshot = this.#freeName(vm, atMs)
     const revision = this.#ports.revisionOf(vm)
     const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, ...terms, guest: 'off' } as const
-    drivers.disks.variables(vm, (read) => {
-      if (!read.ok) return done(read)
-      this.#attach(
-        { ...named, vm, name, epoch, atMs, spec, disks, ...(revision && { revision }) },
-        read.value,
-        { role: 'own', ...(keepMs && { keepMs }) },
-        (made) => done(made.ok ? ok(snapshot) : made),
-      )
-    })
+    const draft = { ...named, vm, name, epoch, atMs, spec, disks, ...(revision && { revision }) }
+    const variables = yield* waitFor<Variables>((done) => drivers.disks.variables(vm, done))
+    yield* this.#attach(draft, variables, { role: 'own', ...(keepMs && { keepMs }) })
+    return snapshot
   }
 
   /** Disks that a restore has replaced become a snapshot, all others a point of role `kept`. */
-  captureKept(
-    copy: KeptCopy,
-    record: NonNullable<KeptCopy['point']> & { id: string },
-    answer: Done<Point>,
-  ): void {
-    const { vm } = copy
-    this.#withRoom(record.name, answer, (done) =>
-      this.#ports.drivers.disks.captureKept(copy.name, (captured) => {
-        if (!captured.ok) return done(captured)
-        const { disks, variables, writtenAtMs = Infinity } = captured.value
-        const atMs = Math.round(Math.min(record.atMs ?? copy.atMs, writtenAtMs))
-        const draft = { guest: 'running', ...record, vm, atMs, disks } as const
-        if (record.cause !== 'replaced')
-          return this.#attach(draft, variables, { role: 'kept', copy: copy.name }, done)
-        this.#attach({ ...draft, snapshot: this.#freeName(vm, copy.atMs) }, variables, { role: 'own' }, done)
-      }),
-    )
+  *captureKept(copy: KeptCopy, record: NonNullable<KeptCopy['point']> & { id: string }): Routine<Point> {
+    const { name, vm } = copy
+    const room = yield* this.#reserveRoom(record.name)
+    try {
+      const captured = yield* waitFor<{ disks: DiskState; variables: Variables; writtenAtMs?: number }>(
+        (done) => this.#ports.drivers.disks.captureKept(name, done),
+      )
+      const { disks, variables, writtenAtMs = Infinity } = captured
+      const atMs = Math.round(Math.min(record.atMs ?? copy.atMs, writtenAtMs))
+      const draft = { guest: 'running', ...record, vm, atMs, disks } as const
+      if (record.cause !== 'replaced')
+        return yield* this.#attach(draft, variables, { role: 'kept', copy: name })
+      const snapshot = this.#freeName(vm, copy.atMs)
+      return yield* this.#attach({ ...draft, snapshot }, variables, { role: 'own' })
+    } finally {
+      room.release()
+    }
   }
 
   /**
    * Before disks are made from an origin: stores the user data, and records the state as the VM's newest point, so that later points
-   * descend from it. May be repeated. `done` with the UEFI variables.
+   * descend from it. May be repeated.
    */
-  prepare(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void {
+  *prepare(grant: Grant, origin: Origin): Routine<Variables> {
     const { clock } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
     const { id } = origin
@@ -203,52 +180,28 @@ export class Capturer {
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
     const { resumeFrom } = this.#ports.drivers.of(vm)
     const saved = origin.memory && { image: origin.memory.image, spec }
-    const steps: ((next: Done<unknown>) => void)[] = [
-      (next) => (resumeFrom === undefined ? next(ok(undefined)) : resumeFrom(vm, saved, next)),
-      (next) => restoreUserData(this.#ports, vm, origin.userData, next),
-      (next) =>
-        this.#holdings.has(vm, id)
-          ? next(ok(undefined))
-          : this.#hold(
-              { ...draft, ...attachedTo(withoutMemory(origin)) },
-              { role: 'own', keepMs: RESTORE_KEEP_MS },
-              next,
-            ),
-    ]
-    inOrder(
-      steps,
-      (step, next: Done<unknown>) => step(next),
-      (outcome) => (outcome.ok ? readBytesCb(this.#ports, origin.variables, done) : done(outcome)),
-    )
+    if (resumeFrom !== undefined) yield* waitFor((done) => resumeFrom(vm, saved, done))
+    yield* restoreUserData(this.#ports, vm, origin.userData)
+    if (!this.#holdings.has(vm, id)) {
+      const attached = attachedTo(withoutMemory(origin))
+      yield* this.#hold({ ...draft, ...attached }, { role: 'own', keepMs: RESTORE_KEEP_MS })
+    }
+    return yield* readBytes(this.#ports, origin.variables)
   }
 
-  #withRoom(name: string, answer: Done<Point>, run: (done: Done<Point>) => void): void {
-    this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, (room) => {
-      if (!room.ok) return answer(room)
-      run((outcome) => {
-        room.value.release()
-        answer(outcome)
-      })
-    })
+  #reserveRoom(name: string): Routine<Reservation> {
+    return waitFor((done) => this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, done))
   }
 
-  #attach(draft: Draft, variables: Uint8Array | undefined, terms: Terms, done: Done<Point>): void {
-    this.#ports.userData.get(draft.vm, (text) => {
-      if (!text.ok) return done(text)
-      inOrder(
-        [variables, text.value === undefined ? undefined : Buffer.from(text.value)],
-        (bytes, next: Parameters<typeof storeBytesCb>[2]) => storeBytesCb(this.#ports, bytes, next),
-        (stored) => {
-          if (!stored.ok) return done(stored)
-          const [first, second] = stored.value
-          const attached = { ...(first && { variables: first }), ...(second && { userData: second }) }
-          this.#hold({ ...draft, ...attached }, terms, done)
-        },
-      )
-    })
+  *#attach(draft: Draft, uefi: Variables, terms: Terms): Routine<Point> {
+    const text = yield* waitFor<string | undefined>((done) => this.#ports.userData.get(draft.vm, done))
+    const variables = yield* storeBytes(this.#ports, uefi)
+    const userData = yield* storeBytes(this.#ports, text === undefined ? undefined : Buffer.from(text))
+    const attached = { ...(variables && { variables }), ...(userData && { userData }) }
+    return yield* this.#hold({ ...draft, ...attached }, terms)
   }
 
-  #hold(draft: Draft, terms: Terms, answer: Done<Point>): void {
+  *#hold(draft: Draft, terms: Terms): Routine<Point> {
     const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
     const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) === 0)
     const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
@@ -261,20 +214,19 @@ export class Capturer {
       number: (before?.number ?? 0) + 1,
     }
     const uses = imagesIn(point).map((image) => this.#ports.use(image))
-    const done: Done<unknown> = (outcome) => {
+    try {
+      // Until now the images had no reference, so `image prune` may have deleted one.
+      for (const image of imagesIn(point)) {
+        const found = yield* attempt(readManifest(this.#ports.manifests, image))
+        if (!found.ok && found.failure.code === 'NOT_FOUND')
+          refuse({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' })
+        must(found)
+      }
+      yield* waitFor((done) => this.#holdings.add({ point, ...terms }, done))
+      return point
+    } finally {
       for (const each of uses) each.release()
-      answer(outcome.ok ? ok(point) : outcome)
     }
-    // Until now the images had no reference, so `image prune` may have deleted one.
-    inOrder(
-      imagesIn(point),
-      (image, next: Done<unknown>) => this.#ports.manifests.get(image, next),
-      (found) => {
-        if (found.ok) this.#holdings.add({ point, ...terms }, done)
-        else if (found.failure.code !== 'NOT_FOUND') done(found)
-        else done(failed({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' }))
-      },
-    )
   }
 
   #freeName(vm: VmId, atMs: number): string {

@@ -9,10 +9,10 @@
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
-import { type Done, ok } from '../../../../protocols/outcome.ts'
-import { contentOf, type Point } from '../../../../protocols/points.ts'
+import { contentOf } from '../../../../protocols/points.ts'
+import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { inOrder } from '../../../base/tasks.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
@@ -23,6 +23,7 @@ import { SNAPSHOTS_MAX } from '../../../../protocols/limits.ts'
 type Ports = Pick<CapturerPorts, 'use'> & {
   readonly self: PeerId
   readonly clock: Clock
+  readonly runner: Runner
   readonly rpc: Rpc
   readonly pull: Pull
   readonly spentOn: (peer: PeerId) => string | undefined
@@ -65,39 +66,35 @@ export class Following {
   /** At the VM's host. It ends with the first failure, and the next offer goes on from there. */
   take(vm: VmId, holder: PeerId, ids: readonly string[]): void {
     if (holder === this.#ports.self || this.#ports.spentOn(holder) !== undefined) return
-    this.#fetching.run(vm, (done) =>
-      inOrder(ids, (id, next: Done<unknown>) => this.#takeOne(vm, holder, id, next), done),
-    )
+    this.#fetching.run(vm, (done) => this.#ports.runner.run(this.#takeAll(vm, holder, ids), done))
   }
 
-  #takeOne(vm: VmId, holder: PeerId, id: string, answer: Done<unknown>): void {
-    const { pull, rpc, vms } = this.#ports
+  *#takeAll(vm: VmId, holder: PeerId, ids: readonly string[]): Routine {
+    for (const id of ids) {
+      const takenUnder = this.#ports.vms.grantOf(vm)?.epoch
+      if (takenUnder === undefined) return
+      const isOwn = yield* this.#fetch(vm, holder, id)
+      if (isOwn) yield* ask(this.#ports, holder, 'point.delete', { name: vm, id, takenUnder })
+    }
+  }
+
+  /** @returns Whether this host holds the snapshot as its own. */
+  *#fetch(vm: VmId, holder: PeerId, id: string): Routine<boolean> {
+    const held = this.#holdings.of(vm).find(({ point }) => point.id === id)
+    if (held !== undefined) return held.role === 'own'
     const named = { name: vm, id }
-    const takenUnder = vms.grantOf(vm)?.epoch
-    if (takenUnder === undefined) return answer(ok(undefined))
-    const release: Done<unknown> = (held) =>
-      held.ok ? rpc.call(holder, 'point.delete', { ...named, takenUnder }, answer) : answer(held)
-    if (this.#holdings.has(vm, id))
-      return this.#holdings.of(vm).some(({ point, role }) => point.id === id && role === 'own')
-        ? release(ok(undefined))
-        : answer(ok(undefined))
-    const read = (then: (point: Point) => void, otherwise: Done<never>): void =>
-      rpc.call(holder, 'point.read', named, (found) => (found.ok ? then(found.value) : otherwise(found)))
-    read((point) => {
-      if (point.vm !== vm || point.id !== id) return answer(ok(undefined))
-      const uses = imagesIn(point).map((image) => this.#ports.use(image))
-      const done: Done<unknown> = (outcome) => {
-        for (const each of uses) each.release()
-        release(outcome)
-      }
+    const point = yield* ask(this.#ports, holder, 'point.read', named)
+    if (point.vm !== vm || point.id !== id) return false
+    const uses = imagesIn(point).map((image) => this.#ports.use(image))
+    try {
       const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
-      pull(
-        wanted,
-        () => {},
-        // An operator may have deleted it meanwhile.
-        (pulled) =>
-          pulled.ok ? read(() => this.#holdings.add({ point, role: 'own' }, done), done) : done(pulled),
-      )
-    }, answer)
+      yield* waitFor((done) => this.#ports.pull(wanted, () => {}, done))
+      // An operator may have deleted it meanwhile.
+      yield* ask(this.#ports, holder, 'point.read', named)
+      yield* waitFor((done) => this.#holdings.add({ point, role: 'own' }, done))
+      return true
+    } finally {
+      for (const each of uses) each.release()
+    }
   }
 }

@@ -2,61 +2,57 @@
  * What the deletion of a point would free on this peer: the chunks that no related image has at the same place. The same content may lie
  * elsewhere as well, so it is an upper bound. It costs a comparison of manifests, and reads no chunk.
  */
-import { failureOf } from '../../../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import { LOOKUP_IDS } from '../../../../migration/availability/missing-chunks.ts'
 import { chunkAt, chunkCount, type Manifest, nextContent } from '../../../../storage/images/manifest.ts'
 import { PART_CHUNKS } from '../../../../storage/images/merkle.ts'
-import { inOrder } from '../../../base/tasks.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
+import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 import type { Stores } from './attachments.ts'
-import { waitingFor } from '../../../toolkit/old/bridge.ts'
+import { callbackOf } from '../../../toolkit/old/bridge.ts'
 
 /** Parts that are compared before other work gets a turn: some milliseconds. */
 const PARTS_AT_ONCE = 64
 
 /** @param others Images that stay, the most similar first. Those without a manifest here are left out. */
-export function freedBytesCb(
-  stores: Stores,
+export function* freedBytes(
+  { chunks, manifests }: Stores,
   image: ImageId,
   others: readonly ImageId[],
-  done: Done<number>,
-): void {
-  if (others.includes(image)) return done(ok(0))
-  const open = (each: ImageId, next: Done<Manifest[]>): void =>
-    stores.manifests.get(each, (found) =>
-      next(found.ok ? ok([found.value]) : each === image ? found : ok([])),
-    )
-  inOrder([image, ...new Set(others)], open, (opened) => {
-    if (!opened.ok) return done(opened)
-    const [own, ...rest] = opened.value.flat() as [Manifest, ...Manifest[]]
-    const related = rest.filter(({ chunkBytes }) => chunkBytes === own.chunkBytes)
-    const add = (from: number, bytes: number): void => {
-      if (from >= chunkCount(own)) return done(ok(bytes))
-      const ids = new Set<ChunkId>()
-      let at = from
-      try {
-        for (let parts = 0; parts < PARTS_AT_ONCE && ids.size < LOOKUP_IDS - PART_CHUNKS; parts++) {
-          at = nextContent(own, at)
-          if (at >= chunkCount(own)) break
-          const part = Math.floor(at / PART_CHUNKS)
-          for (const id of onlyIn(own, related, part)) ids.add(id)
-          at = (part + 1) * PART_CHUNKS
-        }
-      } catch (error) {
-        return done(failed(failureOf(error)))
-      }
-      stores.chunks.sizes([...ids], (sizes) =>
-        sizes.ok
-          ? add(
-              at,
-              sizes.value.reduce((sum, size) => sum + size, bytes),
-            )
-          : done(sizes),
-      )
-    }
-    add(0, 0)
-  })
+): Routine<number> {
+  if (others.includes(image)) return 0
+  const distinct = new Set(others)
+  const own = yield* readManifest(manifests, image)
+  const related: Manifest[] = []
+  for (const other of distinct) {
+    const found = yield* attempt(readManifest(manifests, other))
+    if (found.ok && found.value.chunkBytes === own.chunkBytes) related.push(found.value)
+  }
+  let bytes = 0
+  let from = 0
+  while (from < chunkCount(own)) {
+    const { ids, next } = readOrRefuse(() => batchOf(own, related, from))
+    for (const size of yield* waitFor<number[]>((done) => chunks.sizes(ids, done))) bytes += size
+    from = next
+  }
+  return bytes
+}
+
+function batchOf(
+  own: Manifest,
+  related: readonly Manifest[],
+  from: number,
+): { ids: ChunkId[]; next: number } {
+  const ids = new Set<ChunkId>()
+  let next = from
+  for (let parts = 0; parts < PARTS_AT_ONCE && ids.size < LOOKUP_IDS - PART_CHUNKS; parts++) {
+    next = nextContent(own, next)
+    if (next >= chunkCount(own)) break
+    const part = Math.floor(next / PART_CHUNKS)
+    for (const id of onlyIn(own, related, part)) ids.add(id)
+    next = (part + 1) * PART_CHUNKS
+  }
+  return { ids: [...ids], next }
 }
 
 function onlyIn(own: Manifest, related: readonly Manifest[], part: number): ChunkId[] {
@@ -76,4 +72,4 @@ function onlyIn(own: Manifest, related: readonly Manifest[], part: number): Chun
   })
 }
 
-export const freedBytes = waitingFor(freedBytesCb)
+export const freedBytesCb = callbackOf(freedBytes)

@@ -11,25 +11,26 @@
  * its copy.
  */
 import { hash } from 'node:crypto'
-import { missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
-import type { Point } from '../../../../protocols/points.ts'
-import { inOrder } from '../../../base/tasks.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
+import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
+import { askHere } from '../../../toolkit/ask.ts'
 import { writeSpec } from '../../../vm/stored-spec.ts'
+import { countMissingChunks } from '../../images/store/stored-chunks.ts'
 import type { Stores } from './attachments.ts'
 import type { Capturer } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
 type Ports = Stores & {
   readonly clock: Clock
+  readonly runner: Runner
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
   readonly rpc: Rpc
@@ -68,7 +69,7 @@ export class KeptPoints {
   /** Does one thing at a time. */
   update(): void {
     if (this.#isWorking) return
-    const { clock, drivers, events } = this.#ports
+    const { clock, drivers, events, runner } = this.#ports
     const copies = drivers.disks.keptCopies()
     const names = new Set(copies.map(({ name }) => name))
     for (const name of this.#waits.keys()) if (!names.has(name)) this.#waits.delete(name)
@@ -80,7 +81,7 @@ export class KeptPoints {
     const copy = copies.find((each) => this.#isDue(each) && this.#needsWork(each, copies))
     if (copy === undefined) return
     this.#isWorking = true
-    this.#work(copy, (outcome) => {
+    runner.run(this.#work(copy), (outcome) => {
       this.#isWorking = false
       if (outcome.ok || outcome.failure.code === 'BUSY') return
       const why = describeFailure(outcome.failure)
@@ -111,53 +112,30 @@ export class KeptPoints {
     return this.#holdings.of(copy.vm).find(({ point }) => point.id === id)
   }
 
-  #work(copy: KeptCopy, done: Done<unknown>): void {
+  *#work(copy: KeptCopy): Routine {
     const holding = this.#holdingOf(copy)
-    if (holding === undefined)
-      return this.#recordOf(copy, (record) =>
-        record.ok
-          ? this.#capturer.captureKept(copy, { ...record.value, id: idOf(copy) }, done)
-          : done(record),
-      )
-    const { point } = holding
-    const steps: ((next: Done<void>) => void)[] = [
-      (next) => this.#checkWhole(point, next),
-      (next) =>
-        holding.role === 'kept'
-          ? this.#holdings.add({ point, role: 'own', keepMs: SUPERSEDED_MS }, next)
-          : next(ok(undefined)),
-      (next) => this.#ports.drivers.disks.dropKeptCopy(copy.name, next),
-    ]
-    inOrder(steps, (step, next: Done<void>) => step(next), done)
+    if (holding !== undefined) return yield* this.#deleteFiles(copy, holding)
+    const record = copy.point ?? (yield* this.#guessRecord(copy))
+    yield* this.#capturer.captureKept(copy, { ...record, id: idOf(copy) })
+  }
+
+  *#deleteFiles(copy: KeptCopy, { point, role }: Holding): Routine {
+    for (const image of imagesIn(point)) {
+      const chunks = yield* countMissingChunks(this.#ports, image)
+      if (chunks > 0) refuse({ code: 'CHUNK_MISSING', image, chunks })
+    }
+    if (role === 'kept')
+      yield* waitFor((done) => this.#holdings.add({ point, role: 'own', keepMs: SUPERSEDED_MS }, done))
+    yield* waitFor((done) => this.#ports.drivers.disks.dropKeptCopy(copy.name, done))
   }
 
   /** Earlier versions kept no spec with a copy, so it gets the VM's present one. Their disks of a VM never changed. */
-  #recordOf({ name, point, vm }: KeptCopy, done: Done<NonNullable<KeptCopy['point']>>): void {
-    if (point !== undefined) return done(ok(point))
+  *#guessRecord({ name, vm }: KeptCopy): Routine<NonNullable<KeptCopy['point']>> {
     // Its name has the epoch, unless that is of a recovered group or unknown. Then it counts as the oldest.
     const [, home = 0, placement = 0] = (/^\.(\d+)\.(\d+)/.exec(name.slice(vm.length)) ?? []).map(Number)
     const epoch = [0, home, 0, placement] as const
-    this.#ports.rpc.callLocal('vm.show', { name: vm }, (shown) =>
-      done(
-        shown.ok
-          ? ok({ cause: 'kept', epoch, name: shown.value.spec.name, spec: writeSpec(shown.value.spec) })
-          : shown,
-      ),
-    )
-  }
-
-  #checkWhole(point: Point, done: Done<void>): void {
-    const { chunks, manifests } = this.#ports
-    const check = (image: string, next: Done<void>): void =>
-      manifests.get(image, (found) => {
-        if (!found.ok) return next(found)
-        missingOf(found.value, chunks, (missing) => {
-          if (!missing.ok) return next(missing)
-          const { count } = missing.value
-          next(count === 0 ? ok(undefined) : failed({ code: 'CHUNK_MISSING', image, chunks: count }))
-        })
-      })
-    inOrder(imagesIn(point), check, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+    const { spec } = yield* askHere(this.#ports, 'vm.show', { name: vm })
+    return { cause: 'kept', epoch, name: spec.name, spec: writeSpec(spec) }
   }
 }
 

@@ -12,6 +12,7 @@ import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICA_DOWNLOADS_MAX, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../../protocols/points.ts'
+import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import { Tasks } from '../../../base/tasks.ts'
 import type { Events } from '../../../base/events/event-log.ts'
@@ -26,6 +27,7 @@ import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
 export type ReceiverPorts = {
   readonly clock: Clock
+  readonly runner: Runner
   readonly events: Events
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly pull: Pull
@@ -153,28 +155,22 @@ export class ReplicaReceiver {
       () => {},
       this.#tasks.guard((pulled) => {
         arrival.cancel = () => {}
-        if (pulled.ok) this.#store(offer, end)
+        if (pulled.ok) this.#ports.runner.run(this.#store(offer), end)
         else end(pulled)
       }),
     )
     arrival.cancel = () => download.cancel()
   }
 
-  #store({ everyMs, keep, point, vm }: Offer, done: Done<void>): void {
+  *#store({ everyMs, keep, point, vm }: Offer): Routine {
     const holdings = this.#holdings
     const before = lastStored(this.#replicasOf(vm))
     const keepMs = Math.min(KEEP_MS_MAX, lifetimeMs(keep, point.atMs, before?.point.atMs, everyMs))
-    const add: Done<void> = (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      holdings.add({ point, role: 'replica', keepMs }, (added) => {
-        if (added.ok && before === undefined)
-          this.#ports.events.record('replica-stored', { vm, name: point.name })
-        done(added)
-      })
-    }
     const longerMs = before && extendedKeepMs(before, holdings.uptimeMs())
-    if (before === undefined || longerMs === undefined) return add(ok(undefined))
-    holdings.add({ point: before.point, role: 'replica', keepMs: longerMs }, add)
+    if (before !== undefined && longerMs !== undefined)
+      yield* waitFor((done) => holdings.add({ point: before.point, role: 'replica', keepMs: longerMs }, done))
+    yield* waitFor((done) => holdings.add({ point, role: 'replica', keepMs }, done))
+    if (before === undefined) this.#ports.events.record('replica-stored', { vm, name: point.name })
   }
 
   #replicasOf(vm: VmId): Holding[] {

@@ -15,12 +15,14 @@ import { boolean, integer, type Of, record, text } from '../../../../protocols/s
 import { key } from '../../../../storage/keyspace.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
+import { attempt, type Routine, Runner, sleep } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
-import { backoffMs, Tasks } from '../../../base/tasks.ts'
+import { backoffMs } from '../../../base/tasks.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import { uniqueName } from '../../../state/peer-names.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import { DEFAULT_KEEP, DEFAULT_RPO, historyMsOf, rpoMsOf } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
@@ -93,7 +95,7 @@ export class ReplicaSender {
   readonly #ports: SenderPorts
   readonly #holdings: Holdings
   readonly #schedule: Pick<Schedule, 'isUnchanged'>
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   readonly #streams = new Map<VmId, Stream[]>()
   /** Read at the start, until their streams exist. */
   #recovered: Receipt[]
@@ -102,12 +104,12 @@ export class ReplicaSender {
     this.#ports = ports
     this.#holdings = holdings
     this.#schedule = schedule
-    this.#tasks = new Tasks(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.#recovered = ports.store.recovered(key('receipt')).map(([, value]) => receiptRecord.decode(value))
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** Called each second. */
@@ -206,7 +208,7 @@ export class ReplicaSender {
     // The point may expire here during a long transfer.
     const images = imagesIn(newest.point)
     const uses = images.map((image) => this.#ports.use(image))
-    this.#offer(stream, holder, newest, rule, () => {
+    this.#runner.run(this.#offer(stream, holder, newest, rule), () => {
       stream.isSending = false
       for (const each of uses) each.release()
       if (!this.#holdings.has(stream.vm, newest.point.id)) this.#ports.discard(images)
@@ -240,34 +242,24 @@ export class ReplicaSender {
     return peers[at < 0 ? 0 : (at + Number(isGivenUp)) % peers.length] as PeerId
   }
 
-  #offer(stream: Stream, holder: PeerId, holding: Holding, rule: Protection, done: () => void): void {
-    const { rpc, self } = this.#ports
+  /** Repeats the offer until the holder has stored the point, or fails. */
+  *#offer(stream: Stream, holder: PeerId, holding: Holding, rule: Protection): Routine {
     const { point } = holding
     const everyMs = historyMsOf(rule)
     const terms = { keep: rule.keep ?? DEFAULT_KEEP, ...(everyMs !== undefined && { everyMs }) }
-    rpc.call(
-      holder,
-      'replica.offer',
-      { vm: stream.vm, host: self, point, ...terms },
-      this.#tasks.guard((outcome) => {
-        if (this.#streams.get(stream.vm)?.includes(stream) !== true) return done()
-        if (!outcome.ok) {
-          this.#fail(stream, outcome.failure)
-          return done()
-        }
-        Object.assign(stream, { failures: 0, failure: undefined })
-        if (outcome.value.isStored) {
-          this.#note(stream, holder, holding)
-          return done()
-        }
-        if (stream.receipt?.point === point.id) {
-          stream.receipt = undefined
-          this.#forget(stream.vm, stream.target)
-        }
-        this.#tasks.after(AGAIN_MS, () => this.#offer(stream, holder, holding, rule, done))
-      }),
-      { timeoutMs: OFFER_MS },
-    )
+    const offer = { vm: stream.vm, host: this.#ports.self, point, ...terms }
+    for (;;) {
+      const answer = yield* attempt(ask(this.#ports, holder, 'replica.offer', offer, { timeoutMs: OFFER_MS }))
+      if (this.#streams.get(stream.vm)?.includes(stream) !== true) return
+      if (!answer.ok) return this.#fail(stream, answer.failure)
+      Object.assign(stream, { failures: 0, failure: undefined })
+      if (answer.value.isStored) return this.#note(stream, holder, holding)
+      if (stream.receipt?.point === point.id) {
+        stream.receipt = undefined
+        this.#forget(stream.vm, stream.target)
+      }
+      yield* sleep(AGAIN_MS)
+    }
   }
 
   #note(stream: Stream, holder: PeerId, { point, storedMs }: Holding): void {
