@@ -1,7 +1,8 @@
 /** Carries out a plan in this command, where a peer is too old to keep it. Moves that have not started end with the command. */
 import { failureOf } from '../../protocols/errors.ts'
 import { newUlid } from '../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { type Done, failed, must, ok, type Outcome } from '../../protocols/outcome.ts'
+import { Runner } from '../base/routine.ts'
 import { draftMoves, type Moves } from '../features/moves/plans/move-steps.ts'
 import { PlanRunner } from '../features/moves/plans/plan-runner.ts'
 import { planView } from '../features/moves/plans/plan-view.ts'
@@ -26,19 +27,19 @@ export async function carryOut(
   // An older host starts a move for each request, so none is repeated.
   const steps = drafted.steps.map((step) => ({ ...step, waits: false }))
   const plan: Plan = { ...drafted, steps, generation: 0, isCancelled: false }
-  const runner = new PlanRunner({
-    nowMs: () => io.nowMs(),
+  const plans = new PlanRunner({
+    runner: runnerOf(session),
     newId: () => newUlid(io.nowMs(), Math.random),
     rpcFor: () => rpc,
-    commit(change, done) {
+    commit(change) {
       changeStep(plan, { ...change, atMs: io.nowMs() })
-      done()
-      advance()
+      // The step is free for its next action only after this call has returned.
+      queueMicrotask(advance)
     },
     timeoutMs: AWAY_MS,
   })
   const advance = (): void => {
-    if (!isOver()) runner.advance([plan])
+    if (!isOver()) plans.advance([plan])
     see(planView(plan, session.peer))
   }
   if (!plan.isEager)
@@ -46,10 +47,23 @@ export async function carryOut(
   for (advance(); !isOver() && plan.endedMs === undefined; advance()) await io.sleep(LOOK_MS)
 }
 
-export const draft = (session: Session, moves: Moves): Promise<PlanDraft> =>
-  new Promise((resolve) =>
-    draftMoves(askerOf(session), moves, newUlid(session.io.nowMs(), Math.random), resolve),
+export async function draft(session: Session, moves: Moves): Promise<PlanDraft> {
+  const id = newUlid(session.io.nowMs(), Math.random)
+  const drafted = await new Promise<Outcome<{ plan: PlanDraft }>>((resolve) =>
+    runnerOf(session).run(draftMoves(askerOf(session), moves, id), resolve),
   )
+  return must(drafted).plan
+}
+
+const runnerOf = ({ io }: Session): Runner =>
+  new Runner({
+    nowMs: () => io.nowMs(),
+    wallMs: () => io.nowMs(),
+    after(delayMs, run) {
+      const timer = setTimeout(run, delayMs)
+      return { cancel: () => clearTimeout(timer) }
+    },
+  })
 
 /** Every request goes to the peer of the command, which passes it on. */
 function askerOf(session: Session): Asker {

@@ -1,14 +1,16 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Rebalances the VMs of a site by its policy. Start at survey.ts, which runs the planner (node/placement/planner/).
+ * loop.ts does that regularly on the site's leader, and rebalance.ts when an operator asks.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { POLICY } from './policy.ts'
 import { REBALANCE } from './rebalance.ts'
 import { POLICY_TEST } from './replay.ts'
 
 export const BALANCE_FEATURE = {
   handlers: {
-    ...fromCallbacks(POLICY),
-    ...fromCallbacks(REBALANCE),
-    ...fromCallbacks(POLICY_TEST),
+    ...POLICY,
+    ...REBALANCE,
+    ...POLICY_TEST,
   },
 } satisfies Feature

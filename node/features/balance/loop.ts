@@ -9,7 +9,7 @@
 import type { Timer } from '../../../protocols/clock.ts'
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
-import { Tasks } from '../../base/tasks.ts'
+import type { Routine, Runner } from '../../base/routine.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { reasonText } from '../../placement/planner/steps.ts'
 import { causeOf, causesOf, clip, idOf, movesIn, recommendationOf } from '../../placement/policy/advice.ts'
@@ -17,6 +17,7 @@ import { movesLeft, pausedBy } from '../../placement/policy/past-moves.ts'
 import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Advice } from '../../state/policies.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { proposeSite } from '../../toolkit/logs.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 
@@ -32,25 +33,25 @@ export const adviceOf = ({ agreement: { site }, balance }: Context): Advice | un
 
 export class BalanceLoop {
   readonly #context: Context
-  readonly #tasks: Tasks
+  readonly #runner: Runner
   #next: Timer | undefined
   #isPlanning = false
   #tookMs = 0
 
   constructor(context: Context) {
     this.#context = context
-    this.#tasks = new Tasks(context.ports.clock)
+    this.#runner = context.bugs.runner('balance')
   }
 
   /** Agreed state, or the leader, has changed. */
   update(): void {
     if (this.#isNeeded())
-      return this.#tasks.soon('round', Math.max(SETTLE_MS, IDLE_TIMES * this.#tookMs), () => this.#round())
+      return this.#runner.soon('round', Math.max(SETTLE_MS, IDLE_TIMES * this.#tookMs), () => this.#round())
     Object.assign(this.#context.balance, { load: undefined, advice: undefined })
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   /** The last round of a site that has lost its VMs or hosts withdraws its advice. */
@@ -66,58 +67,51 @@ export class BalanceLoop {
     if (!this.#isNeeded()) return
     const { stepMs } = policyOf(context.agreement.site.state)
     // A timer may be a little early.
-    this.#next = this.#tasks.after(stepMs - ((clock.wallMs() - RECORDED_MS) % stepMs) + 100, () =>
+    this.#next = this.#runner.after(stepMs - ((clock.wallMs() - RECORDED_MS) % stepMs) + 100, () =>
       this.#round(),
     )
     if (this.#isPlanning) return this.update()
     if (!context.isReady() || planInProgress(context) !== undefined) return
     const startedMs = clock.nowMs()
     this.#isPlanning = true
-    round(context, () => {
+    this.#runner.run(round(context), () => {
       this.#isPlanning = false
       this.#tookMs = Math.min(clock.nowMs() - startedMs, stepMs / IDLE_TIMES)
     })
   }
 }
 
-function round(context: Context, done: () => void): void {
+function* round(context: Context): Routine {
   const { site } = context.agreement
   const policy = policyOf(site.state)
   const { coldMoves: movesCold, mode, planner, sleep } = policy
   if (hostsOfSite(context).length < 2 || (!sleep && Object.keys(site.state.vms).length === 0))
-    return advise(context, undefined, done)
+    return yield* advise(context, undefined)
   const isOutdated = (): boolean =>
     !context.isReady() ||
     site.role !== 'leader' ||
     policyOf(site.state) !== policy ||
     planInProgress(context) !== undefined
-  const start = ({ steps }: Proposal): void =>
-    startSteps(context, steps, { movesCold, policy: site.state.policies?.at(-1)?.version ?? 0 }, done)
-  survey(context, [], (snapshot) =>
-    propose(
-      context,
-      snapshot,
-      { ...planner, noticeAbove: HYSTERESIS * planner.noticeAbove },
-      movesCold,
-      (whole) => {
-        if (isOutdated()) return done()
-        const hold = (held: string): void => advise(context, adviceFor(context, snapshot, whole, held), done)
-        if (mode !== 'auto' || whole.steps.length === 0) return hold('')
-        const [held, movesMax] = [whyHeld(context), movesLeft(site.state, context.ports.clock.wallMs())]
-        if (held !== undefined) return hold(held)
-        if (movesIn(whole.steps) <= movesMax) return start(whole)
-        propose(context, snapshot, { ...planner, movesMax }, movesCold, (part) => {
-          if (isOutdated()) done()
-          else if (part.steps.length > 0) start(part)
-          else hold(`the budget has ${movesMax} of ${policy.movesPerDay} moves a day left`)
-        })
-      },
-    ),
-  )
+  const snapshot = yield* survey(context, [])
+  const noticeAbove = HYSTERESIS * planner.noticeAbove
+  const whole = yield* propose(context, snapshot, { ...planner, noticeAbove }, movesCold)
+  if (isOutdated()) return
+  const hold = (why: string): Routine => advise(context, adviceFor(context, snapshot, whole, why))
+  if (mode !== 'auto' || whole.steps.length === 0) return yield* hold('')
+  const held = whyHeld(context)
+  if (held !== undefined) return yield* hold(held)
+  const movesMax = movesLeft(site.state, context.ports.clock.wallMs())
+  const fits = movesIn(whole.steps) <= movesMax
+  const { steps } = fits ? whole : yield* propose(context, snapshot, { ...planner, movesMax }, movesCold)
+  if (isOutdated()) return
+  if (steps.length === 0)
+    return yield* hold(`the budget has ${movesMax} of ${policy.movesPerDay} moves a day left`)
+  yield* startSteps(context, steps, { movesCold, policy: site.state.policies?.at(-1)?.version ?? 0 })
 }
 
 function whyHeld({ agreement: { site }, config, ports }: Context): string | undefined {
-  const [policy, nowMs] = [policyOf(site.state), ports.clock.wallMs()]
+  const policy = policyOf(site.state)
+  const nowMs = ports.clock.wallMs()
   if (!isOpen(policy, () => config.limits.wallTime(nowMs))) return `the policy has hours: ${policy.hours}`
   const job = pausedBy(site.state, nowMs)
   return job && `job ${job} did not succeed, and a pause follows that`
@@ -129,11 +123,8 @@ function adviceFor(
   { cold, steps, unmet }: Proposal,
   held: string,
 ): Advice | undefined {
-  const {
-    agreement,
-    balance: { fault },
-    ports,
-  } = context
+  const { agreement, ports } = context
+  const { fault } = context.balance
   const standing = adviceOf(context)
   const known = new Set(standing?.notices.map(causeOf))
   const { noticeAbove } = policyOf(agreement.site.state).planner
@@ -163,24 +154,18 @@ function adviceFor(
 const keyOf = (advice: Advice | undefined): string | undefined =>
   advice && JSON.stringify([advice.causes, advice.held, advice.fault, advice.notices.map(causeOf).sort()])
 
-function advise(context: Context, advice: Advice | undefined, done: () => void): void {
+function* advise(context: Context, advice: Advice | undefined): Routine {
   const { agreement, balance, config, ports } = context
   const before = adviceOf(context)
-  if (keyOf(advice) === keyOf(before)) return done()
-  const report = (): void => {
-    const [site, known] = [config.identity.siteName, new Set(before?.notices.map(causeOf))]
-    const recommended = advice && recommendationOf(agreement.site.state, advice)
-    if (recommended && idOf(advice?.steps) !== idOf(before?.steps))
-      ports.events.record('balance-recommended', { site, steps: recommended.steps, first: recommended.first })
-    for (const why of advice?.notices ?? [])
-      if (!known.has(causeOf(why))) ports.events.record('balance-notice', { site, why })
-    if (advice === undefined) ports.events.record('balance-settled', { site })
-    done()
-  }
-  if (agreement.site.level >= PLACEMENT)
-    return agreement.proposeSite({ kind: 'site-advice', ...(advice && { advice }) }, (outcome) =>
-      outcome.ok ? report() : done(),
-    )
-  balance.advice = advice
-  report()
+  if (keyOf(advice) === keyOf(before)) return
+  if (agreement.site.level < PLACEMENT) balance.advice = advice
+  else yield* proposeSite(context, { kind: 'site-advice', ...(advice && { advice }) })
+  const site = config.identity.siteName
+  const known = new Set(before?.notices.map(causeOf))
+  const recommended = advice && recommendationOf(agreement.site.state, advice)
+  if (recommended && idOf(advice?.steps) !== idOf(before?.steps))
+    ports.events.record('balance-recommended', { site, steps: recommended.steps, first: recommended.first })
+  for (const why of advice?.notices ?? [])
+    if (!known.has(causeOf(why))) ports.events.record('balance-notice', { site, why })
+  if (advice === undefined) ports.events.record('balance-settled', { site })
 }

@@ -1,84 +1,74 @@
 /** `policy show`, `apply` and `rollback`. A rollback is a new version with the keys of an earlier one. */
 import { PLACEMENT } from '../../../protocols/features.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { resolved, spelledOut, writtenOf } from '../../placement/policy/site-policy.ts'
-import type { CallCb } from '../../rpc/call.ts'
+import type { Call } from '../../rpc/call.ts'
 import type { PolicyView } from '../../rpc/operations/balance.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { atNamedSite } from '../../toolkit/old/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { atNamedSite } from '../../toolkit/ask-site.ts'
 import { basedOn } from '../../state/basis.ts'
 
 /** Two reads of the site's log and a proposal, over a slow link. */
 const timeoutMs = 9_000
 
 type Version = { readonly version: number; readonly text: string; readonly restores?: number }
-type Change = CallCb<
-  { readonly site?: string | undefined; readonly dryRun: boolean; readonly ifVersion?: number | undefined },
-  PolicyView
->
+type Change = {
+  readonly site?: string | undefined
+  readonly dryRun: boolean
+  readonly ifVersion?: number | undefined
+}
 
 export const POLICY = {
-  'policy.show': (context, call) =>
-    atNamedSite(context, call, { timeoutMs }, () =>
-      call.done(ok(show(context, versionOf(context, call.params.version)))),
-    ),
+  *'policy.show'(context, call) {
+    yield* atNamedSite(context, call, { timeoutMs })
+    return show(context, versionOf(context, call.params.version))
+  },
 
-  'policy.apply': (context, call) =>
-    change(context, call, () => ({ text: JSON.stringify(call.params.policy) })),
+  *'policy.apply'(context, call) {
+    yield* atChangingSite(context, call)
+    return yield* change(context, call.params, { text: JSON.stringify(call.params.policy) })
+  },
 
-  'policy.rollback': (context, call) =>
-    change(context, call, () => {
-      // A second rollback goes further back, instead of undoing the first.
-      const { version, restores: now = version } = versionOf(context)
-      const { version: restores = now - 1 } = call.params
-      if (restores < 0)
-        refuse({
-          code: 'USAGE',
-          why: 'the default policy is in force, and no version comes before it',
-          next: showCommand(call.params.site),
-        })
-      return { text: versionOf(context, restores).text, restores }
-    }),
-} satisfies HandlersCb
+  *'policy.rollback'(context, call) {
+    yield* atChangingSite(context, call)
+    // A second rollback goes further back, instead of undoing the first.
+    const { version, restores: now = version } = versionOf(context)
+    const { version: restores = now - 1 } = call.params
+    const why = 'the default policy is in force, and no version comes before it'
+    if (restores < 0) refuse({ code: 'USAGE', why, next: showCommand(call.params.site) })
+    return yield* change(context, call.params, { text: versionOf(context, restores).text, restores })
+  },
+} satisfies Handlers
 
 const showCommand = (site: string | undefined): string => `godwit policy show${site ? ` --site ${site}` : ''}`
 
-function change(context: Context, call: Change, wanted: () => Omit<Version, 'version'>): void {
+/** The handler continues only at the named site, and only if its log can keep a policy. */
+function* atChangingSite(context: Context, call: Call<Change>): Routine {
+  yield* atNamedSite(context, call, { timeoutMs, check: showCommand(call.params.site) })
+  refuseIf(context.agreement.site.lacks(PLACEMENT))
+}
+
+function* change(context: Context, params: Change, policy: Omit<Version, 'version'>): Routine<PolicyView> {
   const { agreement, config, ports } = context
-  const { done, params } = call
-  atNamedSite(context, call, { timeoutMs, check: showCommand(params.site) }, () => {
-    const off = agreement.site.lacks(PLACEMENT)
-    if (off !== undefined) return done(failed(off))
-    const [before, policy] = [versionOf(context), wanted()]
-    const { ifVersion } = params
-    if (ifVersion !== undefined && ifVersion !== before.version)
-      refuse({ code: 'STALE', what: 'the policy', expected: `${ifVersion}`, found: `${before.version}` })
-    const read = ifVersion !== undefined && basedOn(agreement.site, ifVersion)
-    const isSame = policy.text === before.text
-    const view = show(context, { ...policy, version: before.version + Number(!isSame) })
-    const changed = changesOf(show(context, before).effective, view.effective)
-    if (isSame || params.dryRun) return done(ok({ ...view, changed }))
-    agreement.proposeSite(
-      { kind: 'site-policy', ...policy, ...read, atMs: Math.floor(ports.clock.wallMs()) },
-      (outcome) => {
-        if (!outcome.ok) return done(outcome)
-        withCurrent(context, ['site'], () => {
-          const { version } =
-            agreement.site.state.policies?.findLast(
-              (each) => each.text === policy.text && each.version > before.version,
-            ) ?? view
-          ports.events.record('policy-changed', {
-            site: config.identity.siteName,
-            version,
-            changes: changed.join('; '),
-          })
-          done(ok({ ...show(context, { ...policy, version }), changed }))
-        })
-      },
-    )
-  })
+  const { dryRun, ifVersion } = params
+  const before = versionOf(context)
+  if (ifVersion !== undefined && ifVersion !== before.version)
+    refuse({ code: 'STALE', what: 'the policy', expected: `${ifVersion}`, found: `${before.version}` })
+  const read = ifVersion !== undefined && basedOn(agreement.site, ifVersion)
+  const isSame = policy.text === before.text
+  const view = show(context, { ...policy, version: before.version + Number(!isSame) })
+  const changed = changesOf(show(context, before).effective, view.effective)
+  if (isSame || dryRun) return { ...view, changed }
+  const atMs = Math.floor(ports.clock.wallMs())
+  yield* proposeSite(context, { kind: 'site-policy', ...policy, ...read, atMs })
+  yield* tryToCatchUp(context, 'site')
+  const isApplied = (each: Version): boolean => each.text === policy.text && each.version > before.version
+  const { version } = agreement.site.state.policies?.findLast(isApplied) ?? view
+  const site = config.identity.siteName
+  ports.events.record('policy-changed', { site, version, changes: changed.join('; ') })
+  return { ...show(context, { ...policy, version }), changed }
 }
 
 function changesOf(before: PolicyView['effective'], after: PolicyView['effective']): string[] {

@@ -1,5 +1,6 @@
 /** `godwit plan` and `godwit rebalance`. An operator's request is bound by neither the hours nor the budget of the policy. */
-import { failed, must, ok } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { Host } from '../../placement/filters.ts'
 import type { Goal } from '../../placement/planner/policy.ts'
@@ -10,11 +11,11 @@ import { policyOf } from '../../placement/policy/site-policy.ts'
 import { NO_SIZE } from '../../placement/planner/pieces.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { AddedHost, BalanceView } from '../../rpc/operations/balance.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { withParams } from '../../toolkit/forwarding.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
-import { atNamedLeader } from '../../toolkit/old/ask-site.ts'
+import { atNamedLeader } from '../../toolkit/ask-site.ts'
 import { hostsOfSite } from '../placement/load.ts'
 import { MOVES_MAX, planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 
@@ -23,96 +24,78 @@ const timeoutMs = 55_000
 /** Steps, and faults, that fit into one answer. */
 const SHOWN_MAX = 1_024
 
-type Wishes = Omit<Params<'balance.plan'>, 'site'>
+type PlanOptions = Omit<Params<'balance.plan'>, 'site'>
 type Planned = Proposal & { readonly snapshot: Snapshot; readonly notes: readonly string[] }
 
 export const REBALANCE = {
-  'balance.plan'(context, call) {
-    const { params, done } = call
+  *'balance.plan'(context, call) {
+    const { params } = call
     const [first = params.added[0]?.like] = params.without
     // A host of another site means that site.
     const site = params.site ?? (first === undefined ? undefined : must(findPeer(context, first)).site)
-    atNamedLeader(context, { ...call, params: { ...params, site } }, { timeoutMs }, () =>
-      planFor(context, params, (planned) => done(ok(show(context, planned)))),
-    )
+    yield* atNamedLeader(context, withParams(call, { site }), { timeoutMs })
+    return show(context, yield* planFor(context, params))
   },
 
-  'balance.start': (context, call) =>
-    atNamedLeader(context, call, { timeoutMs, check: 'godwit job list' }, () => {
-      const { params, done } = call
-      const { site } = context.agreement
-      const busy = planInProgress(context)
-      if (busy !== undefined)
-        refuse({
-          code: 'BUSY',
-          vm: `site ${context.config.identity.siteName}`,
-          by: `${busy.kind} ${busy.id}`,
-        })
-      planFor(context, { ...params, added: [], without: [], spreads: true }, (planned) => {
-        const { advice } = site.state
-        const { accept = idOf(planned.steps) } = params
-        const stands =
-          advice?.causes === causesOf(planned.snapshot, planned.steps) &&
-          movesIn(advice.steps) <= (params.movesMax ?? Infinity)
-        const steps = [planned.steps, ...(stands ? [advice.steps] : [])].find((each) => idOf(each) === accept)
-        if (steps === undefined)
-          return done(
-            failed({
-              code: 'STALE',
-              what: 'what godwit plan shows',
-              expected: accept,
-              found: idOf(planned.steps) || 'no steps',
-            }),
-          )
-        const view = show(context, { ...planned, steps })
-        if (steps.length === 0) return done(ok(view))
-        startSteps(context, steps, { movesCold: params.cold || policyOf(site.state).coldMoves }, (started) =>
-          done(started.ok ? ok({ ...view, ...started.value }) : started),
-        )
-      })
-    }),
-} satisfies HandlersCb
+  *'balance.start'(context, call) {
+    yield* atNamedLeader(context, call, { timeoutMs, check: 'godwit job list' })
+    const { params } = call
+    const { site } = context.agreement
+    const busy = planInProgress(context)
+    if (busy !== undefined)
+      refuse({ code: 'BUSY', vm: `site ${context.config.identity.siteName}`, by: `${busy.kind} ${busy.id}` })
+    const planned = yield* planFor(context, { ...params, added: [], without: [], spreads: true })
+    const { advice } = site.state
+    const { accept = idOf(planned.steps) } = params
+    const stands =
+      advice?.causes === causesOf(planned.snapshot, planned.steps) &&
+      movesIn(advice.steps) <= (params.movesMax ?? Infinity)
+    const steps = [planned.steps, ...(stands ? [advice.steps] : [])].find((each) => idOf(each) === accept)
+    if (steps === undefined) {
+      const found = idOf(planned.steps) || 'no steps'
+      refuse({ code: 'STALE', what: 'what godwit plan shows', expected: accept, found })
+    }
+    const view = show(context, { ...planned, steps })
+    if (steps.length === 0) return view
+    const movesCold = params.cold || policyOf(site.state).coldMoves
+    const { job } = yield* startSteps(context, steps, { movesCold })
+    return { ...view, job }
+  },
+} satisfies Handlers
 
-/** @throws GodwitError if a host is unknown */
-function planFor(context: Context, wishes: Wishes, done: (planned: Planned) => void): void {
+function* planFor(context: Context, options: PlanOptions): Routine<Planned> {
   const { coldMoves, planner, sleep } = policyOf(context.agreement.site.state)
-  const lost = wishes.without.map((typed) => hostNamed(context, typed))
-  const added = wishes.added.map((each, at) => imagined(context, each, at))
-  const usual = { ...planner, movesMax: wishes.movesMax ?? planner.movesMax }
+  const lost = options.without.map((typed) => hostNamed(context, typed))
+  const added = options.added.map((each, at) => imagined(context, each, at))
+  const usual = { ...planner, movesMax: options.movesMax ?? planner.movesMax }
   const even = {
     ...usual,
     restMs: 0,
     goals: [...planner.goals.filter((goal) => goal !== 'power'), 'evenness' as const],
   }
   const takers = new Set([...hostsOfSite(context), ...added.map(({ id }) => id)])
-  survey(context, added, (real) => {
-    const hosts = real.hosts.map((host): SnapshotHost =>
-      lost.includes(host.id) ? { ...host, state: 'lost' } : host,
-    )
-    const snapshot = { ...real, hosts }
-    const used = new Set(real.vms.map(({ host }) => host))
-    const empty = hosts.filter(({ id, state }) => state === 'awake' && takers.has(id) && !used.has(id))
-    const cold = wishes.cold || coldMoves
-    propose(context, snapshot, wishes.even ? even : usual, cold, (needed) => {
-      const end = (proposal: Proposal, ...notes: string[]): void => done({ ...proposal, snapshot, notes })
-      if (wishes.even || needed.steps.length > 0 || lost.length > 0 || (sleep && added.length === 0))
-        return end(needed)
-      propose(context, snapshot, even, cold, (spread) => {
-        const moves = movesIn(spread.steps)
-        const filled = empty
-          .filter(({ id }) => spread.steps.some(({ to }) => to === id))
-          .map(({ name }) => name)
-        if (moves === 0) return end(empty.length > 0 ? spread : needed)
-        if (added.length > 0) return end(spread)
-        if (filled.length > 0 && wishes.spreads)
-          return end(spread, `the VMs are spread, because none runs on ${listed(filled)}`)
-        end(
-          needed,
-          `godwit rebalance${filled.length > 0 ? '' : ' --even'} would spread the VMs, with ${moves} ${moves === 1 ? 'move' : 'moves'}`,
-        )
-      })
-    })
-  })
+  const real = yield* survey(context, added)
+  const hosts = real.hosts.map((host): SnapshotHost =>
+    lost.includes(host.id) ? { ...host, state: 'lost' } : host,
+  )
+  const snapshot = { ...real, hosts }
+  const used = new Set(real.vms.map(({ host }) => host))
+  const empty = hosts.filter(({ id, state }) => state === 'awake' && takers.has(id) && !used.has(id))
+  const cold = options.cold || coldMoves
+  const planned = (proposal: Proposal, ...notes: string[]): Planned => ({ ...proposal, snapshot, notes })
+  const needed = yield* propose(context, snapshot, options.even ? even : usual, cold)
+  if (options.even || needed.steps.length > 0 || lost.length > 0 || (sleep && added.length === 0))
+    return planned(needed)
+
+  const spread = yield* propose(context, snapshot, even, cold)
+  const moves = movesIn(spread.steps)
+  const filled = empty.filter(({ id }) => spread.steps.some(({ to }) => to === id)).map(({ name }) => name)
+  if (moves === 0) return planned(empty.length > 0 ? spread : needed)
+  if (added.length > 0) return planned(spread)
+  if (filled.length > 0 && options.spreads)
+    return planned(spread, `the VMs are spread, because none runs on ${listed(filled)}`)
+  const command = filled.length > 0 ? 'godwit rebalance' : 'godwit rebalance --even'
+  return planned(needed, `${command} would spread the VMs, with ${moves} ${moves === 1 ? 'move' : 'moves'}`)
 }
 
 function hostNamed(context: Context, typed: string): string {

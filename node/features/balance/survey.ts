@@ -2,7 +2,8 @@
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed } from '../../../protocols/outcome.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { Host } from '../../placement/filters.ts'
 import { planning } from '../../placement/planner/plan.ts'
@@ -11,15 +12,15 @@ import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
 import type { Unmet } from '../../placement/planner/steps.ts'
 import { advisedSteps, jobSteps } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
-import { inSlices } from '../../placement/slices.ts'
 import type { Plan } from '../../state/plans.ts'
 import type { AdvisedStep } from '../../state/policies.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { store } from '../moves/plans/plans.ts'
+import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from '../moves/costs.ts'
-import { informedCb, mapVms } from '../placement/informed.ts'
-import { readLoadCb } from '../placement/load.ts'
+import { informed, mapVms } from '../placement/informed.ts'
+import { readLoad } from '../placement/load.ts'
 
 /** The rest is for the steps that wake hosts and put them to sleep. */
 export const MOVES_MAX = REBALANCE_STEPS_MAX - 16
@@ -32,15 +33,13 @@ export type Proposal = {
 }
 
 /** `added`: hosts that the site does not have. */
-export function survey(context: Context, added: readonly Host[], done: (snapshot: Snapshot) => void): void {
-  const { agreement, balance, ports } = context
+export function* survey(context: Context, added: readonly Host[]): Routine<Snapshot> {
+  const { agreement, balance } = context
   const { planner, stepMs } = policyOf(agreement.site.state)
-  readLoadCb(context, stepMs, planner.windowMs, balance.load, (load) => {
-    balance.load = load
-    inSlices(ports.clock, snapshotting(context, added), (snapshot) =>
-      informedCb(context, snapshot, done, load),
-    )
-  })
+  const load = yield* readLoad(context, stepMs, planner.windowMs, balance.load)
+  balance.load = load
+  const bare = yield* runSearch(snapshotting(context, added))
+  return yield* informed(context, bare, load)
 }
 
 export const withCosts =
@@ -49,37 +48,32 @@ export const withCosts =
     movesCold || whyCold(vm.id) === '' ? priced(vm) : { ...priced(vm), movesOnlyIfForced: true }
 
 /** The hosts are asked for costs only if a plan without them has a move, so a site at rest asks nothing. */
-export function propose(
+export function* propose(
   context: Context,
   snapshot: Snapshot,
   terms: Policy,
   movesCold: boolean,
-  done: (proposal: Proposal) => void,
-): void {
-  const { clock } = context.ports
+): Routine<Proposal> {
   const policy = { ...terms, movesMax: Math.min(terms.movesMax, MOVES_MAX) }
-  inSlices(clock, planning(snapshot, policy), (first) => {
-    const wanted = advisedSteps(snapshot, first)
-    if (wanted.every(({ kind }) => kind !== 'move'))
-      return done({ steps: wanted, unmet: first.unmet, cold: [] })
-    function* priced(costs: Costs): Generator<void, Proposal> {
-      const plan = yield* planning(yield* mapVms(snapshot, withCosts(costs, movesCold)), policy)
-      const held = movesCold
-        ? []
-        : wanted.filter(({ goal, subject }) => goal !== 'hosts' && costs.whyCold(subject) !== '')
-      const hosts = snapshot.hosts
-        .filter(({ id }) => held.some(({ from }) => from === id))
-        .map(({ name }) => name)
-      const cold = held
-        .slice(0, 1)
-        .map(
-          ({ subject }) =>
-            `VMs stay on ${listed(hosts)} because a move would restart them (${costs.whyCold(subject)}); rebalance --cold, or coldMoves in the policy, allows that`,
-        )
-      return { steps: advisedSteps(snapshot, plan), unmet: plan.unmet, cold }
-    }
-    readCosts(context, (costs) => inSlices(clock, priced(costs), done))
-  })
+  const first = yield* runSearch(planning(snapshot, policy))
+  const wanted = advisedSteps(snapshot, first)
+  if (wanted.every(({ kind }) => kind !== 'move')) return { steps: wanted, unmet: first.unmet, cold: [] }
+  const costs = yield* readCosts(context)
+  function* planningWithCosts() {
+    return yield* planning(yield* mapVms(snapshot, withCosts(costs, movesCold)), policy)
+  }
+  const plan = yield* runSearch(planningWithCosts())
+  const cold = movesCold ? [] : coldNotice(snapshot, wanted, costs)
+  return { steps: advisedSteps(snapshot, plan), unmet: plan.unmet, cold }
+}
+
+function coldNotice({ hosts }: Snapshot, wanted: readonly AdvisedStep[], { whyCold }: Costs): string[] {
+  const held = wanted.filter(({ goal, subject }) => goal !== 'hosts' && whyCold(subject) !== '')
+  if (held[0] === undefined) return []
+  const names = hosts.filter(({ id }) => held.some(({ from }) => from === id)).map(({ name }) => name)
+  return [
+    `VMs stay on ${listed(names)} because a move would restart them (${whyCold(held[0].subject)}); rebalance --cold, or coldMoves in the policy, allows that`,
+  ]
 }
 
 /** The job whose destinations another plan would not know of. */
@@ -89,16 +83,14 @@ export const planInProgress = ({ agreement }: Context): Plan | undefined =>
   )
 
 /** `policy`: its version, if no operator has asked for the steps. */
-export function startSteps(
+export function* startSteps(
   context: Context,
   steps: readonly AdvisedStep[],
   { movesCold, policy }: { readonly movesCold: boolean; readonly policy?: number },
-  done: Done<{ job: string }>,
-): void {
+): Routine<{ job: string }> {
   const { agreement, config, ports } = context
-  const off = agreement.site.lacks(PLACEMENT)
-  if (off !== undefined) return done(failed(off))
-  const plan = {
+  refuseIf(agreement.site.lacks(PLACEMENT))
+  return yield* store(context, {
     id: newUlid(ports.clock.wallMs(), ports.dice),
     kind: 'rebalance',
     subject: config.identity.siteName,
@@ -108,6 +100,5 @@ export function startSteps(
     isForeign: false,
     ...(policy !== undefined && { policy }),
     steps: jobSteps(steps.slice(0, REBALANCE_STEPS_MAX)),
-  }
-  store(context, plan, done)
+  })
 }

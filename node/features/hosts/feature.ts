@@ -1,12 +1,14 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Takes hosts and sites out of service without losing a vote, a VM or the only copy of some data.
+ * Start at drain-and-remove.ts. inventory.ts finds what a host holds, and hand-over.ts gives it to other hosts.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { DRAIN_AND_REMOVE } from './drain-and-remove.ts'
 import { SITE_REMOVAL } from './remove-site.ts'
 
 export const HOSTS_FEATURE = {
   handlers: {
-    ...fromCallbacks(DRAIN_AND_REMOVE),
-    ...fromCallbacks(SITE_REMOVAL),
+    ...DRAIN_AND_REMOVE,
+    ...SITE_REMOVAL,
   },
 } satisfies Feature

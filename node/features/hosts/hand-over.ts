@@ -5,11 +5,12 @@
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { oneByOne, until } from '../../base/tasks.ts'
+import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
+import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 
 /** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
 const KINDS = {
@@ -19,99 +20,84 @@ const KINDS = {
 } as const satisfies Record<string, readonly Kind[]>
 
 export type Occasion = keyof typeof KINDS
-/** A copy that has found no heir. */
+/** A sole copy that has found no heir. */
 export type Left = SoleCopy & { readonly why: string }
 
 /** The host of a VM does not report why it fetches no point. Its download goes on after this wait. */
 const FOLLOW_MS = 600_000
 const OFFER_MS = 2_000
 
-export const findDueCb = (context: Context, occasion: Occasion, done: (copies: SoleCopy[]) => void): void =>
-  findSoleCopies(context, (all) =>
-    done(all.filter(({ kind }) => KINDS[occasion].some((each) => each === kind))),
-  )
+export function* findDue(context: Context, occasion: Occasion): Routine<SoleCopy[]> {
+  const copies = yield* findSoleCopies(context)
+  return copies.filter(({ kind }) => KINDS[occasion].some((each) => each === kind))
+}
 
-/** Once `goesOn` is false, all that remains is left. */
-export function handOverCb(
-  context: Context,
-  occasion: Occasion,
-  goesOn: () => boolean,
-  done: (left: Left[]) => void,
-): void {
-  const { agreement, config, points, rpc } = context
+/** Returns the sole copies that no host has taken. Once `goesOn` is false, those are all that remain. */
+export function* handOver(context: Context, occasion: Occasion, goesOn: () => boolean): Routine<Left[]> {
   const left: Left[] = []
-  const give = (
-    copy: SoleCopy,
-    next: () => void,
-    fault = 'no other host of its site is awake and undrained',
-  ): void => {
-    const { kind, name, what } = copy
-    const [heir, ...others] = copy.heirs
-    const leave = (why: string): void => {
-      left.push({ ...copy, why })
-      next()
-    }
-    if (!goesOn()) return leave('the host no longer leaves')
-    if (what === undefined) return leave('they are not stored as a recovery point yet')
-    const point = 'point' in what ? what.point : undefined
-    // It has expired, or has followed its VM.
-    if (point && !points.holdings.has(point.vm, point.id)) return next()
-    const own = kind === 'history' || kind === 'passing' ? point : undefined
-    // A VM that could not move keeps its history.
-    if (own && occasion === 'drain' && agreement.site.state.vms[own.vm]?.host === config.identity.peer)
-      return next()
-    if (heir === undefined) {
-      if (!own || occasion !== 'removal' || left.some((each) => each.name === name)) return leave(fault)
-      return sendAfterVm(context, own, goesOn, (isTaken) => (isTaken ? next() : leave(fault)))
-    }
-    rpc.call(heir, 'sleep.inherit', { from: config.identity.peer, what }, (outcome) => {
-      if (!outcome.ok)
-        give(
-          { ...copy, heirs: others },
-          next,
-          `${nameOfPeer(context, heir)}: ${describeFailure(outcome.failure)}`,
-        )
-      else if (!outcome.value.isStored) give(copy, next)
-      // Otherwise a snapshot that is deleted meanwhile would be back with the host.
-      else if (own && goesOn()) points.holdings.remove(own.vm, [own], () => next())
-      else next()
-    })
+  for (const copy of yield* findDue(context, occasion)) {
+    const mayFollowVm = occasion === 'removal' && !left.some(({ name }) => name === copy.name)
+    const why = yield* give(context, copy, { occasion, goesOn, mayFollowVm })
+    if (why !== undefined) left.push({ ...copy, why })
   }
-  findDueCb(context, occasion, (copies) =>
-    oneByOne(
-      copies,
-      (copy, next) => give(copy, next),
-      () => done(left),
-    ),
-  )
+  return left
+}
+
+type Terms = { readonly occasion: Occasion; readonly goesOn: () => boolean; readonly mayFollowVm: boolean }
+
+/** Asks the heirs in turn, each until it has stored the sole copy or fails. Returns why the copy is left, if it is. */
+function* give(
+  context: Context,
+  copy: SoleCopy,
+  { goesOn, mayFollowVm, occasion }: Terms,
+): Routine<string | undefined> {
+  const { agreement, config, points } = context
+  const { peer: self } = config.identity
+  const { kind, what } = copy
+  const point = what && 'point' in what ? what.point : undefined
+  const own = kind === 'history' || kind === 'passing' ? point : undefined
+  const heirs = [...copy.heirs]
+  let fault = 'no other host of its site is awake and undrained'
+  while (goesOn()) {
+    if (what === undefined) return 'they are not stored as a recovery point yet'
+    // The point has expired, or has followed its VM.
+    if (point && !points.holdings.has(point.vm, point.id)) return undefined
+    // A VM that could not move keeps its history.
+    if (own && occasion === 'drain' && agreement.site.state.vms[own.vm]?.host === self) return undefined
+    const [heir] = heirs
+    if (heir === undefined)
+      return own && mayFollowVm && (yield* sendAfterVm(context, own, goesOn)) ? undefined : fault
+    const answer = yield* attempt(ask(context, heir, 'sleep.inherit', { from: self, what }))
+    if (!answer.ok) {
+      fault = `${nameOfPeer(context, heir)}: ${describeFailure(answer.failure)}`
+      heirs.shift()
+    } else if (answer.value.isStored) {
+      // Otherwise a snapshot that is deleted meanwhile would be back with the host.
+      if (own && goesOn()) yield* suspend((resume) => points.holdings.remove(own.vm, [own], () => resume()))
+      return undefined
+    }
+  }
+  return 'the host no longer leaves'
 }
 
 /** Has the VM's host take a point as it takes snapshots (node/features/points/host/following.ts): it may be of another site, or of an older version. */
-function sendAfterVm(
-  context: Context,
-  { id, vm }: Point,
-  goesOn: () => boolean,
-  done: (isTaken: boolean) => void,
-): void {
-  const { config, points, ports, rpc } = context
+function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean): Routine<boolean> {
+  const { config, points, ports } = context
+  const { peer: self } = config.identity
   const endMs = ports.clock.nowMs() + FOLLOW_MS
-  const isTaken = (): boolean => !points.holdings.has(vm, id)
-  const offer = (): void =>
-    rpc.callLocal('point.follow', { name: vm, holder: config.identity.peer, ids: [id] }, (told) => {
-      if (!told.ok) return done(false)
-      until(ports.clock, OFFER_MS, isTaken, (is) =>
-        is || !goesOn() || ports.clock.nowMs() >= endMs ? done(is) : offerUnlessHeld(),
-      )
-    })
-  // A host that holds the point as a replica does not take it again, and never has it deleted here.
-  const offerUnlessHeld = (): void => {
+  do {
     const found = findVm(context, vm)
-    if (!found.ok || found.value.host === config.identity.peer) return offer()
-    rpc.call(found.value.host, 'point.read', { name: vm, id }, (held) => (held.ok ? done(true) : offer()))
-  }
-  offerUnlessHeld()
+    if (found.ok && found.value.host !== self) {
+      // A host that holds the point as a replica does not take it again, and never has it deleted here.
+      const held = yield* attempt(ask(context, found.value.host, 'point.read', { name: vm, id }))
+      if (held.ok) return true
+    }
+    const offered = yield* attempt(askHere(context, 'point.follow', { name: vm, holder: self, ids: [id] }))
+    if (!offered.ok) return false
+    if (yield* poll(OFFER_MS, () => !points.holdings.has(vm, id))) return true
+  } while (goesOn() && ports.clock.nowMs() < endMs)
+  return false
 }
 
-export const findDue = suspending(findDueCb)
-
-export const handOver = suspending(handOverCb)
+export const findDueCb = plainCallbackOf(findDue)
+export const handOverCb = plainCallbackOf(handOver)

@@ -7,62 +7,55 @@ import { compareHomes } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { contentOf } from '../../../protocols/points.ts'
-import { until } from '../../base/tasks.ts'
+import { attempt, type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
-import { derived } from '../../state/mesh-index.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { withCurrent } from '../../toolkit/old/logs.ts'
-import { suspending } from '../../toolkit/old/bridge.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
 
 type Offer = Params<'sleep.inherit'>
 
 /** Well within the timeout of a request. */
 const ANSWER_MS = 1_000
 
-type Arrival = { readonly id: string; outcome?: Outcome<unknown>; cancel?: () => void }
+type Arrival = { readonly id: string; readonly cancellation: AbortController; readonly work: Branch<void> }
 
-/** By the host that leaves, which offers one copy at a time. */
-const arrivalsAt = derived((_context: Context) => new Map<PeerId, Arrival>())
+/** By the host that leaves, which offers one sole copy at a time. */
+const arrivalsAt = memory(() => new Map<PeerId, Arrival>())
 
-export function inheritCb(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
+/** The host repeats its offer until the answer is `isStored`. The download continues between the requests. */
+export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStored: boolean }> {
+  const { agreement, config, points } = context
+  const { peer: self } = config.identity
+  const { from, what } = offer
   // This peer may not have applied the drain yet.
-  withCurrent(context, isLeaving(context, offer.from) ? [] : ['mesh'], () => take(context, offer, done))
+  if (!isLeaving(context, from)) yield* tryToCatchUp(context, 'mesh')
+  const away = refusesVms(agreement.mesh.state, self) || whyResting(agreement.site.state, self)
+  if (away) refuse({ code: 'USAGE', why: `it ${away}` })
+  if ('point' in what && points.holdings.has(what.point.vm, what.point.id)) return { isStored: true }
+  refuseIf(refusalOf(context, offer))
+  const id = 'point' in what ? what.point.id : what.image
+  const arrivals = arrivalsAt(context)
+  let arrival = arrivals.get(from)
+  if (arrival?.id !== id) {
+    arrival?.cancellation.abort()
+    const cancellation = new AbortController()
+    arrival = { id, cancellation, work: yield* spawn(download(context, offer, cancellation.signal)) }
+    arrivals.set(from, arrival)
+  }
+  const outcome = yield* poll(ANSWER_MS, () => arrival.work.outcome)
+  if (outcome === undefined) return { isStored: false }
+  if (arrivals.get(from) === arrival) arrivals.delete(from)
+  return outcome.ok ? { isStored: true } : refuse(outcome.failure)
 }
 
 const isLeaving = ({ agreement: { mesh, site } }: Context, host: PeerId): boolean =>
   sleepStateOf(site.state, host) === 'leaving' || mesh.state.peers[host]?.draining === true
-
-function take(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
-  const { agreement, config } = context
-  const { from, what } = offer
-  const away =
-    refusesVms(agreement.mesh.state, config.identity.peer) ||
-    whyResting(agreement.site.state, config.identity.peer)
-  if (away) return done(failed({ code: 'USAGE', why: `it ${away}` }))
-  if ('point' in what && context.points.holdings.has(what.point.vm, what.point.id))
-    return done(ok({ isStored: true }))
-  const refusal = refusalOf(context, offer)
-  if (refusal !== undefined) return done(failed(refusal))
-  const id = 'point' in what ? what.point.id : what.image
-  const arrivals = arrivalsAt(context)
-  const earlier = arrivals.get(from)
-  if (earlier?.id !== id) earlier?.cancel?.()
-  const arrival = earlier?.id === id ? earlier : download(context, id, offer)
-  arrivals.set(from, arrival)
-  until(
-    context.ports.clock,
-    ANSWER_MS,
-    () => arrival.outcome,
-    (outcome) => {
-      if (outcome !== undefined && arrivals.get(from) === arrival) arrivals.delete(from)
-      done(outcome?.ok === false ? outcome : ok({ isStored: outcome !== undefined }))
-    },
-  )
-}
 
 function refusalOf(context: Context, { from, what }: Offer): Failure | undefined {
   const { mesh, site } = context.agreement
@@ -81,28 +74,22 @@ function refusalOf(context: Context, { from, what }: Offer): Failure | undefined
   return isFull ? { code: 'PEER_BUSY', peer: 'the heir', what: `points of ${name}` } : undefined
 }
 
-function download({ points: { holdings }, pull }: Context, id: string, { from, what }: Offer): Arrival {
-  const arrival: Arrival = { id }
-  const end: Done<unknown> = (outcome) => void (arrival.outcome = outcome)
-  const earlier = 'point' in what ? holdings.of(what.point.vm).at(-1)?.point.disks : undefined
-  const images =
-    'point' in what
-      ? contentOf(
-          what.point.disks.map((disk, at) => ({ ...disk, like: earlier?.[at]?.image })),
-          what.point,
-        )
-      : [what]
-  const transfer = pull(
-    { images, holders: [from] },
-    () => {},
-    (pulled) => {
-      if (!pulled.ok || !('point' in what) || holdings.has(what.point.vm, id)) return end(pulled)
-      const { keepMs, point, role } = what
-      holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, end)
-    },
-  )
-  arrival.cancel = () => transfer.cancel()
-  return arrival
+function* download(
+  { points: { holdings }, pull }: Context,
+  { from, what }: Offer,
+  signal: AbortSignal,
+): Routine {
+  function* pullImages(images: Parameters<typeof pull>[0]['images']): Routine {
+    yield* cancellable(signal, (done) => pull({ images, holders: [from] }, () => {}, done))
+  }
+  if (!('point' in what)) return yield* pullImages([what])
+  const { keepMs, point, role } = what
+  const earlier = holdings.of(point.vm).at(-1)?.point.disks
+  const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier?.[at]?.image }))
+  yield* pullImages(contentOf(disks, point))
+  if (holdings.has(point.vm, point.id)) return
+  yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
 }
 
-export const inherit = suspending(inheritCb)
+export const inherit = (context: Context, offer: Offer) => attempt(takeSoleCopy(context, offer))
+export const inheritCb = callbackOf(takeSoleCopy)

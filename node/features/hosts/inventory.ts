@@ -5,21 +5,22 @@
  */
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
-import { orAfter, until } from '../../base/tasks.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { attempt, type Branch, poll, type Routine, spawn, within } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
-import { derived } from '../../state/mesh-index.ts'
 import { isWitness, type SiteVm } from '../../state/site.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { memory } from '../../toolkit/feature.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from '../../toolkit/old/logs.ts'
-import { askSite } from '../../toolkit/old/ask-site.ts'
-import { withAllVmsCb } from '../vms/all-vms.ts'
+import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
+import { askSite } from '../../toolkit/ask-site.ts'
+import { withAllVms } from '../vms/all-vms.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
-import { findDueCb, handOverCb, type Left, type Occasion } from './hand-over.ts'
+import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
 import { namesOf } from './sole-copies.ts'
 
 export type Listed = {
@@ -43,58 +44,56 @@ const STORED_MS = 20_000
 /** The result of a hand-over is for the command that waits for it. A later one has to look again. */
 const RESULT_MS = 5_000
 
-type Run = { readonly occasion: Occasion; end?: { readonly left: Left[]; readonly atMs: number } }
-const handOverAt = derived((_context: Context): { run?: Run | undefined } => ({}))
+type HandedOver = { readonly left: Left[]; readonly atMs: number }
+type Run = { readonly occasion: Occasion; readonly work: Branch<HandedOver> }
+const handOverAt = memory((): { run?: Run | undefined } => ({}))
 
 export const INVENTORY = {
-  'peer.lives'(context, { params: { name }, done }) {
-    const answer = (isCurrent = false): void => done(ok({ ...byLog(context, name), isCurrent }))
-    const read = orAfter(context.ports.clock, ANSWER_MS, answer, answer)
-    caughtUp(context, 'site', (outcome) => read(outcome.ok))
+  *'peer.lives'(context, { params }) {
+    const read = yield* within(ANSWER_MS, attempt(catchUp(context, 'site')))
+    return { ...byLog(context, params.name), isCurrent: read?.ok === true }
   },
 
-  'peer.stores'(context, { params, done }) {
-    if (params.handOver !== undefined) return followHandOver(context, params.handOver, done)
-    findDueCb(context, 'removal', (copies) => done(ok({ copies: namesOf(copies).slice(0, NAMED_MAX) })))
+  *'peer.stores'(context, { params }) {
+    if (params.handOver !== undefined) return yield* followHandOver(context, params.handOver)
+    return { copies: namesOf(yield* findDue(context, 'removal')).slice(0, NAMED_MAX) }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-export function findListed(context: Context, peer: FoundPeer, done: (listed: Listed) => void): void {
-  const { agreement, config } = context
-  const end: Done<Answer<'peer.lives'>> = (told) => {
-    const { isCurrent = told.ok, remains = [], vms = [], volumes = [] } = told.ok ? told.value : {}
-    const seen = isCurrent ? { vms: [], volumes: [] } : lastSeen(context, peer)
-    const coming = Object.values(agreement.mesh.state.moves).filter(
-      ({ host, state }) => host === peer.id && state === 'intended',
-    )
-    const otherwise = told.ok ? 'leaderless' : 'silent'
-    done({
-      vms: [...new Set([...vms, ...seen.vms, ...coming.map(({ name }) => name)])].toSorted(),
-      volumes: [...new Set([...volumes, ...seen.volumes])],
-      remains,
-      site: isCurrent ? 'confirmed' : otherwise,
-    })
+export function* findListed(context: Context, peer: FoundPeer): Routine<Listed> {
+  const read = yield* attempt(readSiteLog(context, peer))
+  const { isCurrent = read.ok, remains = [], vms = [], volumes = [] } = read.ok ? read.value : {}
+  const seen = isCurrent ? { vms: [], volumes: [] } : lastSeen(context, peer)
+  const coming = Object.values(context.agreement.mesh.state.moves).filter(
+    ({ host, state }) => host === peer.id && state === 'intended',
+  )
+  const otherwise = read.ok ? 'leaderless' : 'silent'
+  return {
+    vms: [...new Set([...vms, ...seen.vms, ...coming.map(({ name }) => name)])].toSorted(),
+    volumes: [...new Set([...volumes, ...seen.volumes])],
+    remains,
+    site: isCurrent ? 'confirmed' : otherwise,
   }
-  const site = { id: peer.siteId, name: peer.site }
-  if (site.id !== config.identity.site)
-    return askSite(context, site, ['peer.lives', { name: peer.id }], end, {
-      about: peer.id,
-      timeoutMs: ASK_MS,
-    })
-  caughtUp(context, 'site', (read) => end(ok({ ...byLog(context, peer.id), isCurrent: read.ok })))
 }
 
-/** Undefined for a peer that cannot tell: it is out of reach, or of an older version. */
-export function findStored(
-  { config, observation, rpc }: Context,
+function* readSiteLog(context: Context, peer: FoundPeer): Routine<Answer<'peer.lives'>> {
+  const site = { id: peer.siteId, name: peer.site }
+  const terms = { about: peer.id, timeoutMs: ASK_MS }
+  if (site.id !== context.config.identity.site)
+    return yield* askSite(context, site, 'peer.lives', { name: peer.id }, terms)
+  const read = yield* attempt(catchUp(context, 'site'))
+  return { ...byLog(context, peer.id), isCurrent: read.ok }
+}
+
+/** Returns undefined for a peer that cannot tell: it is unreachable, or of an older version. */
+export function* findStored(
+  context: Context,
   peer: PeerId,
   params: Params<'peer.stores'>,
-  done: Done<Answer<'peer.stores'> | undefined>,
-): void {
-  if (peer !== config.identity.peer && !observation.liveness.reaches(peer)) return done(ok(undefined))
-  const answered: typeof done = (told) =>
-    done(!told.ok && told.failure.code === 'UNSUPPORTED' ? ok(undefined) : told)
-  rpc.call(peer, 'peer.stores', params, answered, { timeoutMs: STORED_MS })
+): Routine<Answer<'peer.stores'> | undefined> {
+  if (peer !== context.config.identity.peer && !context.observation.liveness.reaches(peer)) return undefined
+  const stored = yield* attempt(ask(context, peer, 'peer.stores', params, { timeoutMs: STORED_MS }))
+  return !stored.ok && stored.failure.code === 'UNSUPPORTED' ? undefined : must(stored)
 }
 
 /** The VMs of this site whose host is lost, and whose newest reachable data is their synchronous copy on `standby`. */
@@ -125,28 +124,28 @@ function lastSeen(context: Context, { id, site }: FoundPeer): Pick<Listed, 'vms'
 }
 
 /** Begins a hand-over unless one is in progress. It goes on without the asker, for as long as this peer is drained. */
-function followHandOver(context: Context, occasion: Occasion, done: Done<Answer<'peer.stores'>>): void {
+function* followHandOver(context: Context, occasion: Occasion): Routine<Answer<'peer.stores'>> {
+  const state = handOverAt(context)
+  const earlier = state.run?.work.outcome
+  if (earlier?.ok && context.ports.clock.nowMs() - earlier.value.atMs > RESULT_MS) state.run = undefined
+  state.run ??= { occasion, work: yield* spawn(handOverWhileDrained(context, occasion)) }
+  const { run } = state
+  const end = yield* poll(ANSWER_MS, () => run.work.outcome)
+  if (end !== undefined && state.run === run) state.run = undefined
+  if (end === undefined || run.occasion !== occasion) return { copies: [], isBusy: true }
+  const { left } = must(end)
+  const why = whyStillNeeded(context, occasion, left)
+  return { copies: namesOf(left).slice(0, NAMED_MAX), ...(why && { why }) }
+}
+
+function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<HandedOver> {
   const { agreement, config, ports } = context
   const { peer: self } = config.identity
-  const state = handOverAt(context)
-  if (ports.clock.nowMs() - (state.run?.end?.atMs ?? Infinity) > RESULT_MS) state.run = undefined
-  const run: Run = state.run ?? { occasion }
-  if (state.run === undefined) {
-    state.run = run
-    const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
-    withCurrent(context, ['mesh'], () =>
-      handOverCb(context, occasion, goesOn, (left) =>
-        withAllVmsCb(context, () => (run.end = { left, atMs: ports.clock.nowMs() })),
-      ),
-    )
-  }
-  const answer = (end: Run['end']): void => {
-    if (end !== undefined && state.run === run) state.run = undefined
-    if (end === undefined || run.occasion !== occasion) return done(ok({ copies: [], isBusy: true }))
-    const why = whyStillNeeded(context, occasion, end.left)
-    done(ok({ copies: namesOf(end.left).slice(0, NAMED_MAX), ...(why && { why }) }))
-  }
-  until(ports.clock, ANSWER_MS, () => run.end, answer)
+  const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
+  yield* tryToCatchUp(context, 'mesh')
+  const left = yield* handOver(context, occasion, goesOn)
+  yield* withAllVms(context)
+  return { left, atMs: ports.clock.nowMs() }
 }
 
 /** Why this peer cannot leave with the copies that no host has taken. Undefined if a warning is enough. */

@@ -1,5 +1,7 @@
 /** What this host stores that no log lists, and that may be nowhere else: recovery points, disks that were set aside, and images. */
 import type { PeerId } from '../../../protocols/ids.ts'
+import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import type { ConfirmedCopies } from '../images/store/remote-copies.ts'
 import { allVersions } from '../images/store/versions.ts'
 import { imagesToStart } from '../../placement/start-needs.ts'
 import type { Holding } from '../points/host/holdings.ts'
@@ -24,7 +26,7 @@ export type SoleCopy = {
 
 export const namesOf = (copies: readonly SoleCopy[]): string[] => [...new Set(copies.map(({ name }) => name))]
 
-export function findSoleCopies(context: Context, done: (copies: SoleCopy[]) => void): void {
+export function* findSoleCopies(context: Context): Routine<SoleCopy[]> {
   const { agreement, config } = context
   const heirs = awakePeers(context).filter(
     (peer) =>
@@ -32,17 +34,15 @@ export function findSoleCopies(context: Context, done: (copies: SoleCopy[]) => v
       !isWitness(agreement.site.state.hosts[peer]) &&
       refusesVms(agreement.mesh.state, peer) === '',
   )
-  findImages(context, heirs, (images) =>
-    done([...images, ...pointsOf(context, heirs), ...unstoredOf(context)]),
-  )
+  const images = yield* findImages(context, heirs)
+  return [...images, ...pointsOf(context, heirs), ...unstoredOf(context)]
 }
 
 /** Those of the site's catalog, and those that the next start of one of its VMs needs, which no heir has whole. */
-function findImages(
+function* findImages(
   { agreement, ports, retention }: Context,
   heirs: readonly PeerId[],
-  done: (copies: SoleCopy[]) => void,
-): void {
+): Routine<SoleCopy[]> {
   const { images, vms } = agreement.site.state
   const needed = [
     ...Object.values(vms).flatMap((vm) =>
@@ -53,23 +53,16 @@ function findImages(
   const known = new Map(
     needed.filter(({ image }) => ports.manifests.has(image)).map((each) => [each.image, each]),
   )
-  retention.remoteCopies.find([...known.keys()], heirs, (elsewhere) => {
-    const rare = [...known.values()].filter(({ image }) => !elsewhere.has(image))
-    retention.remoteCopies.answer(
-      rare.map(({ image }) => image),
-      (here) => {
-        const sole = rare.filter((_, at) => !here.ok || here.value.held[at])
-        done(
-          sole.map(({ name, ...what }) => ({
-            kind: 'image',
-            name,
-            what,
-            heirs: inOrderFor(what.image, heirs),
-          })),
-        )
-      },
-    )
-  })
+  const { remoteCopies } = retention
+  const elsewhere = yield* suspend<ConfirmedCopies>((resume) =>
+    remoteCopies.find([...known.keys()], heirs, resume),
+  )
+  const rare = [...known.values()].filter(({ image }) => !elsewhere.has(image))
+  const ids = rare.map(({ image }) => image)
+  const here = yield* attempt(waitFor<{ held: boolean[] }>((done) => remoteCopies.answer(ids, done)))
+  return rare
+    .filter((_, at) => !here.ok || here.value.held[at])
+    .map(({ name, ...what }) => ({ kind: 'image', name, what, heirs: inOrderFor(what.image, heirs) }))
 }
 
 function pointsOf({ agreement, points }: Context, heirs: readonly PeerId[]): SoleCopy[] {

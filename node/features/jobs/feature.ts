@@ -1,12 +1,14 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Lists, shows and cancels the jobs of the whole mesh; start at show-and-cancel.ts. interrupted.ts settles jobs after a restart.
+ * The runner of jobs and their records are in node/toolkit/jobs/.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { JOB_LIST } from './list.ts'
 import { ONE_JOB } from './show-and-cancel.ts'
 
 export const JOBS_FEATURE = {
   handlers: {
-    ...fromCallbacks(JOB_LIST),
-    ...fromCallbacks(ONE_JOB),
+    ...JOB_LIST,
+    ...ONE_JOB,
   },
 } satisfies Feature

@@ -10,17 +10,17 @@
  */
 import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
 import type { Failure } from '../../../protocols/errors.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
-import { Tasks } from '../../base/tasks.ts'
 import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { type PullOrder, runPull } from '../images/pull.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { deleteDrillVmsCb } from '../backups/drill.ts'
+import { deleteDrillVms } from '../backups/drill.ts'
 import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
-import { caughtUp } from '../../toolkit/old/logs.ts'
+import { catchUp } from '../../toolkit/logs.ts'
 
 /** For jobs that may have taken effect before the restart. */
 const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
@@ -48,41 +48,36 @@ const CONFIRM_MS = 60_000
 
 /** Looks at them until none is left, or `stop` is called. */
 export function resolveInterrupted(context: Context): { stop(): void } {
-  const { jobs, ports } = context
-  const tasks = new Tasks(ports.clock)
+  const { bugs, jobs } = context
+  const runner = bugs.runner('interrupted jobs')
   const looks = new SingleFlight()
-  const startedMs = ports.clock.nowMs()
+  const startedMs = runner.nowMs()
   const look = (): void => {
     const left = jobs.list().flatMap(({ id }) => jobs.interrupted(id) ?? [])
-    if (left.length > 0) tasks.after(LOOK_MS, look)
+    if (left.length > 0) runner.after(LOOK_MS, look)
     for (const job of left)
-      if (job.view.kind.endsWith('drill')) looks.run(job.view.id, (done) => endDrill(job, done))
-      else if (job.view.kind !== 'move') resolveOtherJob(context, job)
-      else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
-  }
-  const endDrill = (job: Interrupted, done: () => void): void =>
-    deleteDrillVmsCb(context, job.view.id, (deleted) => {
-      if (deleted.ok) resolveOtherJob(context, job)
-      done()
-    })
-  const lookAtMove = (m: string, done: () => void): void => {
-    const order = jobs.interrupted(m)?.order as MoveOrder | undefined
-    // A move inside the site goes on while the site is cut off.
-    const isInSite = order?.to.site === context.config.identity.site
-    caughtUp(context, 'site', (site) => {
-      const read = (isCurrent: boolean): void =>
-        showRecordedMove(context, m, (recorded) => {
-          done()
-          const job = tasks.isStopped ? undefined : jobs.interrupted(m)
-          if (job !== undefined)
-            resolveMove(context, job, recorded, isCurrent, ports.clock.nowMs() - startedMs)
-        })
-      if (isInSite || !site.ok) read(site.ok)
-      else caughtUp(context, 'mesh', (mesh) => read(mesh.ok))
-    })
+      looks.run(job.view.id, (done) => runner.run(lookAt(context, job, startedMs), done))
   }
   look()
-  return tasks
+  return runner
+}
+
+function* lookAt(context: Context, job: Interrupted, startedMs: number): Routine {
+  const { id, kind } = job.view
+  if (kind === 'move') return yield* lookAtMove(context, id, startedMs)
+  if (kind.endsWith('drill')) yield* deleteDrillVms(context, id)
+  resolveOtherJob(context, job)
+}
+
+function* lookAtMove(context: Context, id: string, startedMs: number): Routine {
+  const { config, jobs, ports } = context
+  const order = jobs.interrupted(id)?.order as MoveOrder | undefined
+  let read = yield* attempt(catchUp(context, 'site'))
+  // A move inside the site goes on while the site is cut off.
+  if (read.ok && order?.to.site !== config.identity.site) read = yield* attempt(catchUp(context, 'mesh'))
+  const recorded = yield* showRecordedMove(context, id)
+  const job = jobs.interrupted(id)
+  if (job !== undefined) resolveMove(context, job, recorded, read.ok, ports.clock.nowMs() - startedMs)
 }
 
 function resolveOtherJob(context: Context, { order, phase, view }: Interrupted): void {

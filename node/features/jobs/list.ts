@@ -1,11 +1,11 @@
 /** The jobs of the whole mesh. Each peer is asked for its own; one of each site adds the plans, and what gossip says of the others. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { JOB_PAGE_LENGTH_MAX, JOBS_LISTED_MAX } from '../../../protocols/limits.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import { all } from '../../base/tasks.ts'
-import type { Answer } from '../../rpc/operations.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { showJobs } from '../mesh/show.ts'
 import { showPlans } from '../moves/plans/plans.ts'
@@ -29,12 +29,8 @@ const jobsOfSite = (context: Context): JobView[] =>
   )
 
 /** @param subject Only the jobs of this VM, image or peer. */
-export function gatherJobs(
-  context: Context,
-  subject: string | undefined,
-  done: (answer: Answer<'job.list-all'>) => void,
-): void {
-  const { agreement, config, ports, rpc } = context
+export function* gatherJobs(context: Context, subject?: string): Routine<Answer<'job.list-all'>> {
+  const { agreement, config, ports } = context
   const { peer: self, site: ownSite } = config.identity
   const { peers } = agreement.mesh.state
   const connected = new Set([self, ...context.observation.liveness.reached()])
@@ -42,31 +38,31 @@ export function gatherJobs(
   const endMs = ports.clock.nowMs() + PAGES_MS
   const queued = showQueued(context).filter((job) => job.subject === (subject ?? job.subject))
   const jobs = new Map(queued.map((job) => [job.id, job]))
-  const read = (peer: PeerId, silent: (peers: PeerId[]) => void, before?: string): void => {
-    if (!connected.has(peer) || ports.clock.nowMs() > endMs) return silent([peer])
-    const ofSite = speakers.get(peers[peer]?.site ?? ownSite) === peer
-    const asked = { ofSite, ...(before && { before }), ...(subject && { subject }) }
-    rpc.call(peer, 'job.page', asked, (outcome) => {
-      if (!outcome.ok) return silent([peer])
-      const page = outcome.value
-      for (const job of page.jobs)
+  const silent: PeerId[] = []
+  yield* parallel(new Set([self, ...context.observation.liveness.awake()]), function* (peer) {
+    let before: string | undefined
+    while (connected.has(peer) && ports.clock.nowMs() <= endMs) {
+      const ofSite = speakers.get(peers[peer]?.site ?? ownSite) === peer
+      const asked: Params<'job.page'> = { ofSite, ...(before && { before }), ...(subject && { subject }) }
+      const page = yield* attempt(ask(context, peer, 'job.page', asked))
+      if (!page.ok) break
+      for (const job of page.value.jobs)
         if (job.ageMs <= (jobs.get(job.id)?.ageMs ?? Infinity)) jobs.set(job.id, job)
-      if (page.hasMore) read(peer, silent, page.jobs.at(-1)?.id)
-      else silent([])
-    })
-  }
-  all<PeerId, PeerId[]>(new Set([self, ...context.observation.liveness.awake()]), read, (silent) => {
-    const missing = silent.flat().map((peer) => uniqueNameOf(context, peer))
-    const kept = [...jobs.values()].toSorted(newestFirst)
-    const shown = kept.filter(
-      ({ state }, at) => at < JOBS_LISTED_MAX || state === 'running' || state === 'pending',
-    )
-    done({ jobs: shown, missing: missing.toSorted(), omitted: kept.length - shown.length })
+      if (!page.value.hasMore) return
+      before = page.value.jobs.at(-1)?.id
+    }
+    silent.push(peer)
   })
+  const missing = silent.map((peer) => uniqueNameOf(context, peer))
+  const kept = [...jobs.values()].toSorted(newestFirst)
+  const shown = kept.filter(
+    ({ state }, at) => at < JOBS_LISTED_MAX || state === 'running' || state === 'pending',
+  )
+  return { jobs: shown, missing: missing.toSorted(), omitted: kept.length - shown.length }
 }
 
 export const JOB_LIST = {
-  'job.page'(context, { params, done }) {
+  'job.page'(context, { params }) {
     const { before, ofSite, subject } = params
     const site = context.config.identity.siteName
     const wanted = (ofSite ? jobsOfSite(context) : context.jobs.list().toSorted(newestFirst))
@@ -76,10 +72,10 @@ export const JOB_LIST = {
     const jobs = wanted.filter(
       (job, at) => (length += JSON.stringify(job).length) <= JOB_PAGE_LENGTH_MAX || at === 0,
     )
-    done(ok({ jobs, hasMore: jobs.length < wanted.length }))
+    return { jobs, hasMore: jobs.length < wanted.length }
   },
 
-  'job.list': (context, { done }) => done(ok(jobsOfSite(context))),
+  'job.list': jobsOfSite,
 
-  'job.list-all': (context, { done }) => gatherJobs(context, undefined, (answer) => done(ok(answer))),
-} satisfies HandlersCb
+  'job.list-all': (context) => gatherJobs(context),
+} satisfies Handlers

@@ -4,11 +4,13 @@
  */
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
-import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import type { CallCb } from '../../rpc/call.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Call } from '../../rpc/call.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
+import { answerWith, passTo } from '../../toolkit/forwarding.ts'
 import { withReason } from '../moves/planned-steps.ts'
 import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -17,7 +19,7 @@ import { cancelPlan, showPlans } from '../moves/plans/plans.ts'
 import { listed } from '../../base/text.ts'
 import { findVm, reportedVms, splitName, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
-import { dropQueuedCb, queuedNamed } from '../queue/jobs.ts'
+import { dropQueued, queuedNamed } from '../queue/jobs.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
@@ -33,29 +35,31 @@ const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
 const ABSENCES: ReadonlySet<string> = new Set<Code>(['PEER_UNREACHABLE', 'STOPPING'])
 
 export const ONE_JOB = {
-  'job.show'(context, call) {
-    withJob(context, call, (job) =>
-      call.done(ok({ site: context.config.identity.siteName, ...withReason(context, job) })),
-    )
+  *'job.show'(context, call) {
+    const job = yield* atJob(context, call)
+    return { site: context.config.identity.siteName, ...withReason(context, job) }
   },
 
-  'job.cancel'(context, call) {
+  *'job.cancel'(context, call) {
     const { jobs, moves, ports } = context
-    withJob(context, call, (job) => {
-      if (job.kind === 'queued')
-        return dropQueuedCb(context, job.id, { code: 'CANCELLED', what: 'it' }, call.done)
-      if (job.steps !== undefined && job.state === 'running')
-        return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
-      if (cancelSleepJob(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))) return
-      const isForced = call.params.force && moves.forceCancel(job.id)
-      if (isForced) {
-        const text = 'cancelled by force: the operator confirms that its destination never runs again'
-        ports.events.record('move-forced', { job: job.id, text })
-      } else if (!jobs.cancel(job.id)) return call.done(failed(whyNotCancelled(job)))
-      call.done(ok(job))
+    const job = yield* atJob(context, call)
+    if (job.kind === 'queued') return yield* dropQueued(context, job.id, { code: 'CANCELLED', what: 'it' })
+    if (job.steps !== undefined && job.state === 'running') {
+      yield* cancelPlan(context, job.id)
+      return job
+    }
+    const isSleepJob = yield* waitFor<boolean>((done) => {
+      if (!cancelSleepJob(context, job.id, (outcome) => done(outcome.ok ? ok(true) : outcome)))
+        done(ok(false))
     })
+    if (isSleepJob) return job
+    if (call.params.force && moves.forceCancel(job.id)) {
+      const text = 'cancelled by force: the operator confirms that its destination never runs again'
+      ports.events.record('move-forced', { job: job.id, text })
+    } else if (!jobs.cancel(job.id)) refuse(whyNotCancelled(job))
+    return job
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** The jobs of this peer that a name means. */
 export function jobsNamed(context: Context, name: string): JobView[] {
@@ -87,66 +91,57 @@ function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): F
 }
 
 /**
- * Runs `here` if this peer has the job; else asks the other peers one after the other, those of this site first. The name of a VM or
+ * The handler continues only if this peer has the job, or only records of it are left (node/toolkit/forwarding.ts). The name of a VM or
  * image means its running job, and without one the newest that a peer or a log has.
  */
-function withJob(
-  context: Context,
-  { method, params, done, hops }: CallCb<{ name: string }>,
-  here: (job: JobView) => void,
-): void {
-  const { agreement, rpc, config } = context
-  const { name } = params
+function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView> {
+  const { name } = call.params
   const { name: typed } = splitName(name)
-  const meant = hops === 0 ? siteMeant(context, name) : undefined
-  const isMeant = (job: JobView): boolean => job.subject !== typed || isOfSite(context, job, meant)
+  const site = call.hops === 0 ? siteMeant(context, name) : undefined
+  const isMeant = (job: JobView): boolean => job.subject !== typed || isOfSite(context, job, site)
   const queued = queuedNamed(context, name)
   const own = queued.length > 0 ? queued : jobsNamed(context, name).filter(isMeant)
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
-  const [job] = own
-  if (job !== undefined) return here(job)
-  if (hops > 0) refuse({ code: 'NOT_FOUND', what: 'job', name })
-  const site = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
-  const peers = context.observation.liveness
-    .reached()
-    .toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
-  let silence: Failure | undefined
-  const absent = new Set(context.observation.liveness.awake())
-  absent.delete(config.identity.peer)
-  const fromRecords = (recorded: JobView | undefined): void => {
-    // The logs know nothing of checks that the silent peer may still make.
-    if (recorded?.id === name) return silence === undefined ? here(recorded) : done(failed(silence))
-    gatherJobs(context, typed, ({ jobs: found, missing }) => {
-      const ended = found.filter(isMeant).find(({ state }) => state !== 'running' && state !== 'pending')
-      if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return here(ended)
-      if (recorded !== undefined && silence === undefined) return here(recorded)
-      if (absent.size > 0) return done(failed(silence ?? unanswered(context, name, absent)))
-      const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
-      done(failed(silence ?? { code: 'NOT_FOUND', what: 'job', name, ...silent }))
-    })
-  }
-  const ask = (index: number): void => {
-    const peer = peers[index]
-    if (peer === undefined)
-      return findRecorded(context, meant === undefined ? name : `${meant}/${typed}`, peers, fromRecords)
-    const answered: Done<unknown> = (outcome) => {
-      // It has the job, and refuses.
-      if (outcome.ok || REFUSALS.has(outcome.failure.code)) return done(outcome)
-      if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
-      if (!ABSENCES.has(outcome.failure.code)) absent.delete(peer)
-      ask(index + 1)
-    }
-    const forward = (): void => rpc.forward(peer, { method, params, done: answered, hops: 0 })
-    if (meant === undefined) return forward()
+  if (own[0] !== undefined) return own[0]
+  if (call.hops > 0) refuse({ code: 'NOT_FOUND', what: 'job', name })
+
+  const fullName = site === undefined ? undefined : `${site}/${typed}`
+  const { absent, asked, silence } = yield* passToEach(context, function* (peer) {
+    if (fullName === undefined) return yield* passTo(context, peer, call)
     // That peer may take the name for another VM, and an older one ignores its site. So its job is looked at first.
-    rpc.call(peer, 'job.show', { name: `${meant}/${typed}` }, (shown) => {
-      if (shown.ok && !isMeant(shown.value)) answered(failed({ code: 'NOT_FOUND', what: 'job', name }))
-      else if (shown.ok && method !== 'job.show') forward()
-      else answered(shown)
-    })
+    const job = yield* ask(context, peer, 'job.show', { name: fullName })
+    if (!isMeant(job)) refuse({ code: 'NOT_FOUND', what: 'job', name })
+    return call.method === 'job.show' ? answerWith(job) : yield* passTo(context, peer, call)
+  })
+
+  const recorded = yield* findRecorded(context, fullName ?? name, asked)
+  // The logs know nothing of checks that the silent peer may still make.
+  if (recorded?.id === name) return silence === undefined ? recorded : refuse(silence)
+  const { jobs, missing } = yield* gatherJobs(context, typed)
+  const ended = jobs.filter(isMeant).find(({ state }) => state !== 'running' && state !== 'pending')
+  if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return ended
+  refuseIf(silence)
+  if (recorded !== undefined) return recorded
+  if (absent.size > 0) refuse(unanswered(context, name, absent))
+  refuse({ code: 'NOT_FOUND', what: 'job', name, ...(missing.length > 0 && { silent: missing.slice(0, 8) }) })
+}
+
+/** Passes the request to one peer after the other, those of this site first. It returns only if none of them has the job. */
+function* passToEach({ agreement, config, observation }: Context, pass: (peer: PeerId) => Routine<never>) {
+  const near = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
+  const asked = observation.liveness.reached().toSorted((a, b) => Number(near.has(b)) - Number(near.has(a)))
+  const absent = new Set(observation.liveness.awake())
+  absent.delete(config.identity.peer)
+  let silence: Failure | undefined
+  for (const peer of asked) {
+    const outcome = yield* attempt(pass(peer))
+    // That peer has the job, and refuses.
+    if (outcome.ok || REFUSALS.has(outcome.failure.code)) return must(outcome)
+    if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
+    if (!ABSENCES.has(outcome.failure.code)) absent.delete(peer)
   }
-  ask(0)
+  return { absent, asked, silence }
 }
 
 /** A job is not found only if every peer has said so. */
@@ -157,20 +152,19 @@ function unanswered(context: Context, job: string, absent: ReadonlySet<PeerId>):
 }
 
 /** In this peer's logs, else in those of the other sites: a move inside a site is in that site's log alone. */
-function findRecorded(
+function* findRecorded(
   context: Context,
   name: string,
   connected: readonly PeerId[],
-  done: (job: JobView | undefined) => void,
-): void {
-  const { agreement, rpc, config } = context
+): Routine<JobView | undefined> {
+  const { agreement, config } = context
   const bySite = new Map(connected.map((peer) => [agreement.mesh.state.peers[peer]?.site, peer]))
   bySite.delete(config.identity.site)
-  const peers = [...bySite.values()]
-  const next = (job: JobView | undefined): void => {
-    const peer = peers.pop()
-    if (job !== undefined || peer === undefined) return done(job)
-    rpc.call(peer, 'job.recorded', { name }, (outcome) => next(outcome.ok ? outcome.value.job : undefined))
+  const own = yield* showRecordedMove(context, name)
+  if (own !== undefined) return own
+  for (const peer of [...bySite.values()].toReversed()) {
+    const answer = yield* attempt(ask(context, peer, 'job.recorded', { name }))
+    if (answer.ok && answer.value.job !== undefined) return answer.value.job
   }
-  showRecordedMove(context, name, next)
+  return undefined
 }

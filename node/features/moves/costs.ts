@@ -1,14 +1,15 @@
 /** What moves inside this site would send, estimated from what hosts know without a capture; and which guests a move would restart. */
 import { hasMemory } from '../../../migration/move/mode.ts'
 import { imagesOf } from '../../../protocols/disk-state.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
-import { ok } from '../../../protocols/outcome.ts'
-import { all } from '../../base/tasks.ts'
+import type { ImageId, PeerId } from '../../../protocols/ids.ts'
+import { attempt, parallel, type Routine, suspend } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { whyCold } from './host/live-checks.ts'
 import type { SnapshotVm } from '../../placement/planner/snapshot.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { HeldImage } from '../../../storage/records.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { whyNeverLive } from './host/running-spec.ts'
 
@@ -26,12 +27,13 @@ export type Costs = {
 }
 
 export const MOVE_COSTS = {
-  'balance.costs'({ agreement, config, loadHistory, points, ports, retention, vms }, { done }) {
+  *'balance.costs'({ agreement, config, loadHistory, points, ports, retention, vms }) {
     const placed = Object.values(agreement.site.state.vms)
     const guests = placed
       .filter(({ host }) => host === config.identity.peer)
       .map((record) => {
-        const [vm, { arch, cpuModel, memoryMiB }] = [record.id, specOf(record)]
+        const vm = record.id
+        const { arch, cpuModel, memoryMiB } = specOf(record)
         const { diskWrittenBytes: writtenBytes = 0, memoryBytes = Infinity } =
           loadHistory.counters().get(vm) ?? {}
         if (!hasMemory(vms.moving.stateOf(vm))) return { vm, writtenBytes, memoryBytes: 0, whyCold: '' }
@@ -48,35 +50,32 @@ export const MOVE_COSTS = {
     const kept = new Set([...points.holdings.vms(), ...ports.drivers.disks.keptCopies().map(({ vm }) => vm)])
     const copies = placed.flatMap(({ id }) => (kept.has(id) ? id : []))
     const used = [...new Set(placed.flatMap(({ disks }) => imagesOf(disks)))]
-    retention.held.list((held) => {
-      const here = used.flatMap((image) => held.get(image) ?? [])
-      done(ok({ guests, copies, images: Object.fromEntries(here.map(({ bytes, image }) => [image, bytes])) }))
-    }, used)
+    const held = yield* suspend<ReadonlyMap<ImageId, HeldImage>>((resume) =>
+      retention.held.list(resume, used),
+    )
+    const here = used.flatMap((image) => held.get(image) ?? [])
+    return { guests, copies, images: Object.fromEntries(here.map(({ bytes, image }) => [image, bytes])) }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
-export function readCosts(context: Context, done: (costs: Costs) => void): void {
+export function* readCosts(context: Context): Routine<Costs> {
   const guests = new Map<string, Held['guests'][number]>()
   const hosts: { id: PeerId; copies: Set<string>; images: Map<string, number> }[] = []
-  const ask = (id: PeerId, asked: () => void): void =>
-    context.rpc.call(
-      id,
-      'balance.costs',
-      {},
-      (outcome) => {
-        const held = outcome.ok ? outcome.value : { guests: [], copies: [], images: {} }
-        for (const guest of held.guests) guests.set(guest.vm, guest)
-        hosts.push({ id, copies: new Set(held.copies), images: new Map(Object.entries(held.images)) })
-        asked()
-      },
-      { timeoutMs: ANSWER_MS },
-    )
+  function* read(id: PeerId): Routine {
+    const outcome = yield* attempt(ask(context, id, 'balance.costs', {}, { timeoutMs: ANSWER_MS }))
+    const held = outcome.ok ? outcome.value : { guests: [], copies: [], images: {} }
+    for (const guest of held.guests) guests.set(guest.vm, guest)
+    hosts.push({ id, copies: new Set(held.copies), images: new Map(Object.entries(held.images)) })
+  }
+  yield* parallel(reachedHosts(context), read, HOSTS_AT_ONCE)
   const priced = (vm: SnapshotVm): SnapshotVm => {
-    const [guest, record] = [guests.get(vm.id), context.agreement.site.state.vms[vm.id]]
+    const guest = guests.get(vm.id)
+    const record = context.agreement.site.state.vms[vm.id]
     if (guest === undefined || record === undefined) return vm
     const used = imagesOf(record.disks)
     const held = hosts.map(({ images }) => used.reduce((sum, image) => sum + (images.get(image) ?? 0), 0))
-    const [base, written] = [Math.max(...held), Math.min(guest.writtenBytes, vm.size.diskBytes)]
+    const base = Math.max(...held)
+    const written = Math.min(guest.writtenBytes, vm.size.diskBytes)
     const bytes = hosts.map(({ copies, id }, at) => {
       if (id === vm.standby?.host) return guest.memoryBytes
       return (
@@ -90,10 +89,5 @@ export function readCosts(context: Context, done: (costs: Costs) => void): void 
       if (bytes[at] !== moveBytes) moveBytesTo.set(id, bytes[at] ?? 0)
     return { ...vm, moveBytes, moveBytesTo }
   }
-  all(
-    reachedHosts(context),
-    ask,
-    () => done({ priced, whyCold: (vm) => guests.get(vm)?.whyCold ?? '' }),
-    HOSTS_AT_ONCE,
-  )
+  return { priced, whyCold: (vm) => guests.get(vm)?.whyCold ?? '' }
 }

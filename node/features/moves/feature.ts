@@ -1,6 +1,8 @@
-/** TODO: what this feature is, and which file to read first. */
+/**
+ * Moves of VMs between hosts and sites. Start at move.ts, which checks a move and begins it.
+ * host/ runs the two ends of one move, and plans/ runs many moves in order, as for a drain.
+ */
 import type { Feature } from '../../toolkit/feature.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
 import { MOVE_COSTS } from './costs.ts'
 import { JOB_PLANS } from './plans/plans.ts'
 import { DESTINATION_CHECKS } from './destination-checks.ts'
@@ -12,13 +14,13 @@ import { PRICES } from './prices.ts'
 
 export const MOVES_FEATURE = {
   handlers: {
-    ...fromCallbacks(MOVE_COSTS),
-    ...fromCallbacks(JOB_PLANS),
-    ...fromCallbacks(DESTINATION_CHECKS),
+    ...MOVE_COSTS,
+    ...JOB_PLANS,
+    ...DESTINATION_CHECKS,
     ...MOVE_COST,
-    ...fromCallbacks(GUEST_CHECKS),
+    ...GUEST_CHECKS,
     ...MOVES,
-    ...fromCallbacks(RECORDED_MOVES),
-    ...fromCallbacks(PRICES),
+    ...RECORDED_MOVES,
+    ...PRICES,
   },
 } satisfies Feature

@@ -1,23 +1,24 @@
 /** Runs the checks of `vm move --check` for the source, which watches the VM (node/features/moves/host/checking.ts). */
-import type { HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { suspend } from '../../base/routine.ts'
+import type { Handlers } from '../../toolkit/context.ts'
 import { guestOf } from '../vms/access.ts'
 
 export const GUEST_CHECKS = {
   /** On the VM's new host. */
-  'guest.check'(context, { params, done }) {
+  *'guest.check'(context, { params }) {
     const { agreement, config, ports, vms } = context
     const { checks, name } = params
     const vm = agreement.site.state.vms[name]
     if (vm === undefined || vm.host !== config.identity.peer)
-      return refuse({ code: 'NOT_FOUND', what: 'VM', name: vm?.name ?? name })
+      refuse({ code: 'NOT_FOUND', what: 'VM', name: vm?.name ?? name })
     if (vm.wanted !== 'running')
-      return refuse({ code: 'ILLEGAL_STATE', vm: vm.name, state: 'stopped', wanted: 'checked' })
-    const answer = (results: string[]): void => done({ ok: true, value: { results } })
+      refuse({ code: 'ILLEGAL_STATE', vm: vm.name, state: 'stopped', wanted: 'checked' })
     if (!vms.runs(name)) {
       const why = vms.view(name)?.why ?? ''
-      return answer(checks.map(() => `its guest does not run${why && `: ${why}`}`))
+      return { results: checks.map(() => `its guest does not run${why && `: ${why}`}`) }
     }
-    ports.guestAccess.check(guestOf(context, vm), checks, answer)
+    const guest = guestOf(context, vm)
+    return { results: yield* suspend<string[]>((resume) => ports.guestAccess.check(guest, checks, resume)) }
   },
-} satisfies HandlersCb
+} satisfies Handlers

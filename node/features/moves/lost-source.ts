@@ -5,44 +5,43 @@
  * afterwards, whatever a source that was only cut off still offers.
  */
 import { TRANSITIONS } from '../../../protocols/features.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
+import { type Routine, spawn } from '../../base/routine.ts'
 import { isUnheard, onlyIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import { isHostLost } from '../vms/list.ts'
-import { waitingFor } from '../../toolkit/old/bridge.ts'
+import { callbackOf } from '../../toolkit/old/bridge.ts'
 
 const WHY = 'its source is lost'
 
 /** Fails with MOVE_TAKEN if the destination was first. */
-export function cancelForLostSourceCb(context: Context, vm: SiteVm, done: Done<unknown>): void {
+export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
   const { agreement, config } = context
   const { mesh, site } = agreement
   const { epoch, id, move } = vm
-  if (!isHostLost(context, vm.host)) return done(ok(undefined))
-  if (move === undefined) withdrawIntent(context, vm)
+  if (!isHostLost(context, vm.host)) return
+  if (move === undefined) yield* spawn(withdrawIntent(context, vm))
   // The entry of the failover or the deletion itself ends a move to a host of this site.
-  if (move === undefined || site.state.hosts[move.host] !== undefined) return done(ok(undefined))
-  const lacking = site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS)
-  if (lacking !== undefined) return done(failed(lacking))
+  if (move === undefined || site.state.hosts[move.host] !== undefined) return
+  refuseIf(site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS))
   // Only the source knows in which generation it has offered the VM, so the cancels name none.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
-  const unmark = (force = false): void =>
-    agreement.proposeSite({ kind: 'vm-move-cancel', ...terms, force, ...onlyIn(site, 0) }, done)
-  // The destination was a host of this site, and has been removed. After a recovery it can never report whether it took the VM.
-  if (move.to === config.identity.site) return unmark(isUnheard(site.state, move.host))
-  agreement.proposeMesh({ kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) }, (cancelled) =>
-    cancelled.ok ? unmark() : done(cancelled),
-  )
+  const isInSite = move.to === config.identity.site
+  if (!isInSite) yield* proposeMesh(context, { kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) })
+  // A destination in this site has been removed. After a recovery it can never report whether it took the VM.
+  const force = isInSite && isUnheard(site.state, move.host)
+  yield* proposeSite(context, { kind: 'vm-move-cancel', ...terms, force, ...onlyIn(site, 0) })
 }
 
 /** An intent without a mark would refuse later moves. No offer precedes the mark, so the command need not wait for the mesh. */
-function withdrawIntent({ agreement }: Context, { host, id }: SiteVm): void {
-  const { mesh } = agreement
+function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
+  const { mesh } = context.agreement
   const intent = mesh.state.moves[id]
   if (intent?.state !== 'intended' || intent.source !== host || mesh.level < TRANSITIONS) return
   const { epoch, m } = intent
-  agreement.proposeMesh({ kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) }, () => {})
+  yield* proposeMesh(context, { kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) })
 }
 
-export const cancelForLostSource = waitingFor(cancelForLostSourceCb)
+export const cancelForLostSourceCb = callbackOf(cancelForLostSource)

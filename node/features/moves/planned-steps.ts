@@ -1,32 +1,32 @@
 /** The planner's part in the plans of a site's log: the destinations of a drain, the last look at a step, and its reason. */
 import { PLACEMENT } from '../../../protocols/features.ts'
+import type { Routine } from '../../base/routine.ts'
 import { planning } from '../../placement/planner/plan.ts'
 import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
 import { advisedSteps, areOne, jobSteps, stepText } from '../../placement/policy/advice.ts'
 import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
-import { inSlices } from '../../placement/slices.ts'
 import type { Plan, PlanDraft, Step } from '../../state/plans.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { tiesOf } from '../../state/ties.ts'
 import type { Context } from '../../toolkit/context.ts'
+import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from './costs.ts'
-import { informedCb, mapVms } from '../placement/informed.ts'
+import { informed, mapVms } from '../placement/informed.ts'
 import { hostsOfSite } from '../placement/load.ts'
 
 /** One by one, small VMs would take the only room for a large one. A VM that gets no destination here is tried with `auto`. */
-export function withDestinations(context: Context, draft: PlanDraft, done: (plan: PlanDraft) => void): void {
-  const {
-    agreement: { site },
-    ports: { clock },
-  } = context
+export function* withDestinations(context: Context, draft: PlanDraft): Routine<PlanDraft> {
+  const { site } = context.agreement
   const isAuto = draft.drains !== undefined && draft.terms.includes('"to":"auto"')
-  if (!isAuto || site.level < PLACEMENT || hostsOfSite(context).length < 2) return done(draft)
+  if (!isAuto || site.level < PLACEMENT || hostsOfSite(context).length < 2) return draft
   const moving = new Set(
     draft.steps.flatMap(({ state, subject, waits }) => (state === 'pending' && waits ? subject : [])),
   )
-  const stateOf = ({ id, state }: SnapshotHost): SnapshotHost['state'] =>
-    id === draft.drains ? 'draining' : state === 'draining' ? 'closed' : state
+  const stateOf = ({ id, state }: SnapshotHost): SnapshotHost['state'] => {
+    if (id === draft.drains) return 'draining'
+    return state === 'draining' ? 'closed' : state
+  }
   function* placing(all: Snapshot, { priced }: Costs): Generator<void, PlanDraft> {
     const hosts = all.hosts.map((host) => ({ ...host, state: stateOf(host) }))
     const snapshot = yield* mapVms({ ...all, hosts }, (vm) =>
@@ -48,11 +48,10 @@ export function withDestinations(context: Context, draft: PlanDraft, done: (plan
     })
     return { ...draft, steps: [...wakes, ...moves] }
   }
-  readCosts(context, (costs) =>
-    inSlices(clock, snapshotting(context), (bare) =>
-      informedCb(context, bare, (snapshot) => inSlices(clock, placing(snapshot, costs), done)),
-    ),
-  )
+  const costs = yield* readCosts(context)
+  const bare = yield* runSearch(snapshotting(context))
+  const snapshot = yield* informed(context, bare)
+  return yield* runSearch(placing(snapshot, costs))
 }
 
 /** Why a step of a rebalancing is not wanted any more. Its own job checks room and rules. */
@@ -62,7 +61,8 @@ export function whyDropped(
   at: number,
 ): string | undefined {
   const { state } = agreement.site
-  const [{ kind, name, planned, subject }, before] = [plan.steps[at] as Step, plan.steps[at - 1]?.planned]
+  const { kind, name, planned, subject } = plan.steps[at] as Step
+  const before = plan.steps[at - 1]?.planned
   if (plan.kind !== 'rebalance' || planned === undefined) return undefined
   if (kind === 'move' && state.vms[subject]?.host !== planned.from)
     return `${name} has left its host meanwhile`

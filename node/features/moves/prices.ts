@@ -1,35 +1,32 @@
 /** Start windows by a site's prices. The site itself works them out, because its table is in its own time zone. */
-import { ok } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { printWindow } from './host/cutover-window.ts'
 import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
 import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
-import { refuse } from '../../toolkit/old/forwarding.ts'
-import { atNamedSite } from '../../toolkit/old/ask-site.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
+import { atNamedSite } from '../../toolkit/ask-site.ts'
 
 export const PRICES = {
-  'site.prices'(context, call) {
-    const [{ config, ports }, { done, params }] = [context, call]
-    atNamedSite(context, call, {}, () => {
-      const prices = pricesOf(context)
-      const { wallTime: zone } = config.limits
-      const hours = comingHours(prices, zone, ports.clock.wallMs(), 48)
-      const best = cheapestWindow(hours, params.hours)
-      done(
-        ok({
-          site: config.identity.siteName,
-          unit: prices.unit,
-          window: printWindow(best, zone, best.atMs),
-          startsAt: new Date(best.atMs).toISOString(),
-          price: best.price,
-          priceNow: meanOf(hours.slice(0, params.hours).map(({ price }) => price)),
-          mean: meanOf(prices.hourly),
-        }),
-      )
-    })
+  *'site.prices'(context, call) {
+    const { config, ports } = context
+    const { params } = call
+    yield* atNamedSite(context, call)
+    const prices = pricesOf(context)
+    const { wallTime: zone } = config.limits
+    const hours = comingHours(prices, zone, ports.clock.wallMs(), 48)
+    const best = cheapestWindow(hours, params.hours)
+    return {
+      site: config.identity.siteName,
+      unit: prices.unit,
+      window: printWindow(best, zone, best.atMs),
+      startsAt: new Date(best.atMs).toISOString(),
+      price: best.price,
+      priceNow: meanOf(hours.slice(0, params.hours).map(({ price }) => price)),
+      mean: meanOf(prices.hourly),
+    }
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** At the VM's host. @throws GodwitError USAGE */
 export function withCheapestWindow<P extends Params<'vm.forecast'>>(context: Context, params: P): P {

@@ -7,13 +7,14 @@
  */
 import { describeFailure, type Failure, nextStep } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { ok } from '../../../protocols/outcome.ts'
 import { heard } from '../../../protocols/phrases.ts'
 import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { newJob } from '../../toolkit/jobs/jobs.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
@@ -32,35 +33,31 @@ type Recorded = {
 
 export const RECORDED_MOVES = {
   /** For a peer of another site, which does not have this site's log. */
-  'job.recorded': (context, { params, done }) =>
-    showRecordedMove(context, params.name, (job) => done(ok({ job }))),
-} satisfies HandlersCb
+  *'job.recorded'(context, { params }) {
+    return { job: yield* showRecordedMove(context, params.name) }
+  },
+} satisfies Handlers
 
 /** Whether what an operator typed is the id of this job, or its beginning or end. */
 export const namesJob = (typed: string, id: string): boolean =>
   id === typed || (typed.length >= 4 && (id.startsWith(typed) || id.endsWith(typed)))
 
 /** `typed`: the id of the job, or the VM. */
-export function showRecordedMove(
-  context: Context,
-  typed: string,
-  done: (job: JobView | undefined) => void,
-): void {
+export function* showRecordedMove(context: Context, typed: string): Routine<JobView | undefined> {
   const vm = findVm(context, typed)
   // Stable: for a move between sites the record of the mesh's log, which decides it, comes first.
   const [move] = recordedMoves(context)
     .filter((each) => namesJob(typed, each.m) || (vm.ok && each.vm === vm.value.id))
     .toSorted((a, b) => compare(b.m, a.m))
-  if (move === undefined) return done(undefined)
+  if (move === undefined) return undefined
   const job = viewOf(context, move)
-  if (move.state === 'intended') return done(job)
+  if (move.state === 'intended') return job
   if (move.state === 'cancelled' && move.why === NOT_BEGUN)
-    return done(ended(job, notBegun(move.name, `${job.toSite}/${job.toPeer}`), 'cancelled'))
+    return ended(job, notBegun(move.name, `${job.toSite}/${job.toPeer}`), 'cancelled')
   if (move.state === 'cancelled')
-    return done(ended(job, { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }, 'cancelled'))
-  context.rpc.callLocal('vm.show', { name: move.vm }, (shown) =>
-    done(taken(context, move, job, shown.ok ? shown.value.vm : undefined)),
-  )
+    return ended(job, { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }, 'cancelled')
+  const shown = yield* attempt(askHere(context, 'vm.show', { name: move.vm }))
+  return taken(context, move, job, shown.ok ? shown.value.vm : undefined)
 }
 
 function recordedMoves({ agreement: { mesh, site } }: Context): Recorded[] {

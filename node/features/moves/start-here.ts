@@ -6,53 +6,56 @@ import { imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { spelled, type Words } from '../../../protocols/phrases.ts'
-import { until } from '../../base/tasks.ts'
+import { cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
 import type { HostFacts } from '../../observation/history/host-facts.ts'
+import { ask } from '../../toolkit/ask.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
 import { networkOf } from '../failover/pairing/readiness.ts'
 import { logsOf } from '../../placement/hosts.ts'
 import { whyUnableHere } from '../../placement/needs.ts'
 import { imagesToStart, whyNoStart } from '../../placement/start-needs.ts'
-import { derived } from '../../state/mesh-index.ts'
 import { standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { forwardsOf, takes } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers, HandlersCb } from '../../toolkit/context.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 
 /** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
 const ANSWER_MS = 1_000
 
 /** `of` names what is fetched. `outcome` is that of the last attempt. */
-type Supply = { readonly of: string; isBusy: boolean; outcome?: Outcome<unknown>; cancel?: () => void }
+type Supply = {
+  readonly of: string
+  readonly cancellation: AbortController
+  isBusy: boolean
+  outcome?: Outcome<void>
+}
 
-const suppliesAt = derived((_context: Context) => new Map<VmId, Supply>())
+const suppliesAt = memory(() => new Map<VmId, Supply>())
 
-export const START_HERE = {
-  'pair.prepare'(context, { params, done }) {
+export const STANDBY_PREPARATION = {
+  *'pair.prepare'(context, { params }) {
     const { agreement, ports } = context
     const vm = agreement.site.state.vms[params.vm]
     if (vm === undefined || !isStandby(context, vm.id))
-      return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm }))
+      refuse({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm })
     const supply = supplyFor(context, vm, params.userData)
-    const answer = (outcome: Supply['outcome']): void => {
-      const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
-      const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
-      done(
-        ok({
-          ...(lacks && { lacks: lacks.slice(0, UNPROTECTED_WHY_MAX) }),
-          ...(fault && { fault: fault.slice(0, UNPROTECTED_WHY_MAX) }),
-          isFetching: outcome === undefined,
-        }),
-      )
+    const outcome = yield* poll(ANSWER_MS, () => supply.outcome)
+    const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
+    const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
+    return {
+      ...(lacks && { lacks: lacks.slice(0, UNPROTECTED_WHY_MAX) }),
+      ...(fault && { fault: fault.slice(0, UNPROTECTED_WHY_MAX) }),
+      isFetching: outcome === undefined,
     }
-    until(ports.clock, ANSWER_MS, () => supply.outcome, answer)
   },
-} satisfies HandlersCb
+} satisfies Handlers
 
 /** @param isListening The VM's own guest has its ports on this machine, and frees them before the start. */
 export function whyNoStartHere(
@@ -83,39 +86,37 @@ function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
 function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): Supply {
   const supplies = suppliesAt(context)
   const copy = context.pairs.copies.of(vm.id)
-  // A copy that is still to be made brings the images of its own disks.
+  // A standby copy that is still to be made brings the images of its own disks.
   const images = copy === undefined ? [] : imagesToStart(vm, copy.point.disks)
   const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
   for (const [id, each] of supplies)
     if (id === vm.id ? each.of !== of : !isStandby(context, id)) {
       supplies.delete(id)
-      each.cancel?.()
+      each.cancellation.abort()
     }
-  const supply = supplies.get(vm.id) ?? { of, isBusy: false }
+  const supply = supplies.get(vm.id) ?? { of, cancellation: new AbortController(), isBusy: false }
   supplies.set(vm.id, supply)
   if (supply.isBusy || supply.outcome?.ok === true) return supply
-  supply.isBusy = true
-  const end: Done<unknown> = (outcome) => void Object.assign(supply, { outcome, isBusy: false })
-  const fetchImages: Done<unknown> = (stored) => {
-    if (!stored.ok || images.length === 0 || supplies.get(vm.id) !== supply) return end(stored)
-    const download = context.pull({ images, holders: [vm.host] }, () => {}, end)
-    supply.cancel = () => download.cancel()
+  function* fetchAll({ signal }: AbortController): Routine {
+    if (userData !== undefined) yield* fetchUserData(context, vm)
+    if (images.length === 0 || signal.aborted) return
+    yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))
   }
-  if (userData === undefined) fetchImages(ok(undefined))
-  else fetchUserData(context, vm, fetchImages)
+  supply.isBusy = true
+  context.bugs.runner('pair.prepare').run(fetchAll(supply.cancellation), (outcome) => {
+    supply.outcome = outcome
+    supply.isBusy = false
+  })
   return supply
 }
 
 /** Storing it makes this host a recipient of its secrets, which the last step proves. */
-function fetchUserData(context: Context, vm: SiteVm, done: Done<unknown>): void {
-  const { ports, rpc, secrets } = context
-  rpc.call(vm.host, 'vm.user-data', { name: vm.id }, (told) => {
-    if (!told.ok || !isStandby(context, vm.id)) return done(told)
-    const { userData } = told.value
-    ports.userData.put(vm.id, userData, (stored) =>
-      stored.ok ? secrets.fill(vm.id, specOf(vm), userData, done) : done(stored),
-    )
-  })
+function* fetchUserData(context: Context, vm: SiteVm): Routine {
+  const { ports, secrets } = context
+  const { userData } = yield* ask(context, vm.host, 'vm.user-data', { name: vm.id })
+  if (!isStandby(context, vm.id)) return
+  yield* waitFor((done) => ports.userData.put(vm.id, userData, done))
+  yield* waitFor((done) => secrets.fill(vm.id, specOf(vm), userData, done))
 }
 
 function whyNoForward({ nics }: VmSpec, host: HostFacts, isListening: boolean): Words | undefined {
@@ -137,3 +138,8 @@ function hasAddress(host: HostFacts, address: string): boolean {
     own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
   )
 }
+
+export const START_HERE = {
+  'pair.prepare': (context, call) =>
+    runForCallback(context, STANDBY_PREPARATION['pair.prepare'](context, call), call.done),
+} satisfies HandlersCb

@@ -9,10 +9,9 @@ import { pointsAt, rulesOf } from '../../placement/rules.ts'
 import { type Offer, type Scored, shortlist } from '../../placement/sites/offers.ts'
 import { meanOf } from '../../placement/sites/prices.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
-import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { isMet } from '../../vm/clauses.ts'
 import type { NewSpec } from '../../vm/spec.ts'
-import type { Context, Handlers, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { reachableHosts } from './reachable-hosts.ts'
 import { askSite, type Site } from '../../toolkit/ask-site.ts'
@@ -134,8 +133,3 @@ export const SITE_OFFERS = {
     }
   },
 } satisfies Handlers
-
-export const OFFERS = {
-  'site.offer': (context, call) =>
-    runForCallback(context, SITE_OFFERS['site.offer'](context, call), call.done),
-} satisfies HandlersCb

@@ -9,12 +9,11 @@ import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
-import type { Answer, CallOfCb, Params } from '../../rpc/operations.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { withHintSites } from '../../toolkit/hints.ts'
-import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { searchImage } from '../images/search.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
@@ -101,6 +100,3 @@ const downloadSeconds = ({ downloads }: Created): number =>
 /** What every site has refused for is a mistake in the command, and keeps its exit status. */
 const mistakeIn = (failures: readonly Failure[]): Failure | undefined =>
   failures.every(({ code }) => code === 'USAGE' || code === 'NOT_FOUND') ? failures[0] : undefined
-
-export const createAway = (context: Context, site: Site | 'auto', call: CallOfCb<'vm.create'>): void =>
-  runForCallback(context, createElsewhere(context, site, call.params), call.done)

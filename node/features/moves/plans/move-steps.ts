@@ -2,10 +2,11 @@
 import { refusedPinned } from '../../../../migration/move/mode.ts'
 import type { Code } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
-import { all } from '../../../base/tasks.ts'
+import { must, refuse } from '../../../../protocols/outcome.ts'
+import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
 import type { PlanDraft, Step } from '../../../state/plans.ts'
+import { ask, askHere } from '../../../toolkit/ask.ts'
 import { type Asker, refused, type Scene, type StepKind } from './step-kind.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 
@@ -51,88 +52,73 @@ export function inMoveOrder<T extends Movable>(vms: readonly T[]): T[] {
   return [...ordered]
 }
 
-/** A VM that is not found gets a step that has failed. `done` also gets the names of the sites of the others. */
-export function draftMoves(
+/** A VM that is not found gets a step that has failed. `sites` names the sites of the other VMs. */
+export function* draftMoves(
   rpc: Asker,
   { drains, isEager, names, ...terms }: Moves,
   id: string,
-  done: (plan: PlanDraft, sites: string[]) => void,
-): void {
-  const show = (typed: string, shown: (vm: Movable & Shown) => void): void =>
-    rpc.callLocal('vm.show', { name: typed }, (outcome) => {
-      const { spec, vm } = outcome.ok ? outcome.value : {}
-      shown({ typed, outcome, name: vm?.name ?? typed, dependsOn: spec?.dependsOn ?? [] })
-    })
-  const drafted = (found: (Movable & Shown)[]): void => {
-    const vms = inMoveOrder(found)
-    const steps = vms.map(({ dependsOn, name, outcome, typed }, at): Step => ({
-      kind: 'move',
-      subject: outcome.ok ? outcome.value.vm.id : typed,
-      name,
-      typed,
-      needs: vms.slice(0, at).flatMap((each, earlier) => (dependsOn.includes(each.name) ? [earlier] : [])),
-      waits: outcome.ok && outcome.value.vm.hostState === 'alive',
-      job: '',
-      ...(outcome.ok ? { state: 'pending' } : refused(outcome.failure)),
-    }))
-    const named = vms.slice(0, NAMED_MAX).map(({ name }) => name.slice(0, 64))
-    const more = vms.length > NAMED_MAX ? ` and ${vms.length - NAMED_MAX} more` : ''
-    const plan = {
-      id,
-      kind: drains ? 'drain' : 'move-batch',
-      subject: drains?.name ?? `${named.join(', ')}${more}`,
-      terms: JSON.stringify(terms),
-      isEager,
-      // All start together, or all wake at the same hour.
-      isStrict: isEager || terms.window !== undefined || terms.cheapestHours !== undefined,
-      isForeign: false,
-      ...(drains && { drains: drains.id }),
-      steps,
-    }
-    done(plan, [...new Set(vms.flatMap(({ outcome }) => (outcome.ok ? [outcome.value.vm.site] : [])))])
+): Routine<{ plan: PlanDraft; sites: string[] }> {
+  function* show(typed: string) {
+    const outcome = yield* attempt(askHere({ rpc }, 'vm.show', { name: typed }))
+    const { spec, vm } = outcome.ok ? outcome.value : {}
+    return { typed, outcome, name: vm?.name ?? typed, dependsOn: spec?.dependsOn ?? [] }
   }
-  all(new Set(names), show, drafted, SHOWN_AT_ONCE)
+  const vms = inMoveOrder(yield* parallel(new Set(names), show, SHOWN_AT_ONCE))
+  const steps = vms.map(({ dependsOn, name, outcome, typed }, at): Step => ({
+    kind: 'move',
+    subject: outcome.ok ? outcome.value.vm.id : typed,
+    name,
+    typed,
+    needs: vms.slice(0, at).flatMap((each, earlier) => (dependsOn.includes(each.name) ? [earlier] : [])),
+    waits: outcome.ok && outcome.value.vm.hostState === 'alive',
+    job: '',
+    ...(outcome.ok ? { state: 'pending' } : refused(outcome.failure)),
+  }))
+  const named = vms.slice(0, NAMED_MAX).map(({ name }) => name.slice(0, 64))
+  const more = vms.length > NAMED_MAX ? ` and ${vms.length - NAMED_MAX} more` : ''
+  const plan = {
+    id,
+    kind: drains ? 'drain' : 'move-batch',
+    subject: drains?.name ?? `${named.join(', ')}${more}`,
+    terms: JSON.stringify(terms),
+    isEager,
+    // All start together, or all wake at the same hour.
+    isStrict: isEager || terms.window !== undefined || terms.cheapestHours !== undefined,
+    isForeign: false,
+    ...(drains && { drains: drains.id }),
+    steps,
+  }
+  const sites = new Set(vms.flatMap(({ outcome }) => (outcome.ok ? [outcome.value.vm.site] : [])))
+  return { plan, sites: [...sites] }
 }
 
-type Shown = { readonly typed: string; readonly outcome: Outcome<Answer<'vm.show'>> }
-
 export const MOVE: StepKind = {
-  locate({ plan, rpc, step }, done) {
-    rpc.callLocal('vm.show', { name: step.subject }, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      const { spec, vm } = outcome.value
-      if (plan.drains !== undefined && vm.hostId !== plan.drains) return done(ok(undefined))
-      const why = limitOf(spec, 'move')
-      if (why !== undefined) return done(failed({ code: 'MOVE_REFUSED', vm: vm.name, why }))
-      // A host of an earlier version would move it.
-      done(spec.policy === 'pinned' ? failed(refusedPinned(vm.name)) : ok(vm.hostId))
-    })
+  *locate({ plan, rpc, step }) {
+    const { spec, vm } = yield* askHere({ rpc }, 'vm.show', { name: step.subject })
+    if (plan.drains !== undefined && vm.hostId !== plan.drains) return undefined
+    const why = limitOf(spec, 'move')
+    if (why !== undefined) refuse({ code: 'MOVE_REFUSED', vm: vm.name, why })
+    // A host of an earlier version would move it.
+    if (spec.policy === 'pinned') refuse(refusedPinned(vm.name))
+    return vm.hostId
   },
 
-  measure(scene, peer, done) {
+  *measure(scene, peer) {
     const params = paramsOf(scene)
-    const answered: Done<Answer<'vm.forecast'>> = (outcome) => {
-      if (outcome.ok) return done(ok({ atOnce: outcome.value.atOnce ?? 1, forecast: brief(outcome.value) }))
-      const { code } = outcome.failure
-      done(
-        code === 'UNSUPPORTED' || code === 'TIMEOUT' || code === 'BUDGET_SPENT' ? ok({ atOnce: 1 }) : outcome,
-      )
-    }
     const method = params.checks === undefined ? 'vm.forecast' : 'vm.rehearse'
-    toDestination(
-      scene,
-      (to, asked) => scene.rpc.call(peer, method, { ...params, to }, asked, { timeoutMs: FORECAST_MS }),
-      answered,
-    )
+    const forecast = (to: string) => ask(scene, peer, method, { ...params, to }, { timeoutMs: FORECAST_MS })
+    const made = yield* attempt(toDestination(scene, forecast))
+    if (made.ok) return { atOnce: made.value.atOnce ?? 1, forecast: brief(made.value) }
+    const { code } = made.failure
+    if (code === 'UNSUPPORTED' || code === 'TIMEOUT' || code === 'BUDGET_SPENT') return { atOnce: 1 }
+    refuse(made.failure)
   },
 
-  start(scene, after, done) {
+  start(scene, after) {
     const { job, peer: host = '' } = scene.step
     const params = { ...paramsOf(scene), assigned: { job, host }, ...(after.length > 0 && { after }) }
-    toDestination<Answer<'vm.move'>>(
-      scene,
-      (to, asked) => scene.rpc.call(host, 'vm.move', { ...params, to }, asked, { timeoutMs: START_MS }),
-      done,
+    return toDestination(scene, (to) =>
+      ask(scene, host, 'vm.move', { ...params, to }, { timeoutMs: START_MS }),
     )
   },
 
@@ -140,12 +126,12 @@ export const MOVE: StepKind = {
 }
 
 /** A drain has to empty its host, so it takes any other if the planned one refuses. */
-function toDestination<T>(scene: Scene, ask: (to: string, done: Done<T>) => void, done: Done<T>): void {
-  const [{ to }, planned] = [paramsOf(scene), scene.step.planned?.to]
-  if (planned === undefined || scene.plan.drains === undefined) return ask(planned ?? to, done)
-  ask(planned, (outcome) =>
-    outcome.ok || outcome.failure.code === 'TIMEOUT' ? done(outcome) : ask(to, done),
-  )
+function* toDestination<T>(scene: Scene, request: (to: string) => Routine<T>): Routine<T> {
+  const { to } = paramsOf(scene)
+  const planned = scene.step.planned?.to
+  if (planned === undefined || scene.plan.drains === undefined) return yield* request(planned ?? to)
+  const outcome = yield* attempt(request(planned))
+  return outcome.ok || outcome.failure.code === 'TIMEOUT' ? must(outcome) : yield* request(to)
 }
 
 const paramsOf = ({ plan, step }: Scene): Params<'vm.forecast'> => ({

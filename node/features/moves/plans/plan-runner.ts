@@ -7,13 +7,15 @@
  */
 import type { Failure } from '../../../../protocols/errors.ts'
 import { STEP_TEXT_MAX } from '../../../../protocols/limits.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
+import { must, ok, refuse } from '../../../../protocols/outcome.ts'
+import { attempt, type Routine, routineOf, type Runner } from '../../../base/routine.ts'
 import type { JobView } from '../../../rpc/views.ts'
 import { isOver, type Plan, type Step, type StepChange } from '../../../state/plans.ts'
+import { ask, askHere } from '../../../toolkit/ask.ts'
 import { endOf } from '../../../toolkit/jobs/jobs.ts'
 import { MOVE } from './move-steps.ts'
 import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
-import { type Asker, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
+import { type Asker, type Measured, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
 import { SLEEP_STEPS } from './sleep-steps.ts'
 
 /** A new kind needs a feature level: every possible leader has to know it. */
@@ -32,10 +34,10 @@ const EARLY_MS = 30_000
 const RETRIES_MAX = 3
 
 type Dependencies = {
-  readonly nowMs: () => number
+  readonly runner: Runner
   readonly newId: () => string
   readonly rpcFor: (plan: Plan) => Asker
-  readonly commit: (change: Omit<StepChange, 'atMs'>, done: () => void) => void
+  readonly commit: (change: Omit<StepChange, 'atMs'>) => Routine | void
   /** Why a step that has not begun is not wanted any more. */
   readonly whyDropped?: (plan: Plan, at: number) => string | undefined
   /** How long a step waits for a peer that is away. */
@@ -46,22 +48,18 @@ type Dependencies = {
 type Memory = {
   isBusy: boolean
   isWaiting: boolean
-  measured?: { readonly atOnce: number; readonly forecast?: object } | undefined
+  measured?: Measured | undefined
   /** Since when its requests fail. */
   silentMs?: number | undefined
   /** When the next request is due. */
   dueMs?: number
 }
 
-/** One action on one step. It ends with one call of `end` or `fail`. */
-type Turn = Scene &
-  Pick<Dependencies, 'newId'> & {
-    readonly at: number
-    readonly kind: StepKind
-    readonly memory: Memory
-    readonly end: (change?: Partial<StepChange['to']>) => void
-    readonly fail: (failure: Failure, waits?: boolean) => void
-  }
+/** One action on one step. */
+type Turn = Scene & Pick<Dependencies, 'newId'> & { readonly at: number; readonly memory: Memory }
+
+/** What an action has the log change in its step, if anything. */
+type Change = Partial<StepChange['to']> | undefined
 
 export class PlanRunner {
   readonly #deps: Dependencies
@@ -73,7 +71,7 @@ export class PlanRunner {
 
   /** Called a few times a second with the plans that have not ended. */
   advance(plans: readonly Plan[]): void {
-    const nowMs = this.#deps.nowMs()
+    const nowMs = this.#deps.runner.nowMs()
     const known = this.#memories
     this.#memories = new Map()
     for (const plan of plans) {
@@ -87,112 +85,115 @@ export class PlanRunner {
       }))
       for (const [at, action] of nextActions(plan, seen)) {
         const memory = memories[at] as Memory
-        if (!memory.isBusy && nowMs >= (memory.dueMs ?? nowMs)) this.#perform(action, plan, at, memory)
+        if (!memory.isBusy && nowMs >= (memory.dueMs ?? nowMs)) this.#start(action, plan, at, memory)
       }
     }
   }
 
-  #perform(action: Action, plan: Plan, at: number, memory: Memory): void {
-    const { commit, newId, nowMs, rpcFor, timeoutMs } = this.#deps
+  #start(action: Action, plan: Plan, at: number, memory: Memory): void {
+    const { newId, rpcFor, runner } = this.#deps
     const step = { ...(plan.steps[at] as Step) }
-    const kind = KINDS[step.kind]
-    const free = (pauseMs: number): void =>
-      void Object.assign(memory, { isBusy: false, dueMs: nowMs() + pauseMs })
-    const end: Turn['end'] = (change) => {
-      memory.silentMs = undefined
-      if (change === undefined) return free(action === 'follow' ? FOLLOW_MS : 0)
-      const { job, state } = step
-      commit({ id: plan.id, step: at, job, from: state, to: { state, job, ...change } }, () => free(0))
-    }
-    const fail: Turn['fail'] = (failure, waits = step.waits && kind?.isPassing(endOf(failure))) => {
-      memory.silentMs ??= nowMs()
-      if (failure.code === 'HOST_ASLEEP' && nowMs() - memory.silentMs < timeoutMs) {
-        const order = { name: failure.peer, why: `${failure.vm} needs it`, dryRun: false }
-        rpcFor(plan).callLocal('peer.wake', order, () => free(RETRY_MS))
-      } else if (waits && nowMs() - memory.silentMs < timeoutMs) free(RETRY_MS)
-      else end(refused(failure))
-    }
     memory.isBusy = true
+    runner.run(this.#perform(action, { rpc: rpcFor(plan), plan, step, at, memory, newId }), (pauseMs) => {
+      memory.isBusy = false
+      memory.dueMs = runner.nowMs() + (pauseMs.ok ? pauseMs.value : RETRY_MS)
+    })
+  }
+
+  /** @returns The pause before the next action on this step. */
+  *#perform(action: Action, turn: Turn): Routine<number> {
+    const { at, memory, plan } = turn
+    const { job, state } = turn.step
+    const acted = yield* attempt(this.#act(action, turn))
+    if (!acted.ok && (yield* this.#prepareRetry(turn, acted.failure))) return RETRY_MS
+    memory.silentMs = undefined
+    const change = acted.ok ? acted.value : refused(acted.failure)
+    if (change === undefined) return action === 'follow' ? FOLLOW_MS : 0
+    const entry = { id: plan.id, step: at, job, from: state, to: { state, job, ...change } }
+    yield* attempt(routineOf(this.#deps.commit, entry))
+    return 0
+  }
+
+  *#act(action: Action, turn: Turn): Routine<Change> {
+    const { at, plan, step } = turn
     const why = step.state === 'pending' && (whyInVain(plan, at) ?? this.#deps.whyDropped?.(plan, at))
-    if (why) end({ state: 'cancelled', code: 'CANCELLED', error: `dropped: ${why}` })
-    else if (kind === undefined) fail({ code: 'UNSUPPORTED', what: `a step of kind ${step.kind}` })
-    else ACTIONS[action]({ rpc: rpcFor(plan), plan, step, at, kind, memory, end, fail, newId })
+    if (why) return { state: 'cancelled', code: 'CANCELLED', error: `dropped: ${why}` }
+    const kind = KINDS[step.kind] ?? refuse({ code: 'UNSUPPORTED', what: `a step of kind ${step.kind}` })
+    if (action === 'start') return yield* start(turn, kind)
+    if (action === 'follow') return yield* follow(turn, kind)
+    return yield* measureOrAssign(action, turn, kind)
+  }
+
+  /** Wakes the host that the step needs. Returns false if the step has failed for good. */
+  *#prepareRetry({ memory, rpc, step }: Turn, failure: Failure): Routine<boolean> {
+    const { runner, timeoutMs } = this.#deps
+    memory.silentMs ??= runner.nowMs()
+    if (runner.nowMs() - memory.silentMs >= timeoutMs) return false
+    if (failure.code === 'HOST_ASLEEP') {
+      const order = { name: failure.peer, why: `${failure.vm} needs it`, dryRun: false }
+      yield* attempt(askHere({ rpc }, 'peer.wake', order))
+      return true
+    }
+    if (failure.code === 'JOB_UNWATCHED') return true
+    return step.waits && KINDS[step.kind]?.isPassing(endOf(failure)) === true
   }
 }
 
-const ACTIONS: Readonly<Record<Action, (turn: Turn) => void>> = {
-  measure: (turn) =>
-    atPeer(turn, (peer) =>
-      turn.kind.measure(turn, peer, (outcome) => {
-        if (!outcome.ok) return turn.fail(outcome.failure)
-        turn.memory.measured = outcome.value
-        turn.end()
-      }),
-    ),
-
-  assign: (turn) =>
-    atPeer(turn, (peer) => {
-      const { measured } = turn.memory
-      turn.end({
-        state: 'asked',
-        job: turn.newId(),
-        peer,
-        ...(measured && { atOnce: measured.atOnce, forecast: stepJson(measured.forecast) }),
-      })
-    }),
-
-  start: (turn) =>
-    turn.kind.start(turn, jobsAhead(turn.plan, turn.at), (outcome) => {
-      if (!outcome.ok) return turn.fail(outcome.failure)
-      const { job, warnings } = outcome.value
-      turn.end({ state: 'running', job, hasJob: true, warnings: stepJson(warnings) })
-    }),
-
-  follow(turn) {
-    const { end, fail, memory, plan, rpc, step } = turn
-    const { job: name, peer = '' } = step
-    const seen = (job: JobView): void => {
-      const { code, error, phase, state } = job
-      const { retries = 0 } = step
-      const isEarly =
-        state === 'failed' && Date.parse(job.endedAt ?? '') - Date.parse(job.startedAt) < EARLY_MS
-      memory.isWaiting = phase === 'waiting'
-      if (isEarly && step.waits && retries < RETRIES_MAX && turn.kind.isPassing(job)) {
-        memory.measured = undefined
-        end({ state: 'pending', job: '', hasJob: false, retries: retries + 1 })
-      } else if (isOver({ state })) end({ state, hasJob: true, code, error: error.slice(0, STEP_TEXT_MAX) })
-      else if (!plan.isCancelled) end()
-      else if (turn.kind.isLogged) rpc.callLocal('job.cancel', { name, force: false }, () => end())
-      // The next look shows what has come of it.
-      else rpc.call(peer, 'job.cancel', { name, force: false }, () => end())
-    }
-    const answered: Done<JobView> = (outcome) => {
-      if (outcome.ok && outcome.value.recorded !== true) return seen(outcome.value)
-      // Where this peer asks itself, it also asks the others, and some may not answer.
-      const isMissing = !outcome.ok && ['NOT_FOUND', 'JOB_UNWATCHED'].includes(outcome.failure.code)
-      if (isMissing && step.state === 'asked') return end({ state: 'cancelled' })
-      // The logs may have the end of the job, but not that of its checks.
-      rpc.callLocal('job.show', { name }, (logged) => {
-        const isKnown = logged.ok && isOver(logged.value) && !('checks' in JSON.parse(plan.terms || '{}'))
-        if (isKnown) return seen(logged.value)
-        const meanwhile = `the ${step.kind} of ${step.name} may go on when it is back`
-        fail(
-          { code: 'JOB_UNWATCHED', job: name, peer: logged.ok ? logged.value.peer : 'its peer', meanwhile },
-          true,
-        )
-      })
-    }
-    if (turn.kind.isLogged) rpc.callLocal('job.show', { name }, answered)
-    else rpc.call(peer, 'job.show', { name }, answered)
-  },
+function* measureOrAssign(action: 'measure' | 'assign', turn: Turn, kind: StepKind): Routine<Change> {
+  const { memory, plan, step } = turn
+  const located = kind.locate ? yield* attempt(kind.locate(turn)) : ok(step.subject)
+  // A cancel may have ended the plan meanwhile, which drops its terms.
+  if (plan.endedMs !== undefined) return undefined
+  const peer = must(located)
+  if (peer === undefined) return { state: 'done' }
+  if (action === 'measure') {
+    memory.measured = kind.measure ? yield* kind.measure(turn, peer) : { atOnce: 1 }
+    return undefined
+  }
+  const { measured } = memory
+  const figures = measured && { atOnce: measured.atOnce, forecast: stepJson(measured.forecast) }
+  return { state: 'asked', job: turn.newId(), peer, ...figures }
 }
 
-function atPeer(turn: Turn, then: (peer: string) => void): void {
-  turn.kind.locate(turn, (outcome) => {
-    // A cancel may have ended the plan meanwhile, which drops its terms.
-    if (turn.plan.endedMs !== undefined) turn.end()
-    else if (!outcome.ok) turn.fail(outcome.failure)
-    else if (outcome.value === undefined) turn.end({ state: 'done' })
-    else then(outcome.value)
-  })
+function* start(turn: Turn, kind: StepKind): Routine<Change> {
+  const { job, warnings } = yield* kind.start(turn, jobsAhead(turn.plan, turn.at))
+  return { state: 'running', job, hasJob: true, warnings: stepJson(warnings) }
+}
+
+function* follow(turn: Turn, kind: StepKind): Routine<Change> {
+  const { memory, plan, step } = turn
+  const { job: name, peer = '', retries = 0 } = step
+  const job = yield* showJob(turn, kind)
+  if (job === undefined) return { state: 'cancelled' }
+  const { code, error, phase, state } = job
+  const isEarly = state === 'failed' && Date.parse(job.endedAt ?? '') - Date.parse(job.startedAt) < EARLY_MS
+  memory.isWaiting = phase === 'waiting'
+  if (isEarly && step.waits && retries < RETRIES_MAX && kind.isPassing(job)) {
+    memory.measured = undefined
+    return { state: 'pending', job: '', hasJob: false, retries: retries + 1 }
+  }
+  if (isOver({ state })) return { state, hasJob: true, code, error: error.slice(0, STEP_TEXT_MAX) }
+  if (!plan.isCancelled) return undefined
+  // The next look shows what has come of the cancel.
+  const order = { name, force: false }
+  yield* attempt(kind.isLogged ? askHere(turn, 'job.cancel', order) : ask(turn, peer, 'job.cancel', order))
+  return undefined
+}
+
+/** Returns undefined if the job of the step was never started. */
+function* showJob(turn: Turn, { isLogged }: StepKind): Routine<JobView | undefined> {
+  const { plan, step } = turn
+  const { job: name, peer = '' } = step
+  const shown = yield* attempt(
+    isLogged ? askHere(turn, 'job.show', { name }) : ask(turn, peer, 'job.show', { name }),
+  )
+  if (shown.ok && shown.value.recorded !== true) return shown.value
+  // Where this peer asks itself, it also asks the others, and some may not answer.
+  const isMissing = !shown.ok && ['NOT_FOUND', 'JOB_UNWATCHED'].includes(shown.failure.code)
+  if (isMissing && step.state === 'asked') return undefined
+  // The logs may have the end of the job, but not that of its checks.
+  const logged = yield* attempt(askHere(turn, 'job.show', { name }))
+  if (logged.ok && isOver(logged.value) && !('checks' in JSON.parse(plan.terms || '{}'))) return logged.value
+  const meanwhile = `the ${step.kind} of ${step.name} may go on when it is back`
+  refuse({ code: 'JOB_UNWATCHED', job: name, peer: logged.ok ? logged.value.peer : 'its peer', meanwhile })
 }

@@ -11,9 +11,10 @@ import { type Failure, failureOf } from '../../../../protocols/errors.ts'
 import { PLANS } from '../../../../protocols/features.ts'
 import { newUlid, type PeerId } from '../../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { failed, refuse } from '../../../../protocols/outcome.ts'
+import { attempt, type Routine, type Runner } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { Tasks } from '../../../base/tasks.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import { isExpired, recordEnd } from '../../../toolkit/jobs/jobs.ts'
 import { draftMoves, type Moves } from './move-steps.ts'
 import { PlanRunner } from './plan-runner.ts'
@@ -26,11 +27,11 @@ import { generationOf } from '../../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../../state/site-machine.ts'
 import { reportStart, whyDropped, withDestinations } from '../planned-steps.ts'
 import { refusesEntry } from '../../../toolkit/closed-guests.ts'
-import type { Context, HandlersCb } from '../../../toolkit/context.ts'
+import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { caughtUp, withCurrent } from '../../../toolkit/old/logs.ts'
+import { catchUp, proposeSite, tryToCatchUp } from '../../../toolkit/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
-import { suspending } from '../../../toolkit/old/bridge.ts'
+import { callbackOf } from '../../../toolkit/old/bridge.ts'
 
 /** Between two looks at the jobs of a plan. */
 const LOOK_MS = 250
@@ -38,30 +39,26 @@ const LOOK_MS = 250
 const AWAY_MS = 30 * 60_000
 
 /** The command then carries the plan out itself. */
-const NOT_KEPT = failed({ code: 'UNSUPPORTED', what: 'a plan of this size, or with an older peer,' })
+const NOT_KEPT: Failure = { code: 'UNSUPPORTED', what: 'a plan of this size, or with an older peer,' }
 
 export class PlanLeader {
   readonly #context: Context
-  readonly #tasks: Tasks
-  readonly #runner: PlanRunner
+  readonly #runner: Runner
+  readonly #plans: PlanRunner
   readonly #cancels = new SingleFlight()
   #timer: Timer | undefined
 
   constructor(context: Context) {
     const { clock } = context.ports
     this.#context = context
-    this.#tasks = new Tasks(clock)
-    this.#runner = new PlanRunner({
-      nowMs: () => clock.nowMs(),
+    this.#runner = context.bugs.runner('plans')
+    this.#plans = new PlanRunner({
+      runner: this.#runner,
       newId: () => newUlid(clock.wallMs(), context.ports.dice),
       rpcFor: ({ isForeign }) => (isForeign ? passingOn(context) : context.rpc),
-      commit: (change, done) => {
-        const command = { kind: 'plan-step', ...change, atMs: wallMs(context) } as const
-        if (!this.#tasks.isStopped)
-          commit(context, change.id, command, (outcome) => {
-            if (outcome.ok && change.to.state === 'running') reportStart(context, change.id, change.step)
-            done()
-          })
+      *commit(change) {
+        yield* commit(context, change.id, { kind: 'plan-step', ...change, atMs: wallMs(context) })
+        if (change.to.state === 'running') reportStart(context, change.id, change.step)
       },
       whyDropped: (plan, at) => whyDropped(context, plan, at),
       timeoutMs: AWAY_MS,
@@ -71,17 +68,18 @@ export class PlanLeader {
   /** Agreed state, or the leader, has changed. */
   update(delayMs = 0): void {
     this.#timer?.cancel()
-    if (this.#open().length === 0) return this.#runner.advance([])
-    this.#timer = this.#tasks.after(delayMs, () => {
+    if (this.#open().length === 0) return this.#plans.advance([])
+    this.#timer = this.#runner.after(delayMs, () => {
       this.update(LOOK_MS)
       const open = this.#context.isReady() ? this.#open() : []
-      for (const plan of open) this.#cancelIfObsolete(plan)
-      this.#runner.advance(open.filter((plan) => plan.isCancelled || !this.#isObsolete(plan)))
+      for (const plan of open)
+        this.#cancels.run(plan.id, (done) => this.#runner.run(this.#cancelIfObsolete(plan), done))
+      this.#plans.advance(open.filter((plan) => plan.isCancelled || !this.#isObsolete(plan)))
     })
   }
 
   stop(): void {
-    this.#tasks.stop()
+    this.#runner.stop()
   }
 
   #open(): Plan[] {
@@ -100,47 +98,43 @@ export class PlanLeader {
     )
   }
 
-  #cancelIfObsolete(plan: Plan): void {
+  *#cancelIfObsolete(plan: Plan): Routine {
     const context = this.#context
     if (plan.isCancelled || !this.#isObsolete(plan)) return
-    this.#cancels.run(plan.id, (done) => {
-      if (plan.generation !== generationOf(context.agreement.site.state))
-        return cancelPlan(context, plan.id, done)
-      // This peer's copy of the mesh's log may not have the drain yet.
-      caughtUp(context, 'mesh', (read) =>
-        read.ok && this.#isObsolete(plan) ? cancelPlan(context, plan.id, done) : done(),
-      )
-    })
+    // This peer's copy of the mesh's log may not have the drain yet.
+    if (plan.generation === generationOf(context.agreement.site.state)) yield* catchUp(context, 'mesh')
+    if (this.#isObsolete(plan)) yield* cancelPlan(context, plan.id)
   }
 }
 
-export function startMovesCb(context: Context, moves: Moves, done: Done<{ job: string }>): void {
+export function* planMoves(context: Context, moves: Moves): Routine<{ job: string }> {
   const { agreement, config, ports, rpc } = context
-  const id = newUlid(ports.clock.wallMs(), ports.dice)
-  draftMoves(rpc, moves, id, (plan, [name = config.identity.siteName, ...others]) => {
-    const site = siteNamed(agreement.mesh.state, name)?.id ?? config.identity.site
-    if (crossesBorder(context, [name, ...others], moves.to)) return done(NOT_KEPT)
-    if (!isReachable(context, moves.to, site)) for (const step of plan.steps) step.waits = false
-    if (others.length > 0) return agreement.mesh.level < PLANS ? done(NOT_KEPT) : store(context, plan, done)
-    if (site === config.identity.site) return store(context, plan, done)
-    const [peer] = connectedOf(context, site)
-    if (peer === undefined || !fits(context, plan)) return done(NOT_KEPT)
-    const timeoutMs = 2 * REQUEST_MS + PROPOSE_MS
-    rpc.call(peer, 'plan.store', { plan: JSON.stringify(plan) }, mayHaveStarted(plan, done), { timeoutMs })
-  })
+  const { plan, sites } = yield* draftMoves(rpc, moves, newUlid(ports.clock.wallMs(), ports.dice))
+  const [name = config.identity.siteName, ...others] = sites
+  const site = siteNamed(agreement.mesh.state, name)?.id ?? config.identity.site
+  if (crossesBorder(context, [name, ...others], moves.to)) refuse(NOT_KEPT)
+  if (!isReachable(context, moves.to, site)) for (const step of plan.steps) step.waits = false
+  if (others.length > 0 && agreement.mesh.level < PLANS) refuse(NOT_KEPT)
+  if (others.length > 0 || site === config.identity.site) return yield* store(context, plan)
+  const [peer] = connectedOf(context, site)
+  if (peer === undefined || !fits(context, plan)) refuse(NOT_KEPT)
+  const timeoutMs = 2 * REQUEST_MS + PROPOSE_MS
+  return yield* namingJob(
+    plan,
+    ask(context, peer, 'plan.store', { plan: JSON.stringify(plan) }, { timeoutMs }),
+  )
 }
 
 export const JOB_PLANS = {
   /** For a peer of another site. */
-  'plan.store'(context, { params, done }) {
-    store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }, done)
-  },
+  'plan.store': (context, { params }) =>
+    store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }),
 
-  'vm.move-batch': (context, { params, done }) => startMovesCb(context, params, done),
-} satisfies HandlersCb
+  'vm.move-batch': (context, { params }) => planMoves(context, params),
+} satisfies Handlers
 
-export const cancelPlan = (context: Context, id: string, done: Done<unknown>): void =>
-  commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) }, done)
+export const cancelPlan = (context: Context, id: string): Routine =>
+  commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) })
 
 /** The plans of this peer's site, as its copy of the log has them. */
 export function showPlans(context: Context): JobView[] {
@@ -160,57 +154,45 @@ export function showPlans(context: Context): JobView[] {
     .filter((view) => !isExpired(view, ports.clock.wallMs()))
 }
 
-export function store(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
+export function* store(context: Context, draft: PlanDraft): Routine<{ job: string }> {
   // The same drain may have been typed at another peer a moment ago.
-  withCurrent(context, plan.drains === undefined ? [] : ['site'], () =>
-    withDestinations(context, plan, (placed) =>
-      storeOnce(context, fits(context, placed) ? placed : plan, done),
-    ),
-  )
-}
-
-function storeOnce(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
+  if (draft.drains !== undefined) yield* tryToCatchUp(context, 'site')
+  const placed = yield* withDestinations(context, draft)
+  const plan = fits(context, placed) ? placed : draft
   const { site } = context.agreement
-  if (site.level < PLANS || !fits(context, plan)) return done(NOT_KEPT)
+  if (site.level < PLANS || !fits(context, plan)) refuse(NOT_KEPT)
   const same = Object.values(site.state.plans ?? {}).find(
     ({ drains, endedMs }) => drains !== undefined && drains === plan.drains && endedMs === undefined,
   )
   // The command was typed again, as after a closed terminal.
-  if (same?.terms === plan.terms && !same.isCancelled) return done(ok({ job: same.id }))
-  if (same !== undefined) return done(failed({ code: 'BUSY', vm: plan.subject, by: `drain ${same.id}` }))
-  commit(context, plan.id, { kind: 'plan-start', plan, atMs: wallMs(context) }, (outcome) =>
-    mayHaveStarted(plan, done)(outcome.ok ? ok({ job: plan.id }) : outcome),
-  )
+  if (same?.terms === plan.terms && !same.isCancelled) return { job: same.id }
+  if (same !== undefined) refuse({ code: 'BUSY', vm: plan.subject, by: `drain ${same.id}` })
+  yield* namingJob(plan, commit(context, plan.id, { kind: 'plan-start', plan, atMs: wallMs(context) }))
+  return { job: plan.id }
 }
 
-/** `done` once this peer's copy has the entry. The peer whose entry ends a plan reports that. */
-function commit(context: Context, id: string, command: SiteCommand, done: Done<unknown>): void {
+/** Ends once this peer's copy of the log has the entry. The peer whose entry ends a plan reports that. */
+function* commit(context: Context, id: string, command: SiteCommand): Routine {
   const { agreement, ports } = context
   const ended = (): JobView | undefined =>
     showPlans(context).find((job) => job.id === id && job.endedAt !== null)
   const hadEnded = ended() !== undefined
-  agreement.proposeSite(command, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    withCurrent(context, agreement.site.role === 'leader' ? [] : ['site'], () => {
-      const isOwn = 'atMs' in command && agreement.site.state.plans?.[id]?.endedMs === command.atMs
-      const view = !hadEnded && isOwn ? ended() : undefined
-      if (view !== undefined) recordEnd(ports.events, view)
-      done(outcome)
-    })
-  })
+  yield* proposeSite(context, command)
+  if (agreement.site.role !== 'leader') yield* tryToCatchUp(context, 'site')
+  const isOwn = 'atMs' in command && agreement.site.state.plans?.[id]?.endedMs === command.atMs
+  const view = !hadEnded && isOwn ? ended() : undefined
+  if (view !== undefined) recordEnd(ports.events, view)
 }
 
-/** Where the answer was lost, the failure names the job. */
-const mayHaveStarted =
-  ({ id }: PlanDraft, done: Done<{ job: string }>): Done<{ job: string }> =>
-  (outcome) => {
-    const failure: Failure | undefined = outcome.ok ? undefined : outcome.failure
-    const check = `godwit job show ${id}`
-    if (failure?.code === 'PEER_UNREACHABLE') return done(failed({ ...failure, effect: 'unknown', check }))
-    done(
-      failure?.code === 'TIMEOUT' ? failed({ ...failure, next: `${check}: it may have started` }) : outcome,
-    )
-  }
+/** If the answer to `start` is lost, the plan may have started. The failure then names its job. */
+function* namingJob<T>({ id }: PlanDraft, start: Routine<T>): Routine<T> {
+  const outcome = yield* attempt(start)
+  if (outcome.ok) return outcome.value
+  const { failure } = outcome
+  const check = `godwit job show ${id}`
+  if (failure.code === 'PEER_UNREACHABLE') refuse({ ...failure, effect: 'unknown', check })
+  refuse(failure.code === 'TIMEOUT' ? { ...failure, next: `${check}: it may have started` } : failure)
+}
 
 function fits(context: Context, plan: PlanDraft): boolean {
   try {
@@ -256,4 +238,5 @@ function isReachable(context: Context, to: string, home: string): boolean {
 
 const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())
 
-export const startMoves = suspending(startMovesCb)
+export const startMoves = (context: Context, moves: Moves) => attempt(planMoves(context, moves))
+export const startMovesCb = callbackOf(planMoves)

@@ -1,21 +1,19 @@
 /** Sleeps and wakes as the steps of a plan. Their jobs are in the site's log, so the peer that carries the plan out follows them itself. */
-import { ok } from '../../../../protocols/outcome.ts'
+import { askHere } from '../../../toolkit/ask.ts'
 import { MOVE } from './move-steps.ts'
 import type { StepKind } from './step-kind.ts'
 
 const stepOf = (method: 'peer.sleep' | 'peer.wake'): StepKind => ({
   isLogged: true,
-  locate: ({ step }, done) => done(ok(step.subject)),
-  measure: (_scene, _peer, done) => done(ok({ atOnce: 1 })),
-  start({ plan, rpc, step }, _after, done) {
+  start({ plan, rpc, step }) {
     const params = {
       name: step.subject,
       step: step.job,
       dryRun: false,
       why: step.planned?.why ?? `job ${plan.id} has planned it`,
     }
-    if (method === 'peer.wake') rpc.callLocal(method, params, done)
-    else rpc.callLocal(method, { ...params, test: false }, done)
+    if (method === 'peer.wake') return askHere({ rpc }, method, params)
+    return askHere({ rpc }, method, { ...params, test: false })
   },
   isPassing: (failure) => failure.code === 'SLEEP_BUSY' || MOVE.isPassing(failure),
 })
