@@ -10,7 +10,6 @@ import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 
 /** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
 const KINDS = {
@@ -98,6 +97,3 @@ function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean
   } while (goesOn() && ports.clock.nowMs() < endMs)
   return false
 }
-
-export const findDueCb = plainCallbackOf(findDue)
-export const handOverCb = plainCallbackOf(handOver)

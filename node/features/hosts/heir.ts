@@ -16,7 +16,6 @@ import { sleepStateOf, whyResting } from '../../state/sleep.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 
 type Offer = Params<'sleep.inherit'>
 
@@ -92,4 +91,3 @@ function* download(
 }
 
 export const inherit = (context: Context, offer: Offer) => attempt(takeSoleCopy(context, offer))
-export const inheritCb = callbackOf(takeSoleCopy)

@@ -12,7 +12,6 @@ import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import { isHostLost } from '../vms/list.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 
 const WHY = 'its source is lost'
 
@@ -43,5 +42,3 @@ function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
   const { epoch, m } = intent
   yield* proposeMesh(context, { kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) })
 }
-
-export const cancelForLostSourceCb = callbackOf(cancelForLostSource)

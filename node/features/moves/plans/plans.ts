@@ -31,7 +31,6 @@ import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { catchUp, proposeSite, tryToCatchUp } from '../../../toolkit/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
-import { callbackOf } from '../../../toolkit/old/bridge.ts'
 
 /** Between two looks at the jobs of a plan. */
 const LOOK_MS = 250
@@ -239,4 +238,3 @@ function isReachable(context: Context, to: string, home: string): boolean {
 const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())
 
 export const startMoves = (context: Context, moves: Moves) => attempt(planMoves(context, moves))
-export const startMovesCb = callbackOf(planMoves)
