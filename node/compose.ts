@@ -16,7 +16,7 @@ import { QueueRunner } from './features/queue/runner.ts'
 import { Jobs } from './toolkit/jobs/jobs.ts'
 import { SharedAnswers } from './toolkit/shared-answers.ts'
 import { loadMetrics } from './features/monitoring/load-metrics.ts'
-import { type Loads, loadOfMeshCb, ownLoad } from './features/monitoring/load.ts'
+import { loadOfMesh, ownLoad } from './features/monitoring/load.ts'
 import { metricValues } from './features/monitoring/metric-values.ts'
 import { fleetsOf } from './state/mesh-fleets.ts'
 import { Alerts } from './observation/alerts/alerts.ts'
@@ -45,7 +45,6 @@ import { Routing } from './features/networks/routing/routing.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { farKeepersOf } from './features/monitoring/events/sources.ts'
-import { withFreshReplicas } from './toolkit/old/fresh-load.ts'
 import { SleepWatch } from './features/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
 import { PoolKeeper } from './features/networks/address-pool.ts'
@@ -53,14 +52,13 @@ import { ProjectCopier } from './features/projects/copier.ts'
 import { SiteFleets } from './features/fleets/site-fleets.ts'
 import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
-import { scopedContext } from './toolkit/scoped-context.ts'
 import { Loops } from './toolkit/loops.ts'
 import { FEATURES } from './features/features.ts'
+import { refreshReplicas } from './toolkit/fresh-load.ts'
+import { type Routine, waitFor } from './base/routine.ts'
 
 export class Node {
   readonly context: Context
-  /** The same for requests and streams, whose bugs do not end the peer. */
-  readonly #scoped: Context
   /** The other peers: which are admitted, what they may ask, and what this peer asks them. */
   readonly #network: Network
   /** The Raft groups, in which everything is agreed on. */
@@ -130,7 +128,6 @@ export class Node {
     }
     const network: Network = new Network(identity, ports, {
       ...later,
-      context: () => this.#scoped,
       mismatch,
       left: () => routing.removeRouters(left),
     })
@@ -231,7 +228,7 @@ export class Node {
       tunnels,
       loadHistory,
       balance: { fault: '' },
-      shared: new SharedAnswers(ports.clock, bugs),
+      shared: new SharedAnswers(ports.clock),
       retention: images.retention,
       revisions: new Revisions(later.context, ports, images.retention),
       publications: images.publications,
@@ -246,7 +243,6 @@ export class Node {
     }
     for (const { loops = [] } of FEATURES) this.#loops.add(loops)
     for (const feature of FEATURES) feature.setUp?.(this.context)
-    this.#scoped = scopedContext(this.context)
     this.#copying = copyingOf(this.context)
     this.#queue = new QueueRunner(this.context)
     this.#sleep = new SleepWatch(this.context)
@@ -309,20 +305,20 @@ export class Node {
 
   /** In Prometheus' text format. `ofMesh`: with the hosts and VMs of all peers. */
   readonly metrics = (done: Done<string>, ofMesh = false): void =>
-    this.context.bugs.contain('metrics', done, (own) => this.#measure(ofMesh, own))
+    this.context.bugs.runner('metrics').run(this.#measure(ofMesh), done);
 
-  #measure(ofMesh: boolean, done: Done<string>): void {
-    const context = this.#scoped
-    const answer = (loads: Loads): void =>
-      render(
-        { ...metricValues(context, this.#counts, context.ports.vitals()), ...loadMetrics(context, loads) },
-        done,
-      )
-    if (ofMesh) withFreshReplicas(context, () => loadOfMeshCb(context, answer))
-    else answer(ownLoad(context))
+  *#measure(ofMesh: boolean): Routine<string> {
+    const { context } = this
+    if (ofMesh) yield* refreshReplicas(context)
+    const loads = ofMesh ? yield* loadOfMesh(context) : ownLoad(context)
+    const values = {
+      ...metricValues(context, this.#counts, context.ports.vitals()),
+      ...loadMetrics(context, loads),
+    }
+    return yield* waitFor((done) => render(values, done))
   }
 
-  readonly follow: Follow = (...args) => followEvents(this.#scoped, ...args)
+  readonly follow: Follow = (...args) => followEvents(this.context, ...args)
 
   /** What a peer reads from its log at a start has been traced before. */
   #traceFleets(): void {

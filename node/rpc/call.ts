@@ -1,7 +1,5 @@
 /** A request as its handler gets it. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { GodwitError } from '../../protocols/errors.ts'
 
 export type Named = { readonly id: string; readonly name: string; readonly site: string }
 
@@ -15,16 +13,4 @@ export type Call<P = object> = {
   readonly hops: number
   /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/follow-vm.ts). */
   readonly found?: FoundVm
-}
-
-export type CallCb<P = object, A = unknown> = Call<P> & { done(this: void, outcome: Outcome<A>): void }
-
-/** A GodwitError that `run` throws becomes the answer. Code that runs later than its handler needs this again. */
-export function answering(done: Done<never>, run: () => void): void {
-  try {
-    run()
-  } catch (error) {
-    if (!(error instanceof GodwitError)) throw error
-    done(failed(error.failure))
-  }
 }

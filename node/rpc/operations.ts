@@ -7,7 +7,7 @@
  */
 import type { z } from 'zod'
 import { SIGNERS } from './operations/signers.ts'
-import type { Call, CallCb } from './call.ts'
+import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
 import { LOST_SITE } from './operations/lost-site.ts'
 import { FAILOVER } from './operations/failover.ts'
@@ -89,7 +89,6 @@ export type Given<M extends RequestName> = z.input<Rows[M]['params']>
 export type Asked<M extends RequestName> = Frozen<Params<M>>
 export type Answer<M extends RequestName> = z.output<Rows[M]['answer']>
 export type CallOf<M extends RequestName> = Call<Params<M>>
-export type CallOfCb<M extends RequestName> = CallCb<Params<M>, Answer<M>>
 type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T
 /** What the envelope of an answer says it holds, which the CLI prints by. */
 export type KindOf<M extends Method> = (typeof rows)[M]['kind']

@@ -11,7 +11,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
-import { answering, type CallCb } from './call.ts'
+import type { Call } from './call.ts'
 import { firstReleaseTakes } from './first-release.ts'
 import { fromOlder, refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
@@ -70,14 +70,14 @@ export class PeerRequests implements Rpc {
     transport.serve(FIRST_ASK, service)
   }
 
-  /** Answers on this peer. A GodwitError that a handler throws becomes the answer. */
+  /** Answers on this peer. */
   answer(method: string, params: unknown, answer: Done<unknown>, hops = 0): void {
     const done: Done<unknown> = (outcome) =>
       answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure, hops > 0)))
     const handler = Object.hasOwn(this.#handlers, method) ? this.#handlers[method] : undefined
     if (handler === undefined) return done(failed({ code: 'UNSUPPORTED', what: method }))
     const handled: Done<unknown> = hops > 0 ? done : (outcome) => done(fromOlder(method, outcome))
-    answering(done, () => handler(params as never, handled, hops))
+    handler(params as never, handled, hops)
   }
 
   callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {
@@ -94,10 +94,10 @@ export class PeerRequests implements Rpc {
     const isLocal = peer === this.#transport.self
     const answered: Done<unknown> = (outcome) =>
       done((outcome.ok && !isLocal ? checkAnswer(method, outcome.value) : outcome) as Outcome<Answer<M>>)
-    this.forward(peer, { method, params, done: answered, hops }, timeoutMs)
+    this.forward(peer, { method, params, hops }, answered, timeoutMs)
   }
 
-  forward(peer: PeerId, { method, params, done, hops }: CallCb, timeoutMs = REQUEST_MS): void {
+  forward(peer: PeerId, { method, params, hops }: Call, done: Done<unknown>, timeoutMs = REQUEST_MS): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     const send: Send = (...request) => this.#send(timeoutMs, ...request)
     toAnyVersion(send)(peer, method, params, done, hops)

@@ -5,7 +5,7 @@
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import type { CallCb } from './call.ts'
+import type { Call } from './call.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
 
 /** `hops`: how often the request was forwarded already. */
@@ -23,5 +23,5 @@ export type Rpc = {
   /** Asks this peer, as an operator would. */
   callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void
   /** Has another peer answer a request that this one has received. */
-  forward(peer: PeerId, call: CallCb, timeoutMs?: number): void
+  forward(peer: PeerId, call: Call, done: Done<unknown>, timeoutMs?: number): void
 }

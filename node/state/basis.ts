@@ -1,13 +1,10 @@
 /** Compare-and-set for commands that replace a value which their proposer has read and changed. Two of them at once would lose one change. */
 import type { Failure } from '../../protocols/errors.ts'
 import { CHECKED_CHANGES } from '../../protocols/features.ts'
-import type { Done } from '../../protocols/outcome.ts'
 import { optional, since, text } from '../../protocols/shape.ts'
 import { digestOf } from '../vm/spec-digest.ts'
 
 const DIGITS = 16
-/** Of changes that meet, one succeeds in each round. */
-export const ATTEMPTS = 8
 
 /** The field of such a command: a digest of the value that was read. */
 export const basis = since(CHECKED_CHANGES, optional(text(DIGITS)))
@@ -21,12 +18,4 @@ export function whyOutdated(what: string, expected: string | undefined, value: u
   if (expected === undefined) return undefined
   const found = shortDigest(value)
   return found === expected ? undefined : { code: 'STALE', what, expected, found }
-}
-
-/** Runs `change`, which reads and proposes, again while the log refuses it as outdated. */
-export function retryOutdated<T>(done: Done<T>, change: (done: Done<T>) => void, attempt = 1): void {
-  change((outcome) => {
-    if (outcome.ok || outcome.failure.code !== 'STALE' || attempt === ATTEMPTS) done(outcome)
-    else retryOutdated(done, change, attempt + 1)
-  })
 }

@@ -29,7 +29,7 @@ import type { Routing } from '../features/networks/routing/routing.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
-import type { Answer, CallOf, CallOfCb, Params, RequestName } from '../rpc/operations.ts'
+import type { Answer, CallOf, Params, RequestName } from '../rpc/operations.ts'
 import type { VolumeKeeper } from '../features/volumes/host-volumes.ts'
 import type { Points } from '../features/points/host/points.ts'
 import type { Pairs } from '../features/failover/pairing/both-roles.ts'
@@ -124,5 +124,3 @@ export type Context = {
 export type Handlers = {
   readonly [M in RequestName]?: (context: Context, call: CallOf<M>) => Answer<M> | Routine<Answer<M>>
 }
-
-export type HandlersCb = { readonly [M in RequestName]?: (context: Context, call: CallOfCb<M>) => void }

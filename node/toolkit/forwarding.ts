@@ -80,7 +80,7 @@ export function* committedAtLeader(context: Context, call: Call): Routine {
 
 /** Ends the handler with the answer of another peer. Its failure is thrown like any other. */
 export function* passTo({ rpc }: Context, peer: PeerId, call: Call, timeoutMs?: number): Routine<never> {
-  return answerWith(yield* waitFor((done) => rpc.forward(peer, { ...call, done }, timeoutMs)))
+  return answerWith(yield* waitFor((done) => rpc.forward(peer, call, done, timeoutMs)))
 }
 
 export const withParams = <P>(call: Call<P>, changed: Partial<NoInfer<P>>): Call<P> => ({

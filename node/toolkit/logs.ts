@@ -4,7 +4,6 @@ import { attempt, poll, type Routine, waitFor } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Clock } from '../../protocols/clock.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import { ATTEMPTS } from '../state/basis.ts'
 import type { GroupName } from '../state/genesis.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
@@ -15,6 +14,8 @@ type Reader = Writer<GroupName> & { readonly rpc: Rpc; readonly ports: { readonl
 
 /** A read from the leader, and the entries that this peer lacks, over a slow link. */
 const CATCH_UP_MS = 6_000
+/** Of changes that meet, one succeeds in each round. */
+const ATTEMPTS = 8
 
 export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteCommand): Routine<unknown> =>
   waitFor((done) => agreement.proposeSite(command, done))

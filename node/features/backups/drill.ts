@@ -14,7 +14,6 @@ import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { catchUp } from '../../toolkit/logs.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { createFrom } from '../points/copy.ts'
 import { describePoint } from '../points/point-jobs.ts'
 import { showVm } from '../vms/list.ts'
@@ -151,5 +150,3 @@ export function* watchDrillVm(
     yield* sleep(AGAIN_MS)
   }
 }
-
-export const deleteDrillVmsCb = callbackOf(deleteDrillVms)

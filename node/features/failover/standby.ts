@@ -1,11 +1,10 @@
 /** What this peer answers as the standby of other hosts' VMs. */
 import { waitFor } from '../../base/routine.ts'
 import type { Handlers } from '../../toolkit/context.ts'
-import { fromCallbacks } from '../../toolkit/old/bridge.ts'
-import { START_HERE } from '../moves/start-here.ts'
+import { STANDBY_PREPARATION } from '../moves/start-here.ts'
 
 export const STANDBY = {
-  ...fromCallbacks(START_HERE),
+  ...STANDBY_PREPARATION,
 
   'pair.renew': ({ pairs }, { params }) => pairs.standby.renew(params.leases),
 

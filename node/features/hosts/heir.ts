@@ -9,7 +9,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { contentOf } from '../../../protocols/points.ts'
-import { attempt, type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
+import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
@@ -89,5 +89,3 @@ function* download(
   if (holdings.has(point.vm, point.id)) return
   yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
 }
-
-export const inherit = (context: Context, offer: Offer) => attempt(takeSoleCopy(context, offer))

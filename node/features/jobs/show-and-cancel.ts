@@ -4,8 +4,8 @@
  */
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
-import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
@@ -48,11 +48,7 @@ export const ONE_JOB = {
       yield* cancelPlan(context, job.id)
       return job
     }
-    const isSleepJob = yield* waitFor<boolean>((done) => {
-      if (!cancelSleepJob(context, job.id, (outcome) => done(outcome.ok ? ok(true) : outcome)))
-        done(ok(false))
-    })
-    if (isSleepJob) return job
+    if (yield* cancelSleepJob(context, job.id)) return job
     if (call.params.force && moves.forceCancel(job.id)) {
       const text = 'cancelled by force: the operator confirms that its destination never runs again'
       ports.events.record('move-forced', { job: job.id, text })

@@ -8,7 +8,6 @@ import { PEER_QUESTIONS } from '../../rpc/peer-questions.ts'
 import type { LoadView } from '../../rpc/views.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import { showPeers } from '../mesh/show.ts'
 import { showVms } from '../vms/list.ts'
@@ -116,5 +115,3 @@ const shown = (known: Measured) => ({
   receivedBytesPerSecond: known.received ?? null,
   sentBytesPerSecond: known.sent ?? null,
 })
-
-export const loadOfMeshCb = plainCallbackOf(loadOfMesh)

@@ -12,7 +12,6 @@ import { cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
 import type { HostFacts } from '../../observation/history/host-facts.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
 import { networkOf } from '../failover/pairing/readiness.ts'
 import { logsOf } from '../../placement/hosts.ts'
@@ -23,7 +22,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { forwardsOf, takes } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers, HandlersCb } from '../../toolkit/context.ts'
+import type { Context, Handlers } from '../../toolkit/context.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 
 /** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
@@ -138,8 +137,3 @@ function hasAddress(host: HostFacts, address: string): boolean {
     own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
   )
 }
-
-export const START_HERE = {
-  'pair.prepare': (context, call) =>
-    runForCallback(context, STANDBY_PREPARATION['pair.prepare'](context, call), call.done),
-} satisfies HandlersCb

@@ -4,8 +4,8 @@ import { NETWORKS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
-import { type Done, failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
-import { attempt, poll, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { freeAddresses, freeBlocks, networkNamed, openPool, unreported } from '../../state/networks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
@@ -13,7 +13,6 @@ import type { SiteState } from '../../state/site.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
@@ -130,11 +129,3 @@ function nextIssue(context: Context, name: string): Outcome<Issue> {
       .map((id) => mesh.sites[id]?.name ?? id),
   })
 }
-
-export const completeAddressesCb = callbackOf(completeAddresses)
-export const withAddressesCb = (
-  context: Context,
-  vm: Vm,
-  commit: (addresses: IssuedAddress[] | undefined, done: Done<unknown>) => void,
-  done: Done<unknown>,
-): void => callbackOf(withAddresses)(context, vm, (all) => waitFor((end) => commit(all, end)), done)

@@ -8,7 +8,6 @@ import type { Placement } from '../../placement/place.ts'
 import { rulesOf } from '../../placement/rules.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { runSearch } from './search.ts'
 
 type Peer = Pick<Context, 'memories' | 'ports'>
@@ -70,5 +69,3 @@ function* choosing(
 
 /** Call this once the log has the VM, or never will. */
 export const forgetChoice = (peer: Peer, vm: VmId): void => void choicesOf(peer).delete(vm)
-
-export const chooseCb = plainCallbackOf(choose)

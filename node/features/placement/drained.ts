@@ -1,15 +1,13 @@
 /** The VMs that drains took from a host, as its site's log has them (node/state/drained.ts). */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, must, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
-import { answering } from '../../rpc/call.ts'
 import { deletedUnder } from '../../state/site.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { runForCallback } from '../../toolkit/old/bridge.ts'
 
 export const DRAINED = {
   *'peer.drained'(context, { params: { name } }) {
@@ -39,10 +37,3 @@ export const DRAINED = {
 export function* withCurrentDrain(context: Context, host: PeerId | null | undefined): Routine {
   if (context.agreement.mesh.state.peers[host ?? '']?.draining === true) yield* tryToCatchUp(context, 'mesh')
 }
-
-export const withCurrentDrainCb = (
-  context: Context,
-  host: PeerId | null | undefined,
-  done: Done<never>,
-  run: () => void,
-): void => runForCallback(context, withCurrentDrain(context, host), () => answering(done, run))

@@ -5,7 +5,6 @@ import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
 import { measureRoundTrips } from './round-trips.ts'
 
@@ -48,6 +47,3 @@ export const HOST_ABILITIES = {
     return { ...(abilities && { abilities }), latest: latestLayout(context) }
   },
 } satisfies Handlers
-
-export const learnAbilitiesCb = plainCallbackOf(learnAbilities)
-export const learnHostsCb = plainCallbackOf(learnHosts)

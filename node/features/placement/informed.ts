@@ -12,7 +12,6 @@ import {
   type ProgramResult,
 } from '../../placement/policy/program.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { runSearch } from './search.ts'
 
 /** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
@@ -74,10 +73,3 @@ export function* informed(context: Context, snapshot: Snapshot, load?: SiteLoad)
   if (opinion === undefined) return loaded
   return yield* runSearch(mapVms(loaded, applying(opinion, loaded.hosts)))
 }
-
-export const informedCb = (
-  context: Context,
-  snapshot: Snapshot,
-  done: (snapshot: Snapshot) => void,
-  load?: SiteLoad,
-): void => plainCallbackOf(informed)(context, snapshot, load, done)

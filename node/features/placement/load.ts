@@ -16,7 +16,6 @@ import { agreedSpec } from '../../state/vm-spec.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { runSearch } from './search.ts'
 
 /** After the end of a step, hosts have recorded it. */
@@ -80,5 +79,3 @@ function aheadMs({ observation, ports }: Context, host: PeerId): number {
   if (seen?.sample.wallMs === undefined) return 0
   return floorTo(seen.sample.wallMs + seen.ageMs - ports.clock.wallMs() + RECORDED_MS, TIERS[0].stepMs)
 }
-
-export const readLoadCb = plainCallbackOf(readLoad)

@@ -12,7 +12,6 @@ import type { SiteVm } from '../../state/site.ts'
 import { isBySite } from '../../state/ties.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -56,5 +55,3 @@ export function* findBreaches(context: Context): Routine<Breach[]> {
   if (vms.length === 0) return []
   return yield* runSearch(findingBreaches(vms, hostsWithoutLoad(context)))
 }
-
-export const findBreachesCb = plainCallbackOf(findBreaches)

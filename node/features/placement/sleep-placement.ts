@@ -1,8 +1,8 @@
 /** Asks the planner whether a host can be spared, and whether one that sleeps is needed. */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, must } from '../../../protocols/outcome.ts'
-import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { type Circumstances, placeMember } from '../../placement/groups.ts'
 import { planning } from '../../placement/planner/plan.ts'
@@ -13,7 +13,6 @@ import { isResting, sleepStateOf, whyResting } from '../../state/sleep.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { hostAsleep } from '../../toolkit/lookup.ts'
-import { plainCallbackOf, runForCallback } from '../../toolkit/old/bridge.ts'
 import { showSleepJobs } from '../sleep/records.ts'
 import { LOOK_MS } from '../sleep/signals.ts'
 import { runSearch } from './search.ts'
@@ -83,12 +82,3 @@ export function* withWake<T>(context: Context, request: () => Routine<T>): Routi
   yield* poll(WAKE_MS, hasEnded, LOOK_MS)
   return yield* request()
 }
-
-export const findStandInCb = plainCallbackOf(findStandIn)
-export const whyNoRoomCb = plainCallbackOf(whyNoRoom)
-export const withWakeCb = <T>(context: Context, request: (done: Done<T>) => void, done: Done<T>): void =>
-  runForCallback(
-    context,
-    withWake(context, () => waitFor(request)),
-    done,
-  )

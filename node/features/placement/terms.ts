@@ -8,7 +8,6 @@ import { applying, type Opinion } from '../../placement/policy/program.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import { newcomer } from '../../placement/snapshots.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { staysOnHost } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { askProgram, withLoad } from './informed.ts'
@@ -94,7 +93,3 @@ export function* explainedTerms(
   if (hostsOfSite(context).length > 1) load ??= yield* readLoad(context, stepMs, planner.windowMs, undefined)
   return yield* termsFor(context, request, hosts, request.id === undefined, load)
 }
-
-export const termsForCb = plainCallbackOf<[Context, PlaceRequest, readonly Host[], boolean], SiteTerms>(
-  termsFor,
-)

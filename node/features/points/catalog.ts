@@ -21,7 +21,6 @@ import {
   theOne,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
 import type { Holding } from './host/holdings.ts'
 import { askFreed } from './room.ts'
@@ -224,6 +223,3 @@ function summaryOf({ point, role }: Holding): Summary {
 }
 
 const iso = (atMs: number): string => new Date(atMs).toISOString()
-
-export const findPointsCb = callbackOf(findPoints)
-export const readPointCb = callbackOf(readPoint)

@@ -10,7 +10,6 @@ import type { Context } from '../../toolkit/context.ts'
 import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { namesJob } from '../moves/recorded-moves.ts'
 
 export const showQueued = (context: Context): JobView[] =>
@@ -60,5 +59,3 @@ export function* dropQueued(context: Context, id: string, why: Failure): Routine
   yield* tryToCatchUp(context, 'mesh')
   return job
 }
-
-export const dropQueuedCb = callbackOf(dropQueued)

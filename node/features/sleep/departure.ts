@@ -10,7 +10,7 @@
  */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, parallel, poll, type Routine, sleep, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { heldBy } from '../../state/inventory.ts'
@@ -22,7 +22,7 @@ import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { findDue, handOver } from '../hosts/hand-over.ts'
 import { namesOf } from '../hosts/sole-copies.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
-import { showPlans, startMoves } from '../moves/plans/plans.ts'
+import { showPlans, planMoves } from '../moves/plans/plans.ts'
 import { whyNoRoom } from '../placement/sleep-placement.ts'
 import { dutyOf, whyBound } from './duties.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
@@ -101,9 +101,7 @@ function* moveVms(context: Context, turn: number): Routine {
   const names = vmsHere(context).map(({ id }) => id)
   if (names.length === 0) return
   const drains = { id: peer, name: peerName }
-  const { job } = must(
-    yield* startMoves(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }),
-  )
+  const { job } = yield* planMoves(context, { names, to: 'auto', mode: 'auto', isEager: false, drains })
   for (;;) {
     requireTurn(context, turn)
     const drain = showPlans(context).find(({ id }) => id === job)

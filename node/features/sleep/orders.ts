@@ -10,7 +10,7 @@ import type { Context, Handlers } from '../../toolkit/context.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findPeer, type FoundPeer, nameOfPeer } from '../../toolkit/lookup.ts'
-import { inherit } from '../hosts/heir.ts'
+import { takeSoleCopy } from '../hosts/heir.ts'
 import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
@@ -65,7 +65,7 @@ export const SLEEP_ORDERS = {
   },
 
   *'sleep.inherit'(context, { params }) {
-    return must(yield* inherit(context, params))
+    return yield* takeSoleCopy(context, params)
   },
 } satisfies Handlers
 

@@ -2,7 +2,6 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { STEP_TEXT_MAX } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -56,11 +55,10 @@ export const showSleepJobs = (context: Context): JobView[] =>
     .filter((view) => !isExpired(view, context.ports.clock.wallMs()))
 
 /** False if it is no open job of this kind. */
-export function cancelSleepJob(context: Context, id: string, done: Done<unknown>): boolean {
+export function* cancelSleepJob(context: Context, id: string): Routine<boolean> {
   const records = Object.entries(context.agreement.site.state.sleep ?? {})
   const [host] = records.find(([, record]) => openJobs(record).some((job) => job.id === id)) ?? []
-  if (host !== undefined)
-    context.bugs.runner('job.cancel').run(commit(context, { kind: 'sleep-cancel', host, id }), done)
+  if (host !== undefined) yield* commit(context, { kind: 'sleep-cancel', host, id })
   return host !== undefined
 }
 

@@ -16,7 +16,6 @@ import { ask } from '../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { refreshReplicas } from '../../toolkit/fresh-load.ts'
-import { plainCallbackOf } from '../../toolkit/old/bridge.ts'
 import { showVms, vmViewer } from './list.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
@@ -118,5 +117,3 @@ function* fetchPages(context: Context, { id, of, peer }: Source): Routine {
   }
   context.observation.addMoreVms(id, vms)
 }
-
-export const withAllVmsCb = plainCallbackOf(withAllVms)

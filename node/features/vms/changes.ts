@@ -22,7 +22,6 @@ import { memory } from '../../toolkit/feature.ts'
 import { answerOf, atSite, committedAtLeader, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
@@ -277,5 +276,3 @@ export function* proposeSpec(
     changing.delete(id)
   }
 }
-
-export const proposeSpecCb = callbackOf(proposeSpec)

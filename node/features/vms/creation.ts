@@ -1,7 +1,7 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
-import { type Done, type Outcome, must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { type Outcome, must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { type Routine, suspend } from '../../base/routine.ts'
@@ -23,7 +23,6 @@ import type { Context, Handlers } from '../../toolkit/context.ts'
 import { committedAtLeader } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
-import { runForCallback } from '../../toolkit/old/bridge.ts'
 import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
@@ -300,11 +299,3 @@ export function checkedDisks(
   if (dependency !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: dependency })
   return disks
 }
-
-export const createNewCb = (
-  context: Context,
-  order: Parameters<typeof createNew>[1],
-  foreign: readonly SiteImage[],
-  done: Done<Created>,
-  id?: VmId,
-): void => runForCallback(context, createNew(context, order, foreign, id), done)

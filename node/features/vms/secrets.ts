@@ -9,7 +9,6 @@ import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
-import { callbackOf } from '../../toolkit/old/bridge.ts'
 import { audienceOf, whyTooLong } from '../../vm/envelope.ts'
 import { splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
 import { fillSecrets } from '../../vm/secret-filling.ts'
@@ -68,5 +67,3 @@ export function* checkSecretsAt(
   if (to.host === undefined) refuse({ code: 'UNSUPPORTED', what: 'a VM with secrets at an older peer' })
   yield* ask(context, to.host, 'secrets.check', { vm: id, name, project: projectOf(vm), envelope })
 }
-
-export const checkSecretsAtCb = callbackOf(checkSecretsAt)

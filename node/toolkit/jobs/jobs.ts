@@ -32,8 +32,6 @@ type Begun = Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'startedAt'>
 type Job = JobRecord & {
   readonly cancel: (() => void) | undefined
   readonly pace: Pace
-  /** Ends its tie to the request that has begun it. */
-  readonly untie?: (() => void) | undefined
   /** The phase in which a restart has interrupted it, until it goes on or ends. */
   interruptedIn: string | undefined
 }
@@ -139,13 +137,7 @@ export class Jobs {
     const startedAt = old?.view.startedAt ?? (kind === 'move' ? timeOfUlid(id) : now)
     const fresh = newJob({ id, kind, subject, peer: this.#peer, phase: 'starting', startedAt })
     const view = old?.interruptedIn === undefined ? fresh : { ...old.view, phase: fresh.phase }
-    const abort = (failure: Failure): void => {
-      this.endAs(id, endOf(failure))
-      cancel?.()
-    }
-    // The logs decide how a move ends, whatever becomes of its request.
-    const untie = kind === 'move' ? undefined : this.#bugs.onFailure(abort)
-    this.#jobs.set(id, { view, order: old?.order, cancel, untie, pace: new Pace(), interruptedIn: undefined })
+    this.#jobs.set(id, { view, order: old?.order, cancel, pace: new Pace(), interruptedIn: undefined })
   }
 
   /** `done` when the id of a job that has begun may be answered. */
@@ -203,7 +195,6 @@ export class Jobs {
     Object.assign(view, end, { phase: end.state, endedAt: new Date(clock.wallMs()).toISOString() })
     if (end.state === 'done') view.doneBytes = Math.max(view.doneBytes, view.totalBytes)
     job.order = job.interruptedIn = undefined
-    job.untie?.()
     delete view.waitsForBudget
     this.#write([id, ...this.#forgetOld()], true)
     recordEnd(events, this.#viewOf(job))

@@ -97,7 +97,7 @@ function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
     request: (_to, _protocol, frame, _timeoutMs, done) => service?.request?.('near', frame, done),
   } as Pick<Transport, 'self' | 'serve' | 'watch' | 'request'> as Transport
   const handler: Handler = (got, done, hops) =>
-    hops > 1 ? done(ok(got)) : rpc.forward('far', { method, params: got, done, hops })
+    hops > 1 ? done(ok(got)) : rpc.forward('far', { method, params: got, hops }, done)
   const rpc: PeerRequests = new PeerRequests(
     transport,
     { [method]: handler },
@@ -105,7 +105,7 @@ function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
     (failure) => failure,
   )
   let answer: Outcome<unknown> | undefined
-  rpc.forward('far', { method, params: params as object, done: (outcome) => (answer = outcome), hops: 0 })
+  rpc.forward('far', { method, params: params as object, hops: 0 }, (outcome) => (answer = outcome))
   return answer
 }
 

@@ -83,7 +83,7 @@ export class LargeSite {
       ports.clock.after(1, () =>
         method === 'history.read'
           ? done(ok(this.#history(host, params as Params<'history.read'>)))
-          : rpc.forward(model.host, { method, params, done, hops: 0 }),
+          : rpc.forward(model.host, { method, params, hops: 0 }, done),
       )
     const seen = observation.sample(model.host)
     const abilities = {
@@ -100,7 +100,6 @@ export class LargeSite {
       // No answer is kept for the next request.
       shared: overlaid(real.shared, {
         answer: (_key: string, _ms: number, find: () => Routine<unknown>) => find(),
-        get: (_key: string, _ms: number, find: (done: unknown) => void, done: unknown) => find(done),
       }),
       balance: { ...real.balance },
       ports: overlaid(ports, { loadHistory: {} }),

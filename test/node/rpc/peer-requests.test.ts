@@ -34,7 +34,7 @@ function older() {
   )
   const asked = (method: string, params: unknown): Outcome<unknown> | undefined => {
     let said: Outcome<unknown> | undefined
-    rpc.forward('older', { method, params: params as object, done: (outcome) => (said = outcome), hops: 0 })
+    rpc.forward('older', { method, params: params as object, hops: 0 }, (outcome) => (said = outcome))
     return said
   }
   return { asked, peer, sent, rpc }

@@ -7,7 +7,6 @@ import { homeOf, peersOfSite } from '../../../state/mesh.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { connectedOf, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { plainCallbackOf } from '../../../toolkit/old/bridge.ts'
 import { showVms } from '../../vms/list.ts'
 
 type Report = Answer<'recovery.remains'>
@@ -126,5 +125,3 @@ function vmsOf(
   }
   return { isListed, vms: [...vms.values()].filter(({ id }) => homeOf(state, id).site === site) }
 }
-
-export const findRemainsCb = plainCallbackOf(findRemains)

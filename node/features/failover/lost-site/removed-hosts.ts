@@ -6,7 +6,6 @@ import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { connectedOf, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { plainCallbackOf } from '../../../toolkit/old/bridge.ts'
 import { findKeepers } from '../../mesh/log-holders.ts'
 import type { Known, LostGroup } from '../../monitoring/problems/row.ts'
 
@@ -90,5 +89,3 @@ function lostGroupOf(
     { name, keeper: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
   ]
 }
-
-export const askIfLostCb = plainCallbackOf(askIfLost)

@@ -2,7 +2,7 @@
 import { type Missing, missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
-import { type Done, refuse } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import {
@@ -13,7 +13,6 @@ import {
   pauseAfter,
 } from '../../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
-import { runForCallback } from '../../../toolkit/old/bridge.ts'
 
 export type StoredChunks = {
   /** Number of chunks that are not stored. */
@@ -114,10 +113,3 @@ function batchOf(
   }
   return { ids, next }
 }
-
-export const countStoredChunksCb = (
-  manifest: Manifest,
-  chunks: Pick<ChunkStore, 'sizes'>,
-  done: Done<StoredChunks>,
-  onChunk?: (index: number) => void,
-): void => runForCallback({}, countStoredChunks(manifest, chunks, onChunk), done)

@@ -3,7 +3,6 @@ import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
-import { plainCallbackOf } from '../../../toolkit/old/bridge.ts'
 
 /** @returns The images, which the caller discards. None if this host has no standby copy, or cannot store it: all is downloaded then. */
 export function* storeCopy({ pairing: { copies } }: Pick<Drivers, 'pairing'>, vm: VmId): Routine<ImageId[]> {
@@ -11,5 +10,3 @@ export function* storeCopy({ pairing: { copies } }: Pick<Drivers, 'pairing'>, vm
   const captured = yield* attempt(waitFor<DiskState>((done) => copies.capture(vm, done)))
   return captured.ok ? imagesOf(captured.value) : []
 }
-
-export const storeCopyCb = plainCallbackOf(storeCopy)

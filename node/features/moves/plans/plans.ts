@@ -236,5 +236,3 @@ function isReachable(context: Context, to: string, home: string): boolean {
 }
 
 const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())
-
-export const startMoves = (context: Context, moves: Moves) => attempt(planMoves(context, moves))

@@ -8,7 +8,6 @@ import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk
 import { buildManifest, chunkCount, readableChunkAt } from '../../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
-import { callbackOf } from '../../../toolkit/old/bridge.ts'
 import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
@@ -66,6 +65,3 @@ export function* restoreUserData(
   const bytes = yield* readBytes(ports, from)
   if (bytes) yield* waitFor((done) => ports.userData.put(vm, Buffer.from(bytes).toString(), done))
 }
-
-export const readBytesCb = callbackOf(readBytes)
-export const storeBytesCb = callbackOf(storeBytes)

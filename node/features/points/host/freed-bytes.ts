@@ -9,7 +9,6 @@ import { PART_CHUNKS } from '../../../../storage/images/merkle.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 import type { Stores } from './attachments.ts'
-import { callbackOf } from '../../../toolkit/old/bridge.ts'
 
 /** Parts that are compared before other work gets a turn: some milliseconds. */
 const PARTS_AT_ONCE = 64
@@ -71,5 +70,3 @@ function onlyIn(own: Manifest, related: readonly Manifest[], part: number): Chun
     return id === undefined || isShared ? [] : [id]
   })
 }
-
-export const freedBytesCb = callbackOf(freedBytes)
