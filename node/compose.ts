@@ -5,7 +5,6 @@
 import { type Done, failed } from '../protocols/outcome.ts'
 import { askForBackups } from './features/backups/schedule.ts'
 import { BalanceLoop } from './features/balance/loop.ts'
-import type { Context } from './toolkit/context.ts'
 import { Revisions } from './features/fleets/revisions.ts'
 import { RolloutLeader } from './features/fleets/rollout-leader.ts'
 import { followEvents } from './features/monitoring/events/follow.ts'
@@ -56,6 +55,7 @@ import { Loops } from './toolkit/loops.ts'
 import { FEATURES } from './features/features.ts'
 import { refreshReplicas } from './toolkit/fresh-load.ts'
 import { type Routine, waitFor } from './base/routine.ts'
+import type { Context } from './features/context.ts'
 
 export class Node {
   readonly context: Context
@@ -213,6 +213,7 @@ export class Node {
       secrets: guests.secrets,
       moves: guests.moves,
       points: guests.points,
+      backupTurns: guests.backupTurns,
       volumes: guests.volumes,
       pairs: guests.pairs,
       health: guests.health,

@@ -8,13 +8,13 @@ import type { Call } from '../rpc/call.ts'
 import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
-import type { Context } from '../toolkit/context.ts'
 import { answerOf } from '../toolkit/forwarding.ts'
 import { withHintSites } from '../toolkit/hints.ts'
 import { tryToCatchUp } from '../toolkit/logs.ts'
 import { followVm } from './follow-vm.ts'
 import { withEffect } from './lost-answers.ts'
 import { refusedForRuntime } from './program-refusals.ts'
+import type { Context } from '../features/context.ts'
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:

@@ -11,11 +11,11 @@ import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { must, refuse } from '../../protocols/outcome.ts'
 import { attempt, poll, type Routine, spawn } from '../base/routine.ts'
 import type { Call, FoundVm } from '../rpc/call.ts'
-import type { Context } from '../toolkit/context.ts'
 import { withHintSites } from '../toolkit/hints.ts'
 import { catchUp } from '../toolkit/logs.ts'
 import { findVm, takenVms } from '../toolkit/lookup.ts'
 import { requireVm, SEARCH_MS, searchVm } from '../toolkit/resolver.ts'
+import type { Context } from '../features/context.ts'
 
 type Named = Call<{ readonly name: string }>
 type Run<C> = (call: C) => Routine<unknown>

@@ -6,8 +6,8 @@ import { must, refuse } from '../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, spawn } from '../base/routine.ts'
 import type { Call } from '../rpc/call.ts'
 import type { Operation } from '../rpc/operations.ts'
-import type { Context } from '../toolkit/context.ts'
 import { findVm } from '../toolkit/lookup.ts'
+import type { Context } from '../features/context.ts'
 
 /** The peer that is gone may have led its site. An election takes less. */
 const ELECTION_MS = 5_000

@@ -5,8 +5,8 @@ import { type Done, failed } from '../../protocols/outcome.ts'
 import { admitOperator, type Login, type Welcome } from '../features/mesh/operators.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { ALL_RIGHTS, describeRights } from '../state/rights.ts'
-import type { Context } from '../toolkit/context.ts'
 import type { Asking } from './scopes/gate.ts'
+import type { Context } from '../features/context.ts'
 
 export type Operators = {
   /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */

@@ -1,9 +1,9 @@
 /** The requests that are refused for the workload of a driver program, before a job begins or its host is asked. */
 import type { Failure } from '../../protocols/errors.ts'
-import type { Context } from '../toolkit/context.ts'
 import { findVm } from '../toolkit/lookup.ts'
 import { limitOf } from '../vm/runtime-limits.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import type { Context } from '../features/context.ts'
 
 const NEEDS: Readonly<Record<string, Parameters<typeof limitOf>[1]>> = {
   'vm.logs': 'guest access',

@@ -1,5 +1,5 @@
 /** All features of a peer. */
-import type { Handlers } from '../toolkit/context.ts'
+import type { HandlersOf } from '../toolkit/context.ts'
 import type { Feature } from '../toolkit/feature.ts'
 import { BACKUPS_FEATURE } from './backups/feature.ts'
 import { BALANCE_FEATURE } from './balance/feature.ts'
@@ -19,8 +19,9 @@ import { QUEUE_FEATURE } from './queue/feature.ts'
 import { SLEEP_FEATURE } from './sleep/feature.ts'
 import { VMS_FEATURE } from './vms/feature.ts'
 import { VOLUMES_FEATURE } from './volumes/feature.ts'
+import type { Context } from './context.ts'
 
-export const FEATURES: readonly Feature[] = [
+export const FEATURES: readonly Feature<Context>[] = [
   BACKUPS_FEATURE,
   BALANCE_FEATURE,
   FAILOVER_FEATURE,
@@ -41,7 +42,7 @@ export const FEATURES: readonly Feature[] = [
   VOLUMES_FEATURE,
 ]
 
-export const HANDLERS: Required<Handlers> = {
+export const HANDLERS: Required<HandlersOf<Context>> = {
   ...BACKUPS_FEATURE.handlers,
   ...BALANCE_FEATURE.handlers,
   ...FAILOVER_FEATURE.handlers,

@@ -20,9 +20,8 @@ import {
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
-import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import type { ReportedVm } from '../rpc/views.ts'
+import type { JobView, ReportedVm } from '../rpc/views.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import type { LoadHistory } from './history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
@@ -93,7 +92,7 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
-  readonly jobs: Jobs
+  readonly jobs: { list(): JobView[] }
   readonly vms: Vms
   readonly traffic: Pick<SiteTraffic, 'report'>
   readonly loadHistory: Pick<LoadHistory, 'disk'>

@@ -12,7 +12,6 @@ import {
 import type { Digest, Sample } from '../../protocols/telemetry/messages.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { countBy, totalsOf } from './vm-facts.ts'
-import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import type { DiskHistory, LoadHistory } from './history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
@@ -32,8 +31,9 @@ import { inProject, projectOf } from '../state/projects.ts'
 import { runOf } from '../vm/runtimes.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { BugMark, Bugs } from '../base/events/bugs.ts'
-import { placedIn } from '../features/fleets/rules/members.ts'
 import type { SiteVm } from '../state/site.ts'
+import { placedIn } from '../state/fleet-vms.ts'
+import type { JobView } from '../rpc/views.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -42,7 +42,7 @@ type Sampled = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly loadHistory: Pick<LoadHistory, 'disk'>
-  readonly jobs: Jobs
+  readonly jobs: { list(): JobView[] }
   readonly traffic: Pick<SiteTraffic, 'report'>
   readonly vms: Vms
 }

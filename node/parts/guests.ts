@@ -53,6 +53,7 @@ import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { VolumeKeeper } from '../features/volumes/host-volumes.ts'
 import { deviceMark, releasedBy } from '../reconcile/held-devices.ts'
 import type { Bugs } from '../base/events/bugs.ts'
+import { BackupTurns } from '../features/backups/backup-turns.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -80,6 +81,7 @@ export class Guests {
   readonly secrets: HostSecrets
   readonly moves: Moves
   readonly points: Points
+  readonly backupTurns: BackupTurns
   readonly pairs: Pairs
   readonly volumes: VolumeKeeper
   readonly health: HealthWatcher
@@ -143,6 +145,7 @@ export class Guests {
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
+    this.backupTurns = new BackupTurns(ports)
     const demands = this.#demands()
     this.pairs = pairsOf(ports, {
       ...deps,
@@ -309,6 +312,7 @@ export class Guests {
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
         ...this.points.marksOf(vm),
+        ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
         copy: this.pairs.markOf(vm),

@@ -9,8 +9,8 @@ import { Removal } from '../cluster/peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import { type CheckPermission, PeerRequests } from '../rpc/peer-requests.ts'
 import { refusesEntry } from '../toolkit/closed-guests.ts'
-import type { Context } from '../toolkit/context.ts'
 import { tryToCatchUp } from '../toolkit/logs.ts'
+import type { Context } from '../features/context.ts'
 
 type Dependencies = {
   /** Made last; no operation is performed before. */

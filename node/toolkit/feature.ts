@@ -1,22 +1,22 @@
 /** What a folder of node/features/ exports from its feature.ts. */
 import type { Routine } from '../base/routine.ts'
 import type { JobKind } from '../rpc/job-kinds.ts'
-import type { Context, Handlers } from './context.ts'
+import type { Context, HandlersOf } from './context.ts'
 import type { Interrupted } from './jobs/jobs.ts'
 import type { Loop } from './loops.ts'
 
-export type Feature = {
-  readonly handlers: Handlers
-  readonly loops?: readonly Loop<Context>[]
+export type Feature<C> = {
+  readonly handlers: HandlersOf<C>
+  readonly loops?: readonly Loop<C>[]
   /**
    * What becomes of a job that a restart of this peer has interrupted. It is called each second until the job runs again or has ended.
    * A kind without a row has failed, with the advice of node/rpc/job-kinds.ts.
    */
   readonly interruptedJobs?: {
-    readonly [K in JobKind]?: (context: Context, job: Interrupted) => Routine | void
+    readonly [K in JobKind]?: (context: C, job: Interrupted) => Routine | void
   }
   /** Called once, before the peer starts. */
-  readonly setUp?: (context: Context) => void
+  readonly setUp?: (context: C) => void
 }
 
 /**

@@ -13,7 +13,6 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { refuse } from '../../protocols/outcome.ts'
 import { attempt, parallel, type Routine, within } from '../base/routine.ts'
-import { isHostLost } from '../features/vms/list.ts'
 import type { FoundVm } from '../rpc/call.ts'
 import type { Answer } from '../rpc/operations.ts'
 import { siteGroupOf } from '../state/genesis.ts'
@@ -23,7 +22,7 @@ import { movesHome } from './arriving-vms.ts'
 import { askSite, type Site, sitesWithPeers } from './ask-site.ts'
 import type { Context } from './context.ts'
 import { catchUp } from './logs.ts'
-import { find, findVm, fullNameOf, reportedVms, splitName } from './lookup.ts'
+import { find, findVm, fullNameOf, isHostLost, reportedVms, splitName } from './lookup.ts'
 
 export type Resolution =
   | { readonly kind: 'found'; readonly vm: FoundVm }

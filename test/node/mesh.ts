@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict'
 import type { MeshMove } from '../../node/state/mesh.ts'
 import type { SiteVm } from '../../node/state/site.ts'
-import type { Context } from '../../node/toolkit/context.ts'
 import type { JobView } from '../../node/rpc/views.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { Cluster } from '../../simulator/cluster.ts'
@@ -11,6 +10,7 @@ import type { SimHost } from '../../simulator/host.ts'
 import type { RunningGuest } from '../../simulator/hypervisor.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { World } from '../../simulator/world.ts'
+import type { Context } from '../../node/features/context.ts'
 
 const SITES = [
   { name: 'aa', peers: 2 },

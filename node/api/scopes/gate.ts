@@ -11,9 +11,9 @@ import { type Routine, routineOf, waitFor } from '../../base/routine.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { closedToViewers } from '../../rpc/roles.ts'
 import { covers, type Rights } from '../../state/rights.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { deny } from './request.ts'
 import { RULES } from './table.ts'
+import type { Context } from '../../features/context.ts'
 
 export type Asking = {
   readonly method: Method

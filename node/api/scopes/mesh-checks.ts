@@ -10,11 +10,11 @@ import { fleetNamed, fleetsOf } from '../../state/mesh-fleets.ts'
 import { networksOf } from '../../state/networks.ts'
 import { covers, type Scope } from '../../state/rights.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
 import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
 import { checkSpec } from './vm-checks.ts'
+import type { Context } from '../../features/context.ts'
 
 type Named = { name: string }
 

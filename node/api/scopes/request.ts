@@ -4,7 +4,7 @@ import type { Routine } from '../../base/routine.ts'
 import type { Method } from '../../rpc/operations.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
-import type { Context } from '../../toolkit/context.ts'
+import type { Context } from '../../features/context.ts'
 
 export type Request<P = unknown> = {
   readonly context: Context

@@ -19,9 +19,9 @@ import type { Challenge } from '../../rpc/operations/signers.ts'
 import { mayAsk, operationOf } from '../../rpc/roles.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { demandOfCommand, isMeshCommand } from './mesh-commands.ts'
 import { type Covers, demandOf, type Typed } from './requests.ts'
+import type { Context } from '../../features/context.ts'
 
 type Asked = Pick<Challenge, 'site' | 'asker' | 'question'>
 /** `typed` is gone once it is used. */

@@ -6,9 +6,9 @@ import { compareHomes } from '../../../protocols/epoch.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
 import { homeOf, type MeshState, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { findTarget } from '../../toolkit/lookup.ts'
 import { type Covers, meansPeer, type Typed } from './requests.ts'
+import type { Context } from '../../features/context.ts'
 
 type Row<Command> = {
   readonly site: (mesh: MeshState, command: Command, wallMs: number) => string | undefined

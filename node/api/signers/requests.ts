@@ -9,9 +9,9 @@ import { isMethod, type Method, type Params, type RequestName } from '../../rpc/
 import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
 import { mayAsk } from '../../rpc/roles.ts'
 import { homeOf } from '../../state/mesh.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
 import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
+import type { Context } from '../../features/context.ts'
 
 /** What a signer has asked for. */
 export type Typed = { [M in Method]: { readonly method: M; readonly params: Params<M> } }[Method]

@@ -35,7 +35,8 @@ import {
 } from './kind.ts'
 import { signed } from '../credentials/signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
-import { isLasting, isUnder } from '../../features/fleets/rules/local-changes.ts'
+import { isLasting } from '../../features/fleets/rules/local-changes.ts'
+import { isUnder } from '../../vm/spec-paths.ts'
 
 type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
 type Written = {

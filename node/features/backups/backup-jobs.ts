@@ -6,10 +6,10 @@ import type { Point } from '../../../protocols/points.ts'
 import type { Backup, Task } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { JobKind } from '../../rpc/job-kinds.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { usePoint, whyUnsupported } from '../points/point-jobs.ts'
 import { repositoryAt } from './repository.ts'
+import type { Context } from './context.ts'
 
 /** `startJob` for the backups of a VM. Any site may do that work, so the result tells the VM's site from the start. */
 export function startVmJob(

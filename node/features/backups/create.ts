@@ -9,7 +9,6 @@ import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
@@ -17,6 +16,7 @@ import { findPoint } from '../points/catalog.ts'
 import { captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** How long the point of a backup stays in the mesh, unless it is the newest there. Another peer may be downloading it. */
 const POINT_KEEP_MS = 6 * 3_600_000

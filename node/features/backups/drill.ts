@@ -11,7 +11,6 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine, sleep, spawn } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { createFrom } from '../points/copy.ts'
@@ -21,6 +20,7 @@ import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import { findBackup } from './selection.ts'
 import { verify } from './upkeep.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** For a guest to boot, recover its file systems and its database, and pass its check. */
 const CHECK_MS = 10 * 60_000
@@ -50,7 +50,7 @@ export function* drill(context: Context, job: Job, backup: Backup, order: Order)
   const why = outcome.ok ? '' : describeFailure(outcome.failure).slice(0, 240)
   if (outcome.ok) events.record('drill-passed', { vm, name, place, point })
   else events.record('drill-failed', { vm, name, place, point, why })
-  context.points.backups.drilled(vm, place, why)
+  context.backupTurns.drilled(vm, place, why)
   // A place that cannot be written only makes the next drill come early.
   yield* attempt(repositoryAt(context, place).noteDrill(vm, { point, atMs: Math.round(clock.wallMs()), why }))
   must(outcome)

@@ -9,6 +9,7 @@ import { BACKUP_RESTORE } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_SCHEDULE } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
+import type { Context } from './context.ts'
 
 export const BACKUPS_FEATURE = {
   handlers: {
@@ -19,4 +20,4 @@ export const BACKUPS_FEATURE = {
     ...BACKUP_SCHEDULE,
     ...BACKUP_UPKEEP,
   },
-} satisfies Feature
+} satisfies Feature<Context>

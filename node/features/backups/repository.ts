@@ -12,8 +12,8 @@ import type {
 } from '../../../storage/backup/backups.ts'
 import type { Drill } from '../../../storage/backup/repository.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
+import type { Context } from './context.ts'
 
 /** @throws GodwitError UNSUPPORTED on a peer without that port. */
 export function repositoryAt(context: Context, place: string) {

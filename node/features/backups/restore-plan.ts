@@ -12,10 +12,10 @@ import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import { askSite, findSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { CHOICES_MAX, connectedOf, find, fullNameOf, nameOfPeer, splitName } from '../../toolkit/lookup.ts'
 import { type Machine, resolveMachine } from '../../toolkit/resolver.ts'
 import type { Chosen } from './selection.ts'
+import type { Context } from './context.ts'
 
 export type RestorePlan =
   | { readonly kind: 'in place'; readonly vm: FoundVm }

@@ -8,7 +8,6 @@ import type { Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
 import { askSite, type Site } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
@@ -18,6 +17,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { describePoint, pullPoint } from '../points/point-jobs.ts'
 import { whyNotRestored } from './backup-jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** If the site is another one, a peer of that site downloads the point from this peer and creates the VM. */
 export function* reviveAt(

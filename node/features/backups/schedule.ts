@@ -11,7 +11,6 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine, spawn, suspend } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
@@ -24,6 +23,7 @@ import type { Turn } from './backup-turns.ts'
 import { capture, describeBackup, write } from './create.ts'
 import { drill } from './drill.ts'
 import { repositoryAt } from './repository.ts'
+import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
 /** Between two looks at the place while a drill runs, or waits for another. */
@@ -41,7 +41,7 @@ export function askForBackups(context: Context): { stop(): void } {
           ? []
           : (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
       )
-    for (const { answered, rule, vm } of points.backups.toAsk(wanted))
+    for (const { answered, rule, vm } of context.backupTurns.toAsk(wanted))
       runner.run(askWriter(context, vm, rule), answered)
   })
   return runner
@@ -61,7 +61,7 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
 export const BACKUP_SCHEDULE = {
   /** Answers at once, with the failures of earlier turns. */
   'backup.tend'(context, { params: { name: vm, rule } }) {
-    const { backups: turns } = context.points
+    const { backupTurns: turns } = context
     const turn = turns.turnOf(vm, rule.to)
     const subject = { vm, rule, turn, repository: repositoryAt(context, rule.to) }
     const endTurn = turns.begin(turn, rule)
@@ -135,7 +135,7 @@ function* backUp(
 }
 
 function* prune(context: Context, job: Job, { repository, rule }: Subject, old: readonly Backup[]): Routine {
-  const { backups: turns } = context.points
+  const { backupTurns: turns } = context
   yield* repository.forget(old)
   if (!turns.isSweepDue(rule.to, old.length > 0)) return
   const freedBytes = yield* repository.sweep(taskOf(job))
@@ -144,7 +144,7 @@ function* prune(context: Context, job: Job, { repository, rule }: Subject, old: 
 
 function* startDrill(context: Context, subject: Subject, backup: Backup, everyMs: number): Routine {
   const { rule, turn, vm } = subject
-  const endDrill = context.points.backups.beginDrill(turn, everyMs)
+  const endDrill = context.backupTurns.beginDrill(turn, everyMs)
   if (endDrill === undefined) return
   const site = homeNameOf(context, vm) ?? ''
   yield* startVmJob(context, 'drill', { name: backup.point.name, site }, (job) => {

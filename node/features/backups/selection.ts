@@ -12,11 +12,11 @@ import { listed } from '../../base/text.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../../toolkit/lookup.ts'
 import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
 import { repositoryAt } from './repository.ts'
+import type { Context } from './context.ts'
 
 /** A VM that has backups, the oldest first. `site` is empty if it is unknown. */
 type Saved = Named & {

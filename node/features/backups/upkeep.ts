@@ -6,7 +6,6 @@ import { listed } from '../../base/text.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
 import { projectOf } from '../../state/projects.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -14,12 +13,13 @@ import { unkept } from './backup-expiry.ts'
 import { taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const BACKUP_UPKEEP = {
   *'backup.open'(context, { params: { path, ...opening } }) {
     const { peerName, siteName } = context.config.identity
     const { isFresh, key = '' } = yield* repositoryAt(context, path).open(opening)
-    if (opening.writes) context.points.backups.retry(path)
+    if (opening.writes) context.backupTurns.retry(path)
     return { key, isFresh, via: `${siteName}/${peerName}` }
   },
 

@@ -6,6 +6,7 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { POLICY } from './policy.ts'
 import { REBALANCE } from './rebalance.ts'
 import { POLICY_TEST } from './replay.ts'
+import type { Context } from './context.ts'
 
 export const BALANCE_FEATURE = {
   handlers: {
@@ -13,4 +14,4 @@ export const BALANCE_FEATURE = {
     ...REBALANCE,
     ...POLICY_TEST,
   },
-} satisfies Feature
+} satisfies Feature<Context>

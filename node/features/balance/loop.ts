@@ -16,10 +16,10 @@ import { causeOf, causesOf, clip, idOf, movesIn, recommendationOf } from '../../
 import { movesLeft, pausedBy } from '../../placement/policy/past-moves.ts'
 import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Advice } from '../../state/policies.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
+import type { Context } from './context.ts'
 
 /** After a change of the log: commands come in bursts, and a new leader has to hear from its hosts. */
 const SETTLE_MS = 10_000

@@ -5,10 +5,10 @@ import type { Routine } from '../../base/routine.ts'
 import { resolved, spelledOut, writtenOf } from '../../placement/policy/site-policy.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { PolicyView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { atNamedSite } from '../../toolkit/ask-site.ts'
 import { basedOn } from '../../state/basis.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Two reads of the site's log and a proposal, over a slow link. */
 const timeoutMs = 9_000

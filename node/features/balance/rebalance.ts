@@ -11,13 +11,13 @@ import { policyOf } from '../../placement/policy/site-policy.ts'
 import { NO_SIZE } from '../../placement/planner/pieces.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { AddedHost, BalanceView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { withParams } from '../../toolkit/forwarding.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { atNamedLeader } from '../../toolkit/ask-site.ts'
 import { hostsOfSite } from '../placement/load.ts'
 import { MOVES_MAX, planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A new leader of 256 hosts reads a day of their load first. */
 const timeoutMs = 55_000

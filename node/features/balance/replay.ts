@@ -9,7 +9,6 @@ import { advisedSteps, stepText } from '../../placement/policy/advice.ts'
 import { isOpen, policyOf, resolved, type SitePolicy } from '../../placement/policy/site-policy.ts'
 import { HOUR_MS } from '../../rpc/history-params.ts'
 import type { ReplayView } from '../../rpc/operations/balance.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { atNamedLeader } from '../../toolkit/ask-site.ts'
@@ -17,6 +16,7 @@ import { type Costs, readCosts } from '../moves/costs.ts'
 import { informed, mapVms } from '../placement/informed.ts'
 import { readLoad } from '../placement/load.ts'
 import { withCosts } from './survey.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Of the leader's time for one test. */
 const REPLAY_MS = 4 * 60_000

@@ -14,13 +14,13 @@ import { advisedSteps, jobSteps } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import type { Plan } from '../../state/plans.ts'
 import type { AdvisedStep } from '../../state/policies.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { store } from '../moves/plans/plans.ts'
 import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from '../moves/costs.ts'
 import { informed, mapVms } from '../placement/informed.ts'
 import { readLoad } from '../placement/load.ts'
+import type { Context } from './context.ts'
 
 /** The rest is for the steps that wake hosts and put them to sleep. */
 export const MOVES_MAX = REBALANCE_STEPS_MAX - 16

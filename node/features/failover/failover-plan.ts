@@ -24,13 +24,13 @@ import { homeOf, peersOfSite } from '../../state/mesh.ts'
 import { isBySite } from '../../state/ties.ts'
 import { otherName } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   connectedOf,
   findTarget,
   findVm,
   fullNameOf,
   hostAsleep,
+  isHostLost,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
 import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
@@ -42,8 +42,9 @@ import { learnHosts } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
-import { isHostLost, showVms } from '../vms/list.ts'
+import { showVms } from '../vms/list.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }

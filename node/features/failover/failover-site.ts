@@ -15,11 +15,11 @@ import { peersOfSite } from '../../state/mesh.ts'
 import { isArmed } from '../../state/pair-status.ts'
 import { isUnheard } from '../../state/recovery.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { catchUp } from '../../toolkit/logs.ts'
-import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { connectedOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { isHostLost, isLostAtHost } from '../vms/list.ts'
+import { isLostAtHost } from '../vms/list.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** What a peer of the VM's site has answered. */
 export type Home = Answer<'failover.check'> & { readonly peer: PeerId }

@@ -17,14 +17,13 @@ import { homeOf } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { isBySite, tiesOf } from '../../state/ties.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { cancelForLostSource } from '../moves/lost-source.ts'
+import { cancelForLostSource } from '../vms/lost-source.ts'
 import { findPoint } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { forkedSpec } from '../points/host/forked-spec.ts'
@@ -32,6 +31,7 @@ import { describePoint, fetchPoint, startedHere, untilStarted, whyUnsupported } 
 import { originOf, proposePoint } from '../points/restore.ts'
 import { isLostAtHost } from '../vms/list.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const FAILOVER = {
   *'vm.failover'(context, { params }) {

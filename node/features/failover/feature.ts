@@ -8,6 +8,7 @@ import { FAILOVER } from './failover.ts'
 import { SITE_RECOVERY } from './lost-site/recover.ts'
 import { REMAINS } from './lost-site/remains.ts'
 import { STANDBY } from './standby.ts'
+import type { Context } from './context.ts'
 
 export const FAILOVER_FEATURE = {
   handlers: {
@@ -17,4 +18,4 @@ export const FAILOVER_FEATURE = {
     ...FAILOVER,
     ...STANDBY,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -30,7 +30,6 @@ import { isRemoved, peersOfSite, refusesVms } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Images } from '../../parts/images.ts'
 import { placedBy } from './pairing/paired-vm.ts'
 import { whyResting } from '../../state/sleep.ts'
 import { tpmFollower } from './pairing/tpm-follower.ts'
@@ -44,13 +43,15 @@ import { volumeIn } from '../../state/volumes.ts'
 import { cannotStart } from '../../vm/copy-advice.ts'
 import type { Copy } from '../../drivers/pairing.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
+import type { Pull } from '../images/store/downloads.ts'
+import type { Retention } from '../images/store/retention.ts'
 
 type Dependencies = {
   readonly self: PeerId
   readonly site: string
   readonly agreement: Agreement
   readonly rpc: Rpc
-  readonly images: Pick<Images, 'pull' | 'retention'>
+  readonly images: { readonly pull: Pull; readonly retention: Retention }
   readonly vms: Vms
   readonly points: Points
   observation(): Pick<Observation, 'liveness' | 'sample'>

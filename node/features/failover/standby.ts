@@ -1,7 +1,7 @@
 /** What this peer answers as the standby of other hosts' VMs. */
 import { waitFor } from '../../base/routine.ts'
-import type { Handlers } from '../../toolkit/context.ts'
-import { STANDBY_PREPARATION } from '../moves/start-here.ts'
+import { STANDBY_PREPARATION } from './standby-preparation.ts'
+import type { Handlers } from './context.ts'
 
 export const STANDBY = {
   ...STANDBY_PREPARATION,

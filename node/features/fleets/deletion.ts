@@ -3,10 +3,10 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { newestNumber } from '../../state/mesh-fleets.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
+import type { Context } from './context.ts'
 
 /** For the sites to drop their records, so that a new fleet of that name does not inherit them. */
 const FORGET_MS = 15_000

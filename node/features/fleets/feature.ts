@@ -7,6 +7,7 @@ import { FLEET_HOST_WORK } from './host-work.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
 import { ROLLOUT_HANDLERS } from './rollouts.ts'
 import { FLEET_ORDERS } from './site-orders.ts'
+import type { Context } from './context.ts'
 
 export const FLEETS_FEATURE = {
   handlers: {
@@ -15,4 +16,4 @@ export const FLEETS_FEATURE = {
     ...FLEET_HOST_WORK,
     ...FLEET_ORDERS,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -6,11 +6,11 @@ import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Branch, poll, type Routine, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A download or a capture. It outlasts the request that starts it, and the leader asks again until it has ended. */
 type Work = {

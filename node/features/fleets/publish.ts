@@ -16,7 +16,6 @@ import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { meteredSites } from '../../state/mesh-index.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkConverted } from '../images/converted.ts'
@@ -25,6 +24,7 @@ import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
 import type { Revision } from './rules/revision.ts'
 import { heardOf } from './survey.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Kept = Answer<'fleet.keep'>
 

@@ -5,9 +5,9 @@ import { SingleFlight } from '../../base/single-flight.ts'
 import { listed } from '../../base/text.ts'
 import { candidateOf, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
 import { survey } from './survey.ts'
+import type { Context } from './context.ts'
 
 type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'> & {
   readonly sites?: readonly string[]

@@ -5,12 +5,12 @@ import type { Answer } from '../../rpc/operations.ts'
 import { resultOf, RESULTS } from '../../state/fleet-judge.ts'
 import { candidateOf, fleetNamed, fleetsOf, newestNumber, stableOf } from '../../state/mesh-fleets.ts'
 import { generationOf } from '../../state/recovery.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { deleteFleet } from './deletion.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A list waits this long for tables of sites that this peer has to fetch, and for the mesh's leader. */
 const LIST_MS = 2_000

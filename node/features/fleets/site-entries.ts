@@ -1,10 +1,10 @@
 /** At a site's leader: puts what was decided for a fleet into the site's log, and into the journal. */
 import type { Routine } from '../../base/routine.ts'
 import type { SiteFleet } from '../../state/site-fleets.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { proposeSpec } from '../vms/changes.ts'
 import type { Entry } from './rules/members.ts'
+import type { Context } from './context.ts'
 
 /** STALE if the fleet or the VM has changed since `fleet` was read. */
 export function* commitEntry(context: Context, fleet: SiteFleet, { dropped = [], ...entry }: Entry): Routine {

@@ -20,16 +20,17 @@ import {
 import { fleetAt, type Head, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
 import { createNew } from '../vms/creation.ts'
-import { disksOf, nameOf, placedIn, type Target, targetOf } from './rules/members.ts'
+import { disksOf, nameOf, type Target, targetOf } from './rules/members.ts'
 import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
 import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import { Trials } from './site-trials.ts'
+import { placedIn } from '../../state/fleet-vms.ts'
+import type { Context } from './context.ts'
 
 /** Entries come in batches. */
 const SETTLE_MS = 50

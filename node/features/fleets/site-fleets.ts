@@ -8,11 +8,12 @@ import { Tasks } from '../../base/tasks.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import type { SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteState } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 import type { Reference } from '../images/store/references.ts'
-import { placedIn, targetOf } from './rules/members.ts'
+import { targetOf } from './rules/members.ts'
 import { FleetAtSite } from './site-fleet.ts'
+import { placedIn } from '../../state/fleet-vms.ts'
+import type { Context } from './context.ts'
 
 /** Between two attempts to drop the record of a deleted fleet. */
 const FORGET_MS = 1_000

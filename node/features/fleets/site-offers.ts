@@ -4,10 +4,10 @@ import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { candidateOf, type ListedRevision, type MeshFleet } from '../../state/mesh-fleets.ts'
 import type { Head } from '../../state/site-fleets.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { offered, rowOf } from './rules/offer.ts'
 import { termsOf } from './rules/render.ts'
 import type { Terms } from './rules/revision.ts'
+import type { Context } from './context.ts'
 
 export type Offer = {
   /** Absent: the site keeps its target. */

@@ -8,11 +8,12 @@ import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import { atNamedLeader, atNamedSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { isConflict } from './rules/local-changes.ts'
-import { changesOf, nameOf, placedIn } from './rules/members.ts'
+import { changesOf, nameOf } from './rules/members.ts'
 import { ORDERS } from './rules/orders.ts'
 import { commitEntry } from './site-entries.ts'
+import { placedIn } from '../../state/fleet-vms.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** One for each VM, and as many that lose against the leader's own. */
 const ENTRIES_MAX = 2 * FLEET_COUNT_MAX + 2

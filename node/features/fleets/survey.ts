@@ -11,7 +11,7 @@ import {
   stableOf,
 } from '../../state/mesh-fleets.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
-import type { Context } from '../../toolkit/context.ts'
+import type { Context } from './context.ts'
 
 type Heard = { readonly contact: Contact; readonly report: FleetReport | undefined }
 

@@ -10,10 +10,10 @@ import {
   type MeshFleet,
   stableOf,
 } from '../../state/mesh-fleets.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
 import { siteNamed } from '../../state/mesh.ts'
+import type { Context } from './context.ts'
 
 export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))

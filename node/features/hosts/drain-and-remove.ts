@@ -16,7 +16,6 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import {
@@ -34,6 +33,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 import { refusal } from '../../state/volumes.ts'
 import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } from './inventory.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000

@@ -5,10 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { DRAIN_AND_REMOVE } from './drain-and-remove.ts'
 import { SITE_REMOVAL } from './remove-site.ts'
+import type { Context } from './context.ts'
 
 export const HOSTS_FEATURE = {
   handlers: {
     ...DRAIN_AND_REMOVE,
     ...SITE_REMOVAL,
   },
-} satisfies Feature
+} satisfies Feature<Context>

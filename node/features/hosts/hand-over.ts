@@ -7,9 +7,9 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
+import type { Context } from './context.ts'
 
 /** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
 const KINDS = {

@@ -13,9 +13,9 @@ import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '..
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
+import type { Context } from './context.ts'
 
 type Offer = Params<'sleep.inherit'>
 

@@ -11,17 +11,18 @@ import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
-import { isWitness, type SiteVm } from '../../state/site.ts'
+import { isWitness } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
 import { withAllVms } from '../vms/all-vms.ts'
-import { isHostLost, showVms } from '../vms/list.ts'
+import { showVms } from '../vms/list.ts'
 import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
 import { namesOf } from './sole-copies.ts'
+import { strandedAt } from '../vms/lost-source.ts'
+import type { Context, Handlers } from './context.ts'
 
 export type Listed = {
   /** On the peer, or on their way to it. */
@@ -95,12 +96,6 @@ export function* findStored(
   const stored = yield* attempt(ask(context, peer, 'peer.stores', params, { timeoutMs: STORED_MS }))
   return !stored.ok && stored.failure.code === 'UNSUPPORTED' ? undefined : must(stored)
 }
-
-/** The VMs of this site whose host is lost, and whose newest reachable data is their synchronous copy on `standby`. */
-export const strandedAt = (context: Context, standby: PeerId): SiteVm[] =>
-  heldBy(context.agreement.site.state, standby).copies.filter(
-    ({ host, pair }) => pair?.copy !== undefined && isHostLost(context, host),
-  )
 
 function byLog(context: Context, host: PeerId): Answer<'peer.lives'> {
   const { arriving, lostVolumes, vms, volumes } = heldBy(context.agreement.site.state, host)

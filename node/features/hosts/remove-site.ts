@@ -1,10 +1,10 @@
 /** Removes a site that has no peers any more. The mesh's group decides; this peer's copy of its log answers `--dry-run`. */
 import { must, refuseIf } from '../../../protocols/outcome.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { showSites } from '../mesh/show.ts'
 import { refusesSiteRemoval } from '../../state/site-removal.ts'
+import type { Handlers } from './context.ts'
 
 export const SITE_REMOVAL = {
   *'site.remove'(context, { params: { dryRun, force, name } }) {

@@ -9,8 +9,8 @@ import { inOrderFor } from '../../state/replica-targets.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { awakePeers } from '../sleep/site-needs.ts'
+import { awakePeers } from '../placement/site-needs.ts'
+import type { Context } from './context.ts'
 
 /** `passing`: a point that a move, a restore or a synchronous copy has left behind, and that expires by itself. */
 export type Kind = 'image' | 'history' | 'passing' | 'replica' | 'kept'

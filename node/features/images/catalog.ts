@@ -11,7 +11,6 @@ import type { HeldImage } from '../../../storage/records.ts'
 import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -19,6 +18,7 @@ import { agreedAge } from '../mesh/show.ts'
 import type { PublishedNow } from './store/publications.ts'
 import { describeOwner } from './store/references.ts'
 import { allVersions, nameOf, versionsOf } from './store/versions.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Held = ReadonlyMap<ImageId, HeldImage>
 

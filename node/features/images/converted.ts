@@ -5,8 +5,8 @@
 import type { ImageId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { searchImage } from './search.ts'
+import type { Context } from './context.ts'
 
 /** `name` may begin with `SITE/`. */
 type Claim = { readonly name: string; readonly image: ImageId; readonly container?: object | undefined }

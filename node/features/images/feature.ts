@@ -14,6 +14,7 @@ import { IMAGE_PRUNING } from './prune.ts'
 import { IMAGE_PUBLISHING } from './publish.ts'
 import { PULL_PLAN } from './pull-plan.ts'
 import { IMAGE_PULL } from './pull.ts'
+import type { Context } from './context.ts'
 
 export const IMAGES_FEATURE = {
   handlers: {
@@ -29,4 +30,4 @@ export const IMAGES_FEATURE = {
     ...PULL_PLAN,
     ...IMAGE_PULL,
   },
-} satisfies Feature
+} satisfies Feature<Context>

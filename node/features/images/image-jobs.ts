@@ -5,9 +5,9 @@ import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { type Job, type JobResult, resumeJob, type startJob } from '../../toolkit/jobs/runner.ts'
 import { findImage, readManifest } from './catalog.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const IMAGE_JOBS = {
   'image.export': (context, { params: { format, name, path } }) =>

@@ -13,13 +13,13 @@ import { shownPath } from '../../../storage/pipe-path.ts'
 import { attempt, cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { Imported } from '../../drivers/image-files.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
 import { startAtOnce } from './image-jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Order = Params<'image.import'>
 /** Starts to read the source. `count` gets the bytes that have crossed the network since its last call. */

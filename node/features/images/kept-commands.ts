@@ -3,8 +3,8 @@ import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const KEPT_COPIES = {
   *'image.kept.delete'(context, { params: { name, peer, ...terms } }) {

@@ -20,12 +20,12 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
 import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import type { LocationView } from '../../rpc/views.ts'
-import type { Context, Handlers, Holding } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { readManifest } from './catalog.ts'
 import { asCandidates } from './pull.ts'
 import { searchImage } from './search.ts'
 import { countStoredChunks } from './store/stored-chunks.ts'
+import type { Context, Handlers, Holding } from './context.ts'
 
 type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding, 'atMs'> }
 

@@ -4,11 +4,11 @@ import { levelOf } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
+import type { Context, Handlers } from './context.ts'
 
 /**
  * Fails when an image cannot get that name, before an hour is spent on storing it: with FEATURE_OFF, which names the peers

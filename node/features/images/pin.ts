@@ -4,10 +4,10 @@ import { chunkCount } from '../../../storage/images/manifest.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { findAwakePeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findImage, readManifest } from './catalog.ts'
 import { countStoredChunks } from './store/stored-chunks.ts'
+import type { Handlers } from './context.ts'
 
 /** The other peer counts the stored chunks of the image, which may be a terabyte. */
 const PIN_MS = 20_000

@@ -1,7 +1,7 @@
 /** `image prune`, and what a peer that prunes asks others (node/features/images/store/pruning.ts). */
 import { waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { Handlers } from './context.ts'
 
 export const IMAGE_PRUNING = {
   *'image.prune'({ retention }, { params }) {

@@ -4,10 +4,10 @@ import { TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { waitFor } from '../../base/routine.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { findImage } from './catalog.ts'
 import { progressOf, runOnImage } from './image-jobs.ts'
 import type { PublishedNow } from './store/publications.ts'
+import type { Handlers } from './context.ts'
 
 export const IMAGE_PUBLISHING = {
   *'image.unpublish'(context, { params }) {

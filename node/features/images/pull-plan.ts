@@ -11,11 +11,11 @@ import { withBases } from '../../../storage/images/bases.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { PlanView } from '../../rpc/views.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { namingPeers } from '../../toolkit/lookup.ts'
 import { readManifest } from './catalog.ts'
 import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { type FoundImage, searchImage } from './search.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** An operator waits. The pull itself searches the directory for longer. */
 const DIRECTORY_MS = 1_500

@@ -17,7 +17,6 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import { attempt, cancellable, type Routine, suspend } from '../../base/routine.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
@@ -26,6 +25,7 @@ import { checkName } from './names.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { isFull } from './store/quota.ts'
 import { isOlder } from './store/versions.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const IMAGE_PULL = {
   *'image.pull'(context, { params }) {

@@ -13,10 +13,10 @@ import { foundImage } from '../../rpc/peer-questions.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { theOne } from '../../toolkit/lookup.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
+import type { Context } from './context.ts'
 
 export type FoundImage = {
   readonly image: ImageId

@@ -5,10 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { JOB_LIST } from './list.ts'
 import { ONE_JOB } from './show-and-cancel.ts'
+import type { Context } from './context.ts'
 
 export const JOBS_FEATURE = {
   handlers: {
     ...JOB_LIST,
     ...ONE_JOB,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -14,13 +14,13 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { type PullOrder, runPull } from '../images/pull.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { deleteDrillVms } from '../backups/drill.ts'
 import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
 import { catchUp } from '../../toolkit/logs.ts'
+import type { Context } from './context.ts'
 
 /** For jobs that may have taken effect before the restart. */
 const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {

@@ -5,12 +5,12 @@ import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { showJobs } from '../mesh/show.ts'
 import { showPlans } from '../moves/plans/plans.ts'
 import { showSleepJobs } from '../sleep/records.ts'
 import { showQueued } from '../queue/jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** No further page is asked for after this time: the command waits 10 s. */
 const PAGES_MS = 5_000

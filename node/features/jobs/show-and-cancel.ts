@@ -8,7 +8,6 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { answerWith, passTo } from '../../toolkit/forwarding.ts'
 import { withReason } from '../moves/planned-steps.ts'
@@ -20,6 +19,7 @@ import { listed } from '../../base/text.ts'
 import { findVm, reportedVms, splitName, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
 import { dropQueued, queuedNamed } from '../queue/jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',

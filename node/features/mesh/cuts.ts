@@ -8,7 +8,7 @@ import { type Cut, cutsOf } from '../../../protocols/roles/cuts.ts'
 import { listed } from '../../base/text.ts'
 import type { CutView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const CUTS = {
   *'raft.cuts'(context, { hops }) {

@@ -7,7 +7,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
 import { parallel, type Routine, suspend } from '../../base/routine.ts'
 import type { DialBack } from '../../rpc/views.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { Handlers } from './context.ts'
 
 /** One of each site first: those of other sites are outside of this peer's firewall. */
 const ASKED_MAX = 4

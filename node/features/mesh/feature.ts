@@ -15,6 +15,7 @@ import { VIEWS } from './show.ts'
 import { SIGNER_HANDLERS } from './signers.ts'
 import { SITE_WITNESS } from './site-witness.ts'
 import { VIEWER_TOKENS } from './viewer-tokens.ts'
+import type { Context } from './context.ts'
 
 export const MESH_FEATURE = {
   handlers: {
@@ -31,4 +32,4 @@ export const MESH_FEATURE = {
     ...LINKS,
     ...VIEWS,
   },
-} satisfies Feature
+} satisfies Feature<Context>

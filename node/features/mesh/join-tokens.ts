@@ -18,12 +18,12 @@ import type { TokenView } from '../../rpc/views.ts'
 import type { Admission } from '../../state/mesh-commands/admissions.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
 import { namesSigners } from '../../state/signers.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { invite } from '../../toolkit/invitations.ts'
 import { catchUp, proposeMesh } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { showTokens } from './show.ts'
 import { newToken } from './viewer-tokens.ts'
+import type { Handlers } from './context.ts'
 
 /** The part of a peer that issues tokens and admits peers. */
 type Issuer = {

@@ -7,7 +7,7 @@ import { compare } from '../../base/collections.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, Handlers } from './context.ts'
 
 export type LogHolder = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
 

@@ -1,6 +1,6 @@
 /** Metered sites and their budgets, as operators see them. */
 import type { SiteView } from '../../rpc/views.ts'
-import type { Context } from '../../toolkit/context.ts'
+import type { Context } from './context.ts'
 
 export function showMetering({ budgets }: Context, site: string): Pick<SiteView, 'budget' | 'metered'> {
   if (!budgets.isMetered(site)) return {}

@@ -14,11 +14,11 @@ import { basedOn } from '../../state/basis.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
 import { agreedAge } from './show.ts'
 import { expiryText, newToken } from './viewer-tokens.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }

@@ -1,10 +1,10 @@
 /** `site overdraw`: lets bulk data exceed a site's budget for a while. Both ends of a transfer have to know, so the mesh's log has it. */
 import { QUIET } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { showSites } from './show.ts'
+import type { Handlers } from './context.ts'
 
 export const SITE_OVERDRAFT = {
   *'site.overdraw'(context, { params: { dryRun, forMs, name } }) {

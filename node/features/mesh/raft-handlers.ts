@@ -19,11 +19,11 @@ import type { HealthView, TransferView } from '../../rpc/views.ts'
 import { type GroupName, MESH_GROUP } from '../../state/genesis.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { answerOf, passTo, withParams } from '../../toolkit/forwarding.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findKeepers, LOG_HOLDERS, type LogHolder } from './log-holders.ts'
+import type { Context, Handlers } from './context.ts'
 
 type GroupCall = Call<{ readonly group: string }>
 

@@ -7,8 +7,8 @@ import { compare } from '../../base/collections.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { RoundTripView } from '../../rpc/views.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { showLinks } from './show-links.ts'
+import type { Handlers } from './context.ts'
 
 type Measured = Answer<'round-trips.read'>['peers'][string]
 

@@ -7,9 +7,9 @@ import { isActive, matches } from '../../../protocols/rate/schedule.ts'
 import { joinLinks, type SiteLink } from '../../observation/link-meter.ts'
 import type { LinkView, SiteView } from '../../rpc/views.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { refreshLoad } from '../../toolkit/fresh-load.ts'
 import { showSites } from './show.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
 

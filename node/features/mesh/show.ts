@@ -20,12 +20,12 @@ import { hasEnded, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { reservedAt } from '../../state/pair-status.ts'
 import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { refreshLoad } from '../../toolkit/fresh-load.ts'
 import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
 import { showMetering } from './metering.ts'
 import { isUnaccepted } from './signers.ts'
 import { accessWith, expiryText } from './viewer-tokens.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
 const HEARING_MS = 30_000

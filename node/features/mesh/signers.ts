@@ -5,10 +5,10 @@ import { fingerprintOf } from '../../../protocols/signatures.ts'
 import type { SignerView } from '../../rpc/operations/signers.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { passTo } from '../../toolkit/forwarding.ts'
 import { invite, isInvited } from '../../toolkit/invitations.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A third site asks these for the command. */
 const OF_THIRD_SITES: ReadonlySet<string> = new Set(['move.permit', 'site-give-up'])

@@ -12,10 +12,10 @@ import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer, type FoundPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 type CopyAnswer = ReturnType<typeof copyAnswer.decode>
 

@@ -6,8 +6,8 @@ import { timingSafeEqual } from 'node:crypto'
 import { newUlid } from '../../../protocols/ids.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
 import { hasEnded, type MeshState } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Names what it is to people and to programs that look for leaked secrets. */
 const PREFIX = 'gwview1.'

@@ -4,11 +4,11 @@
  */
 import { type Condition, conditionsOf } from '../../observation/alerts/conditions.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { showMetering } from '../mesh/metering.ts'
 import { showFleets } from '../fleets/views.ts'
 import { showPeers } from '../mesh/show.ts'
 import { vmViewer } from '../vms/list.ts'
+import type { Context } from './context.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -7,7 +7,6 @@ import { recommendationOf } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import { whyNoStart } from '../../placement/start-needs.ts'
 import { isWitness } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { adviceOf } from '../balance/loop.ts'
 import { hostsOfSite } from '../placement/load.ts'
@@ -15,6 +14,7 @@ import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import type { Known } from './problems/problems.ts'
 import type { Rooms } from './problems/survival.ts'
+import type { Context } from './context.ts'
 
 /** For each VM and host an answer is used again for this long: a minute in the largest site, and no time that shows in a small one. */
 const SHARED_MS = 0.06

@@ -18,10 +18,10 @@ import { demandOf, hostLoads } from '../../state/capacity.ts'
 import { isResting } from '../../state/sleep.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
 import { runSearch } from '../placement/search.ts'
 import { joined } from './history.ts'
+import type { Context, Handlers } from './context.ts'
 
 const MIB = 1024 ** 2
 /** A site with a silent host waits a request's time for it. */

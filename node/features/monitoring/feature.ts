@@ -11,6 +11,7 @@ import { HISTORY } from './history.ts'
 import { LOAD } from './load.ts'
 import { STATUS } from './show-problems.ts'
 import { ALERT_TEST } from './test-alert.ts'
+import type { Context } from './context.ts'
 
 export const MONITORING_FEATURE = {
   handlers: {
@@ -23,4 +24,4 @@ export const MONITORING_FEATURE = {
     ...CAPACITY,
     ...ALERT_TEST,
   },
-} satisfies Feature
+} satisfies Feature<Context>

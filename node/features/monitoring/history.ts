@@ -12,8 +12,8 @@ import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../../rpc/history-
 import { VM_ID } from '../../rpc/operations/row.ts'
 import type { HistoryView, SeriesView } from '../../rpc/views.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findPeer, findVm } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
 const POINTS_OF_ALL_MAX = 112

@@ -1,10 +1,10 @@
 /** Metrics of hosts and VMs, from their load: of this host alone, or of all that have answered. */
 import type { MetricName, MetricValues } from '../../observation/metrics.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from '../mesh/show.ts'
 import { showVms } from '../vms/list.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
+import type { Context } from './context.ts'
 
 export type LoadMetric = Extract<
   MetricName,

@@ -7,10 +7,10 @@ import type { Answer } from '../../rpc/operations.ts'
 import { PEER_QUESTIONS } from '../../rpc/peer-questions.ts'
 import type { LoadView } from '../../rpc/views.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import { showPeers } from '../mesh/show.ts'
 import { showVms } from '../vms/list.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Hosts measure every 10 s. */
 const SHARED_MS = 5_000

@@ -6,10 +6,10 @@ import { countBy } from '../../observation/vm-facts.ts'
 import { hostLoads } from '../../state/capacity.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import { fleetMetrics } from '../fleets/views.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { tunnelMetrics } from '../networks/tunnels.ts'
 import { showGroups, showPeers, showStatus } from '../mesh/show.ts'
+import type { Context } from './context.ts'
 
 export function metricValues(
   context: Context,

@@ -11,23 +11,16 @@ import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { PASSED_ON } from '../../vm/disk-state.ts'
 import { findRemains } from '../failover/lost-site/remains.ts'
-import { askIfLost } from '../failover/lost-site/removed-hosts.ts'
+import { askIfLost, type LostGroup } from '../failover/lost-site/removed-hosts.ts'
 import { findPoints } from '../points/catalog.ts'
 import { showVms } from '../vms/list.ts'
 import { mayLackData } from './problems/lost-data.ts'
 import { isDownForJob, isUsable, needsDetail, peerNamed } from './problems/remedies.ts'
-import {
-  type Detail,
-  hasFailed,
-  type Known,
-  type LostGroup,
-  type Recovery,
-  runningTwinOf,
-} from './problems/row.ts'
+import { type Detail, hasFailed, type Known, type Recovery, runningTwinOf } from './problems/row.ts'
+import type { Context } from './context.ts'
 
 /** Two round trips over a slow link. A later answer serves the next request. */
 const WAIT_MS = 1_500

@@ -2,7 +2,6 @@
 import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
 import { showFleets } from '../fleets/views.ts'
@@ -16,6 +15,7 @@ import { findRooms, knownAdvice } from './balance-status.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
 import { withRemedyFacts } from './remedy-facts.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const STATUS = {
   *status(context) {

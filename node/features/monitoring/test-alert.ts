@@ -7,7 +7,7 @@ import { all } from '../../base/tasks.ts'
 import { senderOf } from '../../observation/alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../../observation/alerts/target.ts'
 import type { deliveryView } from '../../rpc/views.ts'
-import type { Handlers } from '../../toolkit/context.ts'
+import type { Handlers } from './context.ts'
 
 export type DeliveryView = z.infer<typeof deliveryView>
 

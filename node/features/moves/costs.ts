@@ -8,10 +8,10 @@ import { whyCold } from './host/live-checks.ts'
 import type { SnapshotVm } from '../../placement/planner/snapshot.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { HeldImage } from '../../../storage/records.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { whyNeverLive } from './host/running-spec.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Without its answer a host's moves cost their memory. */
 const ANSWER_MS = 1_000

@@ -6,12 +6,12 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
 import { failureOf } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
 import { whyCold, whyColdAtOlder } from './host/live-checks.ts'
 import { refusedMove } from './host/remedies.ts'
+import type { Context } from './context.ts'
 
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }

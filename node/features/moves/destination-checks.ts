@@ -8,7 +8,6 @@ import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { waitFor } from '../../base/routine.ts'
 import { takesChecks } from '../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atLeader } from '../../toolkit/forwarding.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
@@ -33,6 +32,7 @@ import { overQuota } from '../../state/quotas.ts'
 import { whyNotBrought } from '../../state/volumes.ts'
 import { whyNoStartHere } from './start-here.ts'
 import { RUNTIMES } from '../../../protocols/features.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64

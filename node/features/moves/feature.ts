@@ -11,6 +11,7 @@ import { GUEST_CHECKS } from './guest-checks.ts'
 import { MOVES } from './move.ts'
 import { RECORDED_MOVES } from './recorded-moves.ts'
 import { PRICES } from './prices.ts'
+import type { Context } from './context.ts'
 
 export const MOVES_FEATURE = {
   handlers: {
@@ -23,4 +24,4 @@ export const MOVES_FEATURE = {
     ...RECORDED_MOVES,
     ...PRICES,
   },
-} satisfies Feature
+} satisfies Feature<Context>

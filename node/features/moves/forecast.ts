@@ -17,7 +17,6 @@ import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { CapturedDisk } from '../../drivers/disks.ts'
 import type { MemoryEstimate } from '../../drivers/guest-transfer.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { costOfImage } from '../images/pull-plan.ts'
@@ -28,6 +27,7 @@ import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './host/mov
 import { atSource } from './host/remedies.ts'
 import { storeCopy } from './host/standby-chunks.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000

@@ -20,9 +20,9 @@ import {
   tiesOf,
   whyBroken,
 } from '../../state/ties.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { findVm } from '../../toolkit/lookup.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
+import type { Context } from './context.ts'
 
 /**
  * At the VM's host. It refuses a move to another site that would leave members behind; inside the site the leader does.

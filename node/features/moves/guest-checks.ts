@@ -1,8 +1,8 @@
 /** Runs the checks of `vm move --check` for the source, which watches the VM (node/features/moves/host/checking.ts). */
 import { refuse } from '../../../protocols/outcome.ts'
 import { suspend } from '../../base/routine.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { guestOf } from '../vms/access.ts'
+import type { Handlers } from './context.ts'
 
 export const GUEST_CHECKS = {
   /** On the VM's new host. */

@@ -10,11 +10,11 @@ import type { MoveForecast } from '../../rpc/views.ts'
 import { demandOf } from '../../state/capacity.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
 import type { Target } from './preflight.ts'
 import type { Site } from '../../toolkit/ask-site.ts'
 import { choiceOf, type Collected, collectOffers, noSiteFor, type Offered } from '../placement/offers.ts'
 import { boundTo } from '../../placement/groups.ts'
+import type { Context } from './context.ts'
 
 /** For all forecasts of one choice: the command waits 30 s for its job. A later one still serves the next request. */
 const FORECASTS_MS = 12_000

@@ -21,7 +21,6 @@ import type { Order } from './host/outbound.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { connectedOf, findTarget, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -32,8 +31,9 @@ import { PAIRS } from '../../../protocols/features.ts'
 import { withCurrentDrain } from '../placement/drained.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
-import { whyBound } from '../fleets/rules/orders.ts'
 import { checkSecretsAt } from '../vms/secrets.ts'
+import { whyBound } from '../vms/fleet-locks.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }

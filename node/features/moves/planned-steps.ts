@@ -8,12 +8,12 @@ import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Plan, PlanDraft, Step } from '../../state/plans.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { tiesOf } from '../../state/ties.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from './costs.ts'
 import { informed, mapVms } from '../placement/informed.ts'
 import { hostsOfSite } from '../placement/load.ts'
+import type { Context } from './context.ts'
 
 /** One by one, small VMs would take the only room for a large one. A VM that gets no destination here is tried with `auto`. */
 export function* withDestinations(context: Context, draft: PlanDraft): Routine<PlanDraft> {

@@ -19,7 +19,6 @@ import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../proto
 import { spelled } from '../../../protocols/phrases.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { SITE_UNREACHABLE } from './plans/move-steps.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
@@ -32,6 +31,7 @@ import { followersOf } from './group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { withDiskSize } from '../../state/quotas.ts'
 import { whyNotTakenAlong } from '../../state/volumes.ts'
+import type { Context } from './context.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {

@@ -4,8 +4,8 @@ import { printWindow } from './host/cutover-window.ts'
 import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
 import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atNamedSite } from '../../toolkit/ask-site.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const PRICES = {
   *'site.prices'(context, call) {

@@ -14,11 +14,11 @@ import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { newJob } from '../../toolkit/jobs/jobs.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
 import { compare } from '../../base/collections.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Recorded = {
   readonly m: string

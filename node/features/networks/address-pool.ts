@@ -17,9 +17,9 @@ import {
   unreported,
 } from '../../state/networks.ts'
 import { generationOf } from '../../state/recovery.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
+import type { Context } from './context.ts'
 
 /** After a failure. The mesh's log may be out of reach for hours. */
 const RETRY_MS = 5_000

@@ -10,10 +10,10 @@ import type { MeshState } from '../../state/mesh.ts'
 import { freeAddresses, freeBlocks, networkNamed, openPool, unreported } from '../../state/networks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from './context.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }

@@ -9,10 +9,10 @@ import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { catchUp, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findNetwork } from './networks.ts'
+import type { Context, Handlers } from './context.ts'
 
 export type Change = {
   readonly network: MeshNetwork

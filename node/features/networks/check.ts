@@ -7,7 +7,6 @@ import type { Params } from '../../rpc/operations.ts'
 import type { NetworkCheck } from '../../rpc/operations/network-access.ts'
 import { laptopsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { find, findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { askHost } from './changes.ts'
 import { diagnose, type End, notTried } from './diagnosis.ts'
@@ -16,6 +15,7 @@ import type { Card } from './routing/cards.ts'
 import { targetsOf } from './routing/ways-in.ts'
 import { fullName } from './show.ts'
 import { findTarget, untilFound, withoutDomain } from './targets.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Asked = Params<'network.check'>
 type Source = End & { readonly network: MeshNetwork; readonly site?: string }

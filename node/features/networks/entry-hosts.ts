@@ -6,11 +6,11 @@ import { isLoopback } from '../../base/config/loopback.ts'
 import { overlapsOf, PRIVATE } from '../../drivers/network/subnets.ts'
 import { isPort, portsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findAwakePeer } from '../../toolkit/lookup.ts'
 import { parseForward } from '../../vm/forwards.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { currentNetwork, reaches } from './changes.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** WireGuard's usual one. Each network takes the next that is free. */
 const LAPTOP_PORT = 51_820

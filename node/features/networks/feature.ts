@@ -12,6 +12,7 @@ import { NETWORK_RULES } from './rules.ts'
 import { NETWORK_DETAIL } from './show.ts'
 import { TUNNEL_HANDLERS } from './tunnels.ts'
 import { NETWORK_WAYS } from './ways.ts'
+import type { Context } from './context.ts'
 
 export const NETWORKS_FEATURE = {
   handlers: {
@@ -25,4 +26,4 @@ export const NETWORKS_FEATURE = {
     ...NETWORK_WAYS,
     ...NETWORK_HANDLERS,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -19,10 +19,10 @@ import {
 import { inProject } from '../../state/projects.ts'
 import { askSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { networksIn } from './addresses.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Most hosts and sites that are asked need a dial first. */
 const ASKED = { atOnce: 32, timeoutMs: 4_000 }

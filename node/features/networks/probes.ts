@@ -5,9 +5,9 @@ import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Echo, Probe, RouterPlan } from '../../drivers/network/router.ts'
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { untilRouted } from './changes.ts'
 import type { TunnelReport } from './tunnels/tunnels.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const NETWORK_PROBES = {
   *'network.probe-source'(context, { params: { from, network, to } }) {

@@ -4,9 +4,9 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { printRule, whyNoRule } from '../../drivers/network/rule-text.ts'
 import type { RuleView } from '../../rpc/operations/network-access.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { commit, currentNetwork, rehearse } from './changes.ts'
 import { findNetwork } from './networks.ts'
+import type { Handlers } from './context.ts'
 
 export const NETWORK_RULES = {
   'network.rule.list': (context, { params }) => showRules(findNetwork(context, params.name)),

@@ -6,11 +6,12 @@ import type { SiteTraffic } from '../../observation/site-traffic.ts'
 import type { Ports } from '../../ports.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import { Tunnels } from './tunnels/tunnels.ts'
-import type { Network } from '../../parts/network.ts'
+import type { KnownPeers } from '../../cluster/peers/known-peers.ts'
+import type { Removal } from '../../cluster/peers/removal.ts'
 
 type Parts = {
   readonly agreement: Agreement
-  readonly network: Pick<Network, 'knownPeers' | 'removal'>
+  readonly network: { readonly knownPeers: KnownPeers; readonly removal: Removal }
   readonly observation: Pick<Observation, 'liveness'>
   readonly traffic: Pick<SiteTraffic, 'addOutside'>
 }

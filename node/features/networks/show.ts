@@ -4,13 +4,13 @@ import { numberOf, printAddress, rangeOf } from '../../../protocols/ipv4.ts'
 import type { NetworkDetail } from '../../rpc/operations/network-access.ts'
 import { entriesOf } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { reaches } from './changes.ts'
 import { findNetwork, showNetwork } from './networks.ts'
 import type { Card } from './routing/cards.ts'
 import { targetsOf } from './routing/ways-in.ts'
 import { showRules } from './rules.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const NETWORK_DETAIL = {
   'network.show': (context, { params }) => detailOf(context, findNetwork(context, params.name)),

@@ -3,8 +3,8 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { find } from '../../toolkit/lookup.ts'
+import type { Context } from './context.ts'
 
 /** For the card of a VM that was just created at another site. */
 const NEWS_MS = 2_000

@@ -1,9 +1,9 @@
 /** This host's tunnels, for operators and for Prometheus. */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { reportOf } from './tunnels/tunnels.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const TUNNEL_HANDLERS = {
   'tunnel.list': showTunnels,

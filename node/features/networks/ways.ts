@@ -17,7 +17,6 @@ import {
   laptopsOf,
 } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { issueAddress, releaseAddresses } from './addresses.ts'
 import { askHost, type Change, commit, currentNetwork, rehearse } from './changes.ts'
@@ -25,6 +24,7 @@ import { endpointOf, entryHost, hostForLaptops } from './entry-hosts.ts'
 import { tagsOf, targetsOf } from './routing/ways-in.ts'
 import { routeCommand } from './show.ts'
 import { findTarget, untilFound } from './targets.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Terms = Omit<Change, 'command'>
 

@@ -6,9 +6,9 @@ import { type Circumstances, placeMember, placingMember } from '../../placement/
 import { type Supposed, supposing } from '../../placement/hosts.ts'
 import type { Placement } from '../../placement/place.ts'
 import { rulesOf } from '../../placement/rules.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { runSearch } from './search.ts'
+import type { Context } from './context.ts'
 
 type Peer = Pick<Context, 'memories' | 'ports'>
 

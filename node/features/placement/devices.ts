@@ -4,8 +4,8 @@ import { faultAmong } from '../../placement/devices.ts'
 import type { DeviceView } from '../../rpc/operations/devices.ts'
 import { holds, vmsAt } from '../../state/devices.ts'
 import { askEachSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const DEVICE_HANDLERS = {
   *'device.list'(context) {

@@ -5,9 +5,9 @@ import { must, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { deletedUnder } from '../../state/site.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const DRAINED = {
   *'peer.drained'(context, { params: { name } }) {

@@ -9,6 +9,7 @@ import { HOST_ABILITIES } from './host-abilities.ts'
 import { HOST_LABELS } from './labels.ts'
 import { SITE_OFFERS } from './offers.ts'
 import { PLACEMENT_QUOTA } from './placement-quota.ts'
+import type { Context } from './context.ts'
 
 export const PLACEMENT_FEATURE = {
   handlers: {
@@ -19,4 +20,4 @@ export const PLACEMENT_FEATURE = {
     ...HOST_LABELS,
     ...DEVICE_HANDLERS,
   },
-} satisfies Feature
+} satisfies Feature<Context>

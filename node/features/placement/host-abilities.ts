@@ -4,9 +4,9 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
 import { measureRoundTrips } from './round-trips.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** An operator waits for it. */
 const ANSWER_MS = 1_000

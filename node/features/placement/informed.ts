@@ -11,8 +11,8 @@ import {
   opinionIn,
   type ProgramResult,
 } from '../../placement/policy/program.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { runSearch } from './search.ts'
+import type { Context } from './context.ts'
 
 /** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
 const VMS_AT_ONCE = 64

@@ -9,12 +9,12 @@ import { relabelled } from '../../state/site-commands/hosts.ts'
 import type { SiteState } from '../../state/site.ts'
 import { fellowsOf } from '../../state/ties.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findPeer, type FoundPeer } from '../../toolkit/lookup.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { warningOf } from './rule-checks.ts'
 import { runSearch } from './search.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** VMs in one answer. */
 const WARNINGS_MAX = 64

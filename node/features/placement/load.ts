@@ -14,9 +14,9 @@ import { floorTo, HOST, TIERS } from '../../rpc/history-tiers.ts'
 import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
 import { runSearch } from './search.ts'
+import type { Context } from './context.ts'
 
 /** After the end of a step, hosts have recorded it. */
 export const RECORDED_MS = 2_000

@@ -11,12 +11,12 @@ import { meanOf } from '../../placement/sites/prices.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { isMet } from '../../vm/clauses.ts'
 import type { NewSpec } from '../../vm/spec.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { reachableHosts } from './reachable-hosts.ts'
 import { askSite, type Site } from '../../toolkit/ask-site.ts'
 import { type Emulable, whyForeign } from '../../placement/architectures.ts'
 import { learnAbilities } from './host-abilities.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Sites without an offer that an answer names, and the length of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }

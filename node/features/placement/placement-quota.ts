@@ -13,7 +13,7 @@ import type { Host } from '../../placement/filters.ts'
 import type { Placement } from '../../placement/place.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
 const ANSWER_MS = 2_000

@@ -5,11 +5,11 @@ import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
 import { refusesVms } from '../../state/mesh.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { rttMsOf } from './round-trips.ts'
 import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 import { withSiteArchs } from '../../placement/architectures.ts'
+import type { Context } from './context.ts'
 
 /** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
 export const reachableHosts = (

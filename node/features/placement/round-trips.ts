@@ -4,9 +4,9 @@ import { poll, type Routine, spawn } from '../../base/routine.ts'
 import { rulesOf } from '../../placement/rules.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
+import type { Context } from './context.ts'
 
 /** What a host of this site has measured, or else this peer: most hosts are connected to few other sites. */
 export function rttMsOf(context: Context, host: PeerId, siteName: string): number | undefined {

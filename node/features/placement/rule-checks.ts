@@ -11,12 +11,12 @@ import { finish } from '../../placement/planner/work.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { isBySite } from '../../state/ties.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { runSearch } from './search.ts'
+import type { Context } from './context.ts'
 
 /** Compares them with those of the site's other VMs. */
 export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {

@@ -3,9 +3,9 @@ import type { Host } from '../../placement/filters.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { finish } from '../../placement/planner/work.ts'
 import { snapshotOf } from '../../placement/snapshots.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { reachableHosts } from './reachable-hosts.ts'
 import { withSleep } from './sleep-snapshot.ts'
+import type { Context } from './context.ts'
 
 /** A host that takes no VMs is `closed`, or `draining` while a plan empties it. `added`: hosts that the site does not have. */
 export function* snapshotting(context: Context, added: readonly Host[] = []): Generator<void, Snapshot> {

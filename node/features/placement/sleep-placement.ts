@@ -9,17 +9,16 @@ import { planning } from '../../placement/planner/plan.ts'
 import { DEFAULT_POLICY } from '../../placement/planner/policy.ts'
 import type { HostState, SnapshotHost } from '../../placement/planner/snapshot.ts'
 import { type Plan, reasonText } from '../../placement/planner/steps.ts'
-import { isResting, sleepStateOf, whyResting } from '../../state/sleep.ts'
+import { isResting, openJobs, sleepStateOf, whyResting } from '../../state/sleep.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { hostAsleep } from '../../toolkit/lookup.ts'
-import { showSleepJobs } from '../sleep/records.ts'
-import { LOOK_MS } from '../sleep/signals.ts'
 import { runSearch } from './search.ts'
 import { snapshotting } from './site-snapshot.ts'
+import type { Context } from './context.ts'
 
 /** The largest sleep.timeoutSeconds. A wake fails by that of its host. */
 const WAKE_MS = 3_600_000
+const LOOK_MS = 500
 
 /** Why the VMs of a host do not fit on the others that are awake. */
 export function* whyNoRoom(context: Context, host: PeerId): Routine<string | undefined> {
@@ -78,7 +77,9 @@ export function* withWake<T>(context: Context, request: () => Routine<T>): Routi
   const { peer, vm } = outcome.failure
   const { job } = yield* askHere(context, 'peer.wake', { name: peer, why: `${vm} needs it`, dryRun: false })
   const hasEnded = (): boolean =>
-    !showSleepJobs(context).some(({ id, state }) => id === job && state === 'running')
+    !Object.values(context.agreement.site.state.sleep ?? {})
+      .flatMap(openJobs)
+      .some(({ id }) => id === job)
   yield* poll(WAKE_MS, hasEnded, LOOK_MS)
   return yield* request()
 }

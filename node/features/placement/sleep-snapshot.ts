@@ -1,10 +1,10 @@
 /** What the planner has to know of sleep. */
 import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
-import { awakeMin } from '../sleep/needs.ts'
+import { awakeMin } from '../../placement/needed-hosts.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { needsOf, whyStaysAwake } from '../sleep/site-needs.ts'
+import { needsOf, whyStaysAwake } from './site-needs.ts'
+import type { Context } from './context.ts'
 
 export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
   const {

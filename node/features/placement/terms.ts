@@ -7,7 +7,6 @@ import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { applying, type Opinion } from '../../placement/policy/program.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import { newcomer } from '../../placement/snapshots.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { staysOnHost } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { askProgram, withLoad } from './informed.ts'
@@ -15,6 +14,7 @@ import { hostsOfSite, readLoad } from './load.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { runSearch } from './search.ts'
 import { snapshotting } from './site-snapshot.ts'
+import type { Context } from './context.ts'
 
 export type SiteTerms = {
   readonly scores: Map<string, number>

@@ -10,7 +10,6 @@ import type { Named } from '../../rpc/call.ts'
 import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   find,
   findVm,
@@ -24,6 +23,7 @@ import {
 import { requireVm } from '../../toolkit/resolver.ts'
 import type { Holding } from './host/holdings.ts'
 import { askFreed } from './room.ts'
+import type { Context, Handlers } from './context.ts'
 
 export type Found = Summary & {
   /** This peer first. */

@@ -10,7 +10,6 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost, passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
@@ -22,6 +21,7 @@ import { showVm } from '../vms/list.ts'
 import { findPoint } from './catalog.ts'
 import { captureSoon, describePoint, fetchPoint, notStarted, untilStarted } from './point-jobs.ts'
 import { originOf } from './restore.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** How long the point stays from which a VM is cloned. The clone keeps its images by itself from then on. */
 const SOURCE_KEEP_MS = 3_600_000

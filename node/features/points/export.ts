@@ -9,7 +9,6 @@ import type { Manifest } from '../../../storage/images/manifest.ts'
 import { cancellable, waitFor } from '../../base/routine.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { startJob } from '../../toolkit/jobs/runner.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
@@ -23,6 +22,7 @@ import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
 import { readBytes, storeBytes } from './host/attachments.ts'
 import { captureSoon, describePoint, fetchPoint } from './point-jobs.ts'
+import type { Handlers } from './context.ts'
 
 /** As long as the command waits for the export of a disk. */
 const POINT_KEEP_MS = 24 * 3_600_000

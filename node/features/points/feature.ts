@@ -12,6 +12,7 @@ import { RESTORE } from './restore.ts'
 import { POINT_ROOM } from './room.ts'
 import { SITE_RULE } from './site-rule.ts'
 import { SNAPSHOTS } from './snapshots.ts'
+import type { Context } from './context.ts'
 
 export const POINTS_FEATURE = {
   handlers: {
@@ -25,4 +26,4 @@ export const POINTS_FEATURE = {
     ...SNAPSHOTS,
     ...VM_EXPORT,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -3,10 +3,10 @@ import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Reading } from '../../drivers/point-files.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
 import { ticketFor } from '../vms/access.ts'
 import { findPoint, otherHolders } from './catalog.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const POINT_FILES = {
   *'vm.files'(context, call) {

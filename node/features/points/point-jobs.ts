@@ -4,7 +4,6 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { cancellable, poll, type Routine, sleep, suspend } from '../../base/routine.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
@@ -13,6 +12,7 @@ import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import { type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesIn } from './host/holdings.ts'
+import type { Context } from './context.ts'
 
 /** A start, a shutdown or the hand-over of a move takes less, and so does the capture of a disk that has changed much. */
 const BUSY_MS = 30 * 60_000

@@ -6,8 +6,8 @@ import { waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { homeOf } from '../../state/mesh.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const REPLICAS = {
   'replica.offer': ({ points }, { params }) => waitFor((done) => points.receiver.offer(params, done)),

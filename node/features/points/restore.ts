@@ -23,7 +23,6 @@ import { isRemoved } from '../../state/mesh.ts'
 import { silentIn } from '../../state/recovery.ts'
 import { transition } from '../../state/site-commands/transitions.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -33,6 +32,7 @@ import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { whyNotResumed } from '../moves/host/live-checks.ts'
 import { findPoint } from './catalog.ts'
 import { describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000

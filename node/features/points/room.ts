@@ -2,10 +2,10 @@
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { freedBytes } from './host/freed-bytes.ts'
 import { type Holding, imagesIn } from './host/holdings.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Snapshots of one holder, on each side, that a snapshot is compared with. */
 const NEIGHBOURS = 8

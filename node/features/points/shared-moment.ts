@@ -14,11 +14,11 @@ import { attempt, parallel, type Routine, sleep } from '../../base/routine.ts'
 import { type Stage, STAGES } from '../../drivers/moment.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Without a question for so long, the leading peer is dead or cut off. */
 const SILENT_MS = 10_000

@@ -5,13 +5,13 @@ import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { basedOn } from '../../state/basis.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { isSynchronous, whyMisread } from '../../vm/protection.ts'
 import { protection } from '../../vm/spec-protection.ts'
 import { whyCopiesStay } from '../vms/automatic-failover.ts'
-import { siteRule } from './host/points.ts'
+import { siteRule } from '../../vm/site-rule.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const SITE_RULE = {
   'site.protect': (context, { params }) => retryOutdated(() => changeRule(context, params)),

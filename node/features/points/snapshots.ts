@@ -7,7 +7,6 @@ import { parallel, waitFor } from '../../base/routine.ts'
 import type { Taken } from '../../drivers/moment.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { startJob } from '../../toolkit/jobs/runner.ts'
@@ -16,6 +15,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { type Catalog, choose, findPoints, viewing } from './catalog.ts'
 import { captureSoon, describePoint, reportingTo } from './point-jobs.ts'
 import { join, SHARED_MOMENT } from './shared-moment.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** Names of snapshots that are being made, with the id of their VM. */
 const reservedOf = memory(() => new Set<string>())

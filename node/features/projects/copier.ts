@@ -3,8 +3,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine, Runner } from '../../base/routine.ts'
 import { projectsOf } from '../../state/projects.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
+import type { Context } from './context.ts'
 
 /** After a failure. The mesh's log may be out of reach for weeks. */
 const RETRY_MS = 5_000

@@ -5,10 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { PROJECT_HANDLERS } from './projects.ts'
 import { USAGE } from './usage.ts'
+import type { Context } from './context.ts'
 
 export const PROJECTS_FEATURE = {
   handlers: {
     ...PROJECT_HANDLERS,
     ...USAGE,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -12,8 +12,8 @@ import type { MeshState } from '../../state/mesh.ts'
 import { type Project, projectNamed, projectsOf, RESOURCES } from '../../state/projects.ts'
 import { freeVolumesOf, membersOf, totalOf } from '../../state/quotas.ts'
 import { askEachSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A site can be cut off as soon as the command has ended, so it waits this long for the site's log to have the quota. */
 const COPY_MS = 8_000

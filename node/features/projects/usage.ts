@@ -6,8 +6,8 @@ import { added, AMOUNTS, keptSpan, type UsageRow } from '../../observation/histo
 import type { UsageView } from '../../rpc/operations/projects.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Handlers } from '../../toolkit/context.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
+import type { Handlers } from './context.ts'
 
 /** The timeout allows for a dial over a slow link, and for two years of records. */
 const READ = { timeoutMs: 10_000 }

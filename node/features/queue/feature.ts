@@ -5,10 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { LAST_SEEN } from './last-seen.ts'
 import { QUEUE_ORDERS } from './orders.ts'
+import type { Context } from './context.ts'
 
 export const QUEUE_FEATURE = {
   handlers: {
     ...QUEUE_ORDERS,
     ...LAST_SEEN,
   },
-} satisfies Feature
+} satisfies Feature<Context>

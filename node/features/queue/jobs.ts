@@ -6,11 +6,11 @@ import type { Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Fault, Queued } from '../../state/queue.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { namesJob } from '../moves/recorded-moves.ts'
+import type { Context } from './context.ts'
 
 export const showQueued = (context: Context): JobView[] =>
   (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))

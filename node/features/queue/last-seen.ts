@@ -11,13 +11,13 @@ import { siteGroupOf } from '../../state/genesis.ts'
 import { openIn, type Queued, versionOf } from '../../state/queue.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { findVm, splitName } from '../../toolkit/lookup.ts'
 import { resolveVm } from '../../toolkit/resolver.ts'
 import { searchImage } from '../images/search.ts'
 import { showLastSeen } from '../vms/list.ts'
 import { diskSizesOf, shownSpec } from '../vms/show.ts'
 import { jobOf } from './jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Seen = Answer<'queue.seen'>
 type Target = { readonly site: Site; readonly vm: string }

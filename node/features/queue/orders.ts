@@ -15,13 +15,13 @@ import { namesSigners } from '../../state/signers.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { refusesEntry } from '../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { proposeMesh, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { refusesUnsigned } from '../fleets/rules/signed.ts'
 import { checkConverted } from '../images/converted.ts'
 import { changeAtLeader } from '../vms/changes.ts'
 import { createNew } from '../vms/creation.ts'
 import { jobOf } from './jobs.ts'
+import type { Context, Handlers } from './context.ts'
 
 type Order = Params<'queue.add'>
 type Creation = Params<'vm.create'>

@@ -10,13 +10,13 @@ import { attempt, type Routine, type Runner, routineOf } from '../../base/routin
 import { SingleFlight } from '../../base/single-flight.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import { showVm } from '../vms/list.ts'
 import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
+import type { Context } from './context.ts'
 
 /** Between two looks at the logs while commands wait. A look sends and writes nothing. */
 const LOOK_MS = 500

@@ -16,7 +16,6 @@ import { listed } from '../../base/text.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { findDue, handOver } from '../hosts/hand-over.ts'
@@ -27,7 +26,8 @@ import { whyNoRoom } from '../placement/sleep-placement.ts'
 import { dutyOf, whyBound } from './duties.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
 import { type Fault, LOOK_MS } from './signals.ts'
-import { awakePeers, whyStaysAwake } from './site-needs.ts'
+import { awakePeers, whyStaysAwake } from '../placement/site-needs.ts'
+import type { Context } from './context.ts'
 
 /** A new voter has two minutes to catch up. */
 const DUTIES_MS = 150_000

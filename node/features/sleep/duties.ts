@@ -5,11 +5,11 @@ import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { firstDefined } from '../../base/collections.ts'
 import { listed } from '../../base/text.ts'
 import { heldBy, vmsNeeding } from '../../state/inventory.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
 import { siteOfGroup } from '../../state/mesh.ts'
-import { awakePeers } from './site-needs.ts'
+import { awakePeers } from '../placement/site-needs.ts'
+import type { Context } from './context.ts'
 
 type Duty = (context: Context, self: PeerId) => string | undefined
 

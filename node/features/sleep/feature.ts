@@ -4,9 +4,10 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { SLEEP_ORDERS } from './orders.ts'
+import type { Context } from './context.ts'
 
 export const SLEEP_FEATURE = {
   handlers: {
     ...SLEEP_ORDERS,
   },
-} satisfies Feature
+} satisfies Feature<Context>

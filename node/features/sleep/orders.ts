@@ -6,7 +6,6 @@ import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import type { Answer, CallOf } from '../../rpc/operations.ts'
 import { inTheWay } from '../../state/site-commands/sleep.ts'
 import { isAsleep, openJobs, type SleepJob } from '../../state/sleep.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findPeer, type FoundPeer, nameOfPeer } from '../../toolkit/lookup.ts'
@@ -14,6 +13,7 @@ import { takeSoleCopy } from '../hosts/heir.ts'
 import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** The host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS

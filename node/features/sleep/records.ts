@@ -7,10 +7,10 @@ import { timeOfUlid } from '../../base/ulid.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import { openJobs, type SleepJob, type SleepRecord } from '../../state/sleep.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { endOf, isExpired, newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
+import type { Context } from './context.ts'
 
 type Untimed<C> = C extends { kind: `sleep-${string}` } ? Omit<C, 'atMs'> : never
 type Command = Untimed<SiteCommand>

@@ -4,10 +4,10 @@ import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, spawn, suspend } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { recordOf } from './records.ts'
-import { awakePeers } from './site-needs.ts'
+import { awakePeers } from '../placement/site-needs.ts'
+import type { Context } from './context.ts'
 
 /** A host that is still shutting down ignores a signal, so they are repeated. */
 const SIGNAL_MS = 5_000

@@ -13,14 +13,14 @@ import { admittedOf } from '../../state/mesh-index.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { isAsleep, isResting, openJobs, type SleepRecord } from '../../state/sleep.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
 import { findStandIn } from '../placement/sleep-placement.ts'
 import { depart } from './departure.ts'
-import { whyShort } from './needs.ts'
+import { whyShort } from '../../placement/needed-hosts.ts'
 import { type Change, commitStep } from './records.ts'
 import { LOOK_MS, Signals, timeoutMsOf, wakeWithoutLog } from './signals.ts'
-import { awakePeers, needsOf, whyWanted } from './site-needs.ts'
+import { awakePeers, needsOf, whyWanted } from '../placement/site-needs.ts'
+import type { Context } from './context.ts'
 
 /** Between two searches for a reason to wake a host. Each reads all VMs of the site. */
 const NEEDS_MS = 5_000

@@ -9,11 +9,11 @@ import type { LogPart } from '../../drivers/guest-port.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from './context.ts'
 
 const ANSWER_MS = 10_000
 

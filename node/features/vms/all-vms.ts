@@ -13,10 +13,10 @@ import { attempt, type Branch, parallel, type Routine, spawn, within } from '../
 import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { refreshReplicas } from '../../toolkit/fresh-load.ts'
 import { showVms, vmViewer } from './list.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
 const MORE_MS = 10_000

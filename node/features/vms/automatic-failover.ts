@@ -1,12 +1,12 @@
 /** `failover: automatic` needs the synchronous copy, from the VM's own rule or from that of its site. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { listed } from '../../base/text.ts'
-import { siteRule } from '../points/host/points.ts'
 import type { SiteState } from '../../state/site.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { siteRule } from '../../vm/site-rule.ts'
 
 type Keys = Pick<VmSpec, 'failover' | 'name' | 'protect'>
 

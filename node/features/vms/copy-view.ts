@@ -3,12 +3,12 @@ import { isArmed, pairOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { CopyMark } from '../../vm/vm-marks.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { isWithoutEffect } from './automatic-failover.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
-import { siteRule } from '../points/host/points.ts'
+import { siteRule } from '../../vm/site-rule.ts'
+import type { Context } from './context.ts'
 
 /** A list has thousands of VMs, and most specs need not be parsed. */
 const isAutomatic = (vm: SiteVm): boolean =>

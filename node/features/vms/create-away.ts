@@ -12,13 +12,13 @@ import { ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { withHintSites } from '../../toolkit/hints.ts'
 import { searchImage } from '../images/search.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor } from '../placement/offers.ts'
 import { withKernel } from '../../vm/kernel-disc.ts'
+import type { Context } from './context.ts'
 
 /** A dial, user data over a slow link, and a commit there. */
 const CREATE_MS = 10_000

@@ -10,7 +10,6 @@ import { verdictsOn } from '../../placement/place.ts'
 import { pointsAt } from '../../placement/rules.ts'
 import type { HostVerdict } from '../../rpc/operations/placement.ts'
 import { passToSite } from '../../toolkit/ask-site.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { findVm } from '../../toolkit/lookup.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
@@ -21,6 +20,7 @@ import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/re
 import { refusesRules } from '../placement/rule-checks.ts'
 import { explainedTerms } from '../placement/terms.ts'
 import { checkedDisks } from './creation.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const EXPLANATIONS = {
   *'vm.explain'(context, call) {

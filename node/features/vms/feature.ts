@@ -15,6 +15,7 @@ import { VM_POWER } from './power.ts'
 import { VM_SECRETS } from './secrets.ts'
 import { VM_DETAIL } from './show.ts'
 import { USER_DATA } from './user-data.ts'
+import type { Context } from './context.ts'
 
 export const VMS_FEATURE = {
   handlers: {
@@ -31,4 +32,4 @@ export const VMS_FEATURE = {
     ...VM_SECRETS,
     ...VM_SEARCH,
   },
-} satisfies Feature
+} satisfies Feature<Context>

@@ -2,11 +2,10 @@
 import type { VmId } from '../../../protocols/ids.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { generationOf, silentIn } from '../../state/recovery.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
-import { find, nameOfPeer } from '../../toolkit/lookup.ts'
+import { find, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
 import { catchUpBriefly } from '../../toolkit/resolver.ts'
 import { isSameMachine } from '../../vm/twins.ts'
-import { isHostLost } from './list.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const VM_SEARCH = {
   *'vm.find'(context, { params: { name: typed } }) {

@@ -10,18 +10,18 @@ import { vmsIn } from '../../observation/reports.ts'
 import { isHostSilent, marksOf, type VmMarks } from '../../vm/vm-marks.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { openWish } from '../../reconcile/wishes.ts'
-import { isRemoved, takenEpoch } from '../../state/mesh.ts'
+import { takenEpoch } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { type ArrivingVm, arrivingVms, onceEach } from '../../toolkit/arriving-vms.ts'
 import { copyByLog, copyWithoutRule } from './copy-view.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { hostState, isHostLost, nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
 import { createdAt } from '../../observation/vm-facts.ts'
 import { inProject, projectOf } from '../../state/projects.ts'
 import { runOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from './context.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
@@ -196,15 +196,6 @@ function lookUp(context: Context, id: PeerId): Host {
     },
   }
 }
-
-function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
-  if (id === config.identity.peer) return 'alive'
-  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.liveness.stateOf(id)
-}
-
-/** Whether a host of this site does not answer, as far as this peer sees. */
-export const isHostLost = (context: Context, id: PeerId): boolean =>
-  !['alive', 'suspect'].includes(hostState(context, id))
 
 /** VMs of other sites. A digest is newer than an answer, or names what the answer has as well. */
 function vmsElsewhere(context: Context): VmView[] {

@@ -3,12 +3,12 @@ import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep, waitFor } from '../../base/routine.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { diskIn, GAP } from '../../vm/disk-slots.ts'
 import { type Plugs, plugsFor } from '../../vm/plugging.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** For the grant to follow the log, and for a recovery point in progress. Less than a forwarded request waits. */
 const BUSY_MS = 60_000

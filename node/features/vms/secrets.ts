@@ -7,12 +7,12 @@ import type { Params } from '../../rpc/operations.ts'
 import { projectOf } from '../../state/projects.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { audienceOf, whyTooLong } from '../../vm/envelope.ts'
 import { splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
 import { fillSecrets } from '../../vm/secret-filling.ts'
 import { storedUserData } from './user-data.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const VM_SECRETS = {
   *'vm.seal'(context, call) {

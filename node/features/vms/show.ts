@@ -4,7 +4,6 @@ import type { Answer } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
 import { arrivingVms } from '../../toolkit/arriving-vms.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atSite } from '../../toolkit/forwarding.ts'
 import { find, reportedVms } from '../../toolkit/lookup.ts'
 import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
@@ -15,6 +14,7 @@ import { networksIn } from '../networks/addresses.ts'
 import { breachOf } from '../placement/rule-checks.ts'
 import { showArriving, showVm } from './list.ts'
 import { findUnmadeDisk } from './unmade-disk.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const VM_DETAIL = {
   *'vm.show'(context, call) {

@@ -3,9 +3,8 @@ import { portsOf } from '../../placement/taken-ports.ts'
 import { isArmed, standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { isHostLost } from './list.ts'
+import { isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
+import type { Context } from './context.ts'
 
 type Planned = Pick<SiteVm, 'host' | 'name' | 'spec' | 'wanted'>
 

@@ -1,6 +1,5 @@
 /** The disk that a VM is still to get, and whose data its host cannot download. */
 import { printEpoch } from '../../../protocols/epoch.ts'
-import { missingImageOf } from '../monitoring/problems/lost-data.ts'
 import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isRemoved } from '../../state/mesh.ts'
@@ -9,7 +8,7 @@ import { recordNamed } from '../../state/volumes.ts'
 import { diskIn, slotted } from '../../vm/disk-slots.ts'
 import { IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
+import type { Context } from './context.ts'
 
 export function findUnmadeDisk(
   { agreement: { mesh, site } }: Context,
@@ -36,3 +35,7 @@ export function findUnmadeDisk(
   }
   return undefined
 }
+
+/** The start of the id of an image that the VM's host or standby has failed to download. Reasons are clipped. */
+export const missingImageOf = ({ copy, why }: VmView): string | undefined =>
+  /(?:no reachable peer has|does not have)[^;]* image ([\da-f]{8,})/.exec(`${why}; ${copy?.why ?? ''}`)?.[1]

@@ -3,10 +3,10 @@ import { hash } from 'node:crypto'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { userDataIn } from '../../vm/withheld-user-data.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const USER_DATA = {
   *'vm.user-data'(context, call) {

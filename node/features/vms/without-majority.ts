@@ -9,9 +9,9 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
 import { type Wish, wishTime } from '../../reconcile/wishes.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import type { Context } from './context.ts'
 
 /** Failures of a proposal that no leader has answered. */
 const UNANSWERED = new Set<Code>([

@@ -4,5 +4,6 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { VOLUME_HANDLERS } from './volumes.ts'
+import type { Context } from './context.ts'
 
-export const VOLUMES_FEATURE = { handlers: VOLUME_HANDLERS } satisfies Feature
+export const VOLUMES_FEATURE = { handlers: VOLUME_HANDLERS } satisfies Feature<Context>

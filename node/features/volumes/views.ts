@@ -10,11 +10,9 @@ import { ask } from '../../toolkit/ask.ts'
 import { diskIn, MIB } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
-import type { Context } from '../../toolkit/context.ts'
-import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { isHostLost } from '../vms/list.ts'
-import type { Lost } from '../monitoring/problems/row.ts'
+import { isHostLost, nameOfPeer, type Place } from '../../toolkit/lookup.ts'
 import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import type { Context } from './context.ts'
 
 /** An operator waits. Without the answer the bytes in use are unknown. */
 const USE_MS = 3_000
@@ -142,4 +140,12 @@ export function* measureUse(
   if (disks.usedBytes === undefined) return use
   const read = yield* attempt(waitFor<number>((done) => disks.usedBytes?.(vm.id, slot, done)))
   return read.ok ? { ...use, usedBytes: read.value } : use
+}
+
+export type Lost = Place & {
+  readonly why: string
+  /** The VM that is to get the volume at its next start. */
+  readonly holderId?: string | undefined
+  /** It was free when its host was removed, so no standby or replica has it. */
+  readonly isFinal?: boolean
 }

@@ -13,7 +13,6 @@ import { holderOf } from '../../state/volumes.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { DEFAULT_VOLUME_MIB } from '../../vm/volume-disks.ts'
-import type { Context, Handlers } from '../../toolkit/context.ts'
 import {
   askSite,
   atNamedSite,
@@ -24,6 +23,7 @@ import {
 } from '../../toolkit/ask-site.ts'
 import { imageNamed } from '../vms/creation.ts'
 import { addUse, measureUse, namesIn, showRecord, showVolume } from './views.ts'
+import type { Context, Handlers } from './context.ts'
 
 /** A dial over a slow link, a read from the site's leader, and the answers of hosts. */
 const READ = { timeoutMs: 8_000 }

@@ -5,7 +5,7 @@
  * Each period has a slot in the history's store, which a later period takes over. A host without VMs writes nothing.
  */
 import { codec } from '../../../protocols/codec.ts'
-import { NAME_LENGTH_MAX, PROJECTS_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
+import { NAME_LENGTH_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { integer, list, number, type Of, record, text } from '../../../protocols/shape.ts'
 import type { HistoryStore } from '../../../storage/history-store.ts'
@@ -14,6 +14,7 @@ import { sizeOf } from '../../state/quotas.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VmCounters } from './rates.ts'
 import { floorTo, type Measure, MEASURES, type Values } from '../../rpc/history-tiers.ts'
+import { USAGE_ROWS_MAX } from '../../rpc/operations/projects.ts'
 
 /** The order is that of the values on disk and between peers: new ones go to the end. */
 export const AMOUNTS = [
@@ -34,8 +35,6 @@ const usageRow = record({
   amounts: list(number(0, Number.MAX_VALUE), 32),
 })
 export type UsageRow = Of<typeof usageRow>
-/** Projects come and go. */
-export const USAGE_ROWS_MAX = USAGE_VMS_MAX + 4 * PROJECTS_MAX
 const stored = codec(
   'usage',
   record({ startMs: integer(0, 2 ** 52), rows: list(usageRow, USAGE_ROWS_MAX) }),

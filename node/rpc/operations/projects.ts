@@ -1,9 +1,11 @@
 /** Operations on projects. */
 import { z } from 'zod'
-import { NAME_LENGTH_MAX, QUOTA_MAX } from '../../../protocols/limits.ts'
-import { USAGE_ROWS_MAX } from '../../observation/history/usage.ts'
+import { NAME_LENGTH_MAX, PROJECTS_MAX, QUOTA_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, listOf, named, type Rows } from './row.ts'
+
+/** Projects come and go. */
+export const USAGE_ROWS_MAX = USAGE_VMS_MAX + 4 * PROJECTS_MAX
 
 const amount = z.int().min(0)
 const limit = amount.max(QUOTA_MAX).nullable().describe('at each site; null: no limit')

@@ -115,7 +115,7 @@ export const MOVES = {
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
     // Any peer may ask about a move that is over; cancelling the current one is for its source. For a lost source another peer
-    // clears the mark of a move that no host of this site can take (node/features/moves/lost-source.ts), by force only if its
+    // clears the mark of a move that no host of this site can take (node/features/vms/lost-source.ts), by force only if its
     // destination was removed.
     by: {
       role: 'host',

@@ -1,6 +1,5 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
 import { type Routine, routineOf, Runner } from '../../../node/base/routine.ts'
-import type { Context } from '../../../node/toolkit/context.ts'
 import { HANDLERS } from '../../../node/features/features.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
@@ -9,6 +8,7 @@ import type { Rules } from '../../../node/vm/placement-rules.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { peerIdOf } from '../../../simulator/cluster.ts'
 import { Mesh } from '../mesh.ts'
+import type { Context } from '../../../node/features/context.ts'
 
 const [HOSTS, RACK, VMS] = [256, 8, 4_000]
 

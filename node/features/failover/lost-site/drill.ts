@@ -10,7 +10,6 @@ import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { CHECKS_MAX } from '../../../../protocols/limits.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import { attempt, type Branch, type Routine, spawn } from '../../../base/routine.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { isCommand } from '../../../vm/check-text.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
@@ -19,6 +18,7 @@ import { cleanUpDrill, drillName, passedText, watchDrillVm } from '../../backups
 import { createFrom } from '../../points/copy.ts'
 import type { Plan, Step } from './plan.ts'
 import { Report } from './report.ts'
+import type { Context } from '../context.ts'
 
 export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobResult> {
   const report = new Report(context, job, plan)

@@ -21,7 +21,6 @@ import type { RecoveryPlan, VmRecovery } from '../../../rpc/operations/lost-site
 import type { PointView } from '../../../rpc/operations/points.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import type { SiteState } from '../../../state/site.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import { canAsk, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
 import { inStartOrder } from '../../../vm/start-order.ts'
@@ -35,6 +34,7 @@ import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
 import { whyUnsupported } from '../../points/point-jobs.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
+import type { Context } from '../context.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }

@@ -15,7 +15,6 @@ import type { Params } from '../../../rpc/operations.ts'
 import { siteNamed } from '../../../state/mesh.ts'
 import { isResting } from '../../../state/sleep.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { passTo, withParams } from '../../../toolkit/forwarding.ts'
 import { giveUpSite, invite } from '../../../toolkit/invitations.ts'
 import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
@@ -30,6 +29,7 @@ import { originOf } from '../../points/restore.ts'
 import { drillSite } from './drill.ts'
 import { type Order, type Plan, planRecovery, type Step } from './plan.ts'
 import { Report } from './report.ts'
+import type { Context, Handlers } from '../context.ts'
 
 /** For a plan, which waits for peers that do not answer. */
 const PLAN_MS = 60_000

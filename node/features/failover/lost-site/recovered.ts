@@ -1,7 +1,6 @@
 /** VMs that came to their present site by `site recover`, as the mesh's log has them. It forgets that when they move on. */
-import type { RecoveredVm } from '../../monitoring/problems/recovered-sites.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import { movesHome } from '../../../toolkit/arriving-vms.ts'
+import type { Context } from '../context.ts'
 
 export function recoveredVms({ agreement: { mesh } }: Context): RecoveredVm[] {
   const nameOf = (site: string): string => mesh.state.sites[site]?.name ?? 'a removed site'
@@ -12,4 +11,17 @@ export function recoveredVms({ agreement: { mesh } }: Context): RecoveredVm[] {
       { id, name, was, from: nameOf(from), to: nameOf(to), host, start: wanted === 'running', atMs, lostMs },
     ]
   })
+}
+
+/** `from` and `to`: names of sites. `was`: its name at `from`. */
+export type RecoveredVm = {
+  readonly id: string
+  readonly name: string
+  readonly was: string
+  readonly from: string
+  readonly to: string
+  readonly host: string
+  readonly start: boolean
+  readonly atMs: number
+  readonly lostMs: number
 }

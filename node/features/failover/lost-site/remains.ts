@@ -5,9 +5,9 @@ import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.
 import type { Answer } from '../../../rpc/operations.ts'
 import { homeOf, peersOfSite } from '../../../state/mesh.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { connectedOf, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { showVms } from '../../vms/list.ts'
+import type { Context, Handlers } from '../context.ts'
 
 type Report = Answer<'recovery.remains'>
 export type KnownVm = {

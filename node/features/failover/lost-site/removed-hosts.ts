@@ -4,14 +4,11 @@ import { peerOf } from '../../../../protocols/raft/member.ts'
 import type { Routine } from '../../../base/routine.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
-import type { Context } from '../../../toolkit/context.ts'
-import { connectedOf, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { connectedOf, nameOfPeer, type Place, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { findKeepers } from '../../mesh/log-holders.ts'
-import type { Known, LostGroup } from '../../monitoring/problems/row.ts'
+import type { Context } from '../context.ts'
 
-export function leftByRemovals(
-  context: Context,
-): Pick<Known, 'abandonedSites' | 'lostGroups' | 'unledSites'> {
+export function leftByRemovals(context: Context) {
   const { state } = context.agreement.mesh
   const lostGroups: LostGroup[] = []
   const abandonedSites: string[] = []
@@ -88,4 +85,12 @@ function lostGroupOf(
   return [
     { name, keeper: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
   ]
+}
+
+/** A site whose majority was removed. `keeper` has its log, or a copy of it. */
+export type LostGroup = {
+  readonly name: string
+  readonly keeper: Place | undefined
+  /** Peers that may have a newer copy, and have not answered. Undefined until the peers were asked. */
+  readonly silent?: readonly string[]
 }

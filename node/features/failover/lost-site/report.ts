@@ -5,10 +5,10 @@
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import type { VmRecovery } from '../../../rpc/operations/lost-site.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { showVms } from '../../vms/list.ts'
 import type { Plan } from './plan.ts'
+import type { Context } from '../context.ts'
 
 const DETAIL_LENGTH_MAX = 300
 /** In the error of the job. */

@@ -14,9 +14,9 @@ import { vmSpec } from '../../../vm/spec-checks.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { withoutUserData } from '../../../vm/withheld-user-data.ts'
-import { merge } from '../../../vm/changed-spec.ts'
 import { whyNotChanged } from '../../../vm/hardware.ts'
 import { looksDerived } from '../../../drivers/network/mac.ts'
+import { isUnder, flat, nested } from '../../../vm/spec-paths.ts'
 
 /** `null`: the key is absent. `was`: what the files had when the change was made. */
 export type LocalChange = {
@@ -27,19 +27,10 @@ export type LocalChange = {
 }
 type Known = Pick<Member, 'has' | 'noted' | 'systems'>
 
-/** Merged key by key. Any other value is one. */
-const MAPS = ['container', 'container.env', 'labels', 'placement', 'protect']
-
-/** No operator sets these. */
-const UNCOMPARED = ['applied', 'cloudInit', 'removedDisks']
-
 export const baseOf = ({ has }: Pick<Member, 'has'>): VmSpec => specOf({ spec: has.base })
 
 export const isConflict = ({ files, site, was }: LocalChange): boolean =>
   !isSame(files, was) && !isSame(files, site)
-
-export const isUnder = (keys: readonly string[], key: string): boolean =>
-  keys.some((each) => key === each || key.startsWith(`${each}.`))
 
 /** A lock or a reset cannot take back a disk, and other VMs may depend on a name. */
 export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], key)
@@ -187,38 +178,4 @@ export function mergedDisks(
   })
   // One that the base has was removed at the site.
   return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]
-}
-
-/** The keys whose values differ. */
-export function keysBetween(one: VmSpec, other: VmSpec): string[] {
-  const [a, b] = [flat(one), flat(other)]
-  return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
-}
-
-function flat({ disks, ...spec }: VmSpec): Map<string, unknown> {
-  const values = new Map<string, unknown>()
-  const add = (key: string, value: unknown): void => {
-    const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
-    for (const [part, each] of inner) add(`${key}.${part}`, each)
-    // An empty rule is not the same as none.
-    if (inner.length === 0 && !['container', 'container.env', 'labels'].includes(key)) values.set(key, value)
-  }
-  for (const [key, value] of Object.entries(spec)) if (!UNCOMPARED.includes(key)) add(key, value)
-  for (const { mountable: _mark, slot, source: _source, ...disk } of slotted({ disks }))
-    values.set(`disks.${slot}`, disk)
-  return values
-}
-
-function nested(values: ReadonlyMap<string, unknown>): Record<string, unknown> {
-  let spec: unknown = {}
-  for (const [path, value] of values) {
-    const map = MAPS.findLast((each) => path.startsWith(`${each}.`))
-    const keys = map === undefined ? [path] : [...map.split('.'), path.slice(map.length + 1)]
-    if (value !== null && !isUnder(['disks'], path))
-      spec = merge(
-        spec,
-        keys.reduceRight<unknown>((inner, key) => ({ [key]: inner }), value),
-      )
-  }
-  return spec as Record<string, unknown>
 }

@@ -9,7 +9,7 @@ import type { VmId } from '../../../../protocols/ids.ts'
 import { SYSTEM_IMAGES_KEPT } from '../../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { type VmChange, whyNoFit } from '../../../state/site-commands/fleets.ts'
-import type { Edition, Head, Member, SiteFleet } from '../../../state/site-fleets.ts'
+import type { Edition, Head, Member } from '../../../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
 import { changedKeys } from '../../../vm/changed-spec.ts'
 import { BASE_MODEL } from '../../../vm/cpu-levels.ts'
@@ -30,10 +30,10 @@ import {
 } from './local-changes.ts'
 import type { Terms } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../../../vm/volume-disks.ts'
+import type { Placed } from '../../../state/fleet-vms.ts'
 
 /** `dropped` is for the journal. */
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }
-export type Placed = { readonly member: Member; readonly vm: SiteVm }
 export type Target = Terms & { readonly revision: number }
 
 /** systemd waits 90 s for a service that does not end, and a database may need longer. */
@@ -56,13 +56,6 @@ export const nameOf = (fleet: string, index: number): string =>
 /** Volumes are numbered like the VMs, because each has one holder. */
 export const disksOf = ({ disks }: Terms['spec'], index: number): VmSpec['disks'] =>
   index === 0 ? disks : withOwnVolumes(disks, String(index + 1))
-
-/** The VMs that the fleet has now. */
-export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet): Placed[] =>
-  members.flatMap((member) => {
-    const vm = vms[member.vm]
-    return vm === undefined || vm.deleting || member.phase === 'released' ? [] : [{ member, vm }]
-  })
 
 export const changesOf = ({ member, vm }: Placed): LocalChange[] =>
   member.phase === 'creating' ? [] : localChanges(member, specOf(vm))

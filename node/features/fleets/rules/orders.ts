@@ -1,12 +1,10 @@
 /** What an operator can order for a fleet at one site, and what a fleet forbids. Pure. */
-import type { Failure } from '../../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { projectOf } from '../../../state/projects.ts'
 import { fleetOfVm, type SiteFleet } from '../../../state/site-fleets.ts'
-import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
+import { deletedUnder, type SiteState } from '../../../state/site.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
-import { isLasting, isUnder, keysBetween } from './local-changes.ts'
+import { isLasting } from './local-changes.ts'
 import {
   adopted,
   changesOf,
@@ -14,11 +12,11 @@ import {
   isRestored,
   nameOf,
   newMember,
-  placedIn,
   reset,
   settled,
   targetOf,
 } from './members.ts'
+import { placedIn } from '../../../state/fleet-vms.ts'
 
 /** The next entry, until there is none. */
 type Order = (site: SiteState, fleet: SiteFleet, newVm: string) => Outcome<Entry | undefined>
@@ -78,24 +76,3 @@ export const ORDERS = {
     return ok(all[0] && settled(all[0].member, 'released'))
   },
 } as const satisfies Record<string, Order>
-
-/** The project is always locked: the operators of the fleet's project decide what the VM runs. */
-export function whyLocked(site: SiteState, vm: SiteVm, next: VmSpec): Failure | undefined {
-  const fleet = fleetOfVm(site, vm.id)
-  if (fleet === undefined) return undefined
-  const locked = ['project', ...(targetOf(fleet.head)?.locked ?? [])]
-  const key = keysBetween(specOf(vm), next).find((each) => isUnder(locked, each))
-  const why = `fleet ${fleet.name} locks ${key} of ${vm.name}`
-  return key === undefined
-    ? undefined
-    : { code: 'USAGE', why, next: `change its files, or \`godwit fleet release ${fleet.name}\` at its site` }
-}
-
-/** Why the VM may not move to another site. */
-export function whyBound(site: SiteState, { id, name }: SiteVm): Failure | undefined {
-  const fleet = fleetOfVm(site, id)?.name
-  const next = `\`godwit fleet release ${fleet}\` at its site`
-  return fleet === undefined
-    ? undefined
-    : { code: 'MOVE_REFUSED', vm: name, why: `fleet ${fleet} keeps it at its site`, next }
-}

@@ -12,26 +12,15 @@
  * Invariant: only disks of a revision pass its checks.
  */
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
-import type { VmId } from '../../../../protocols/ids.ts'
-import { fleetOfVm, type Head, type Member } from '../../../state/site-fleets.ts'
+import type { Head, Member } from '../../../state/site-fleets.ts'
 import type { SiteState } from '../../../state/site.ts'
 import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
 import { diskIn, isGap, slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { baseOf } from './local-changes.ts'
-import { type Entry, type Placed, pristineDisks, returned, settled, unchanged } from './members.ts'
-
-const UNKNOWN: DiskRevision = { number: 0, userDataDigest: '' }
-
-/** For a recovery point of the VM. @param renewed The last renewal that its disks have got. */
-export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): DiskRevision | undefined {
-  const member = fleetOfVm(site, vm)?.members.find((each) => each.vm === vm)
-  if (member === undefined || member.replaced !== undefined) return member?.replaced?.revision
-  const renewal = site.vms[vm]?.renewal
-  const edition = renewal === undefined || renewal.id === renewed ? member.has : member.before?.had
-  return edition ? { number: edition.revision, userDataDigest: edition.userDataDigest } : UNKNOWN
-}
+import { type Entry, pristineDisks, returned, settled, unchanged } from './members.ts'
+import { type Placed, UNKNOWN_REVISION } from '../../../state/fleet-vms.ts'
 
 export function afterReplacement(site: SiteState, head: Head, placed: Placed, id: string): Entry {
   const { replaced, ...member } = placed.member
@@ -41,7 +30,7 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const own = specOf(vm)
   const was = text === undefined ? { ...own, disks: baseOf(member).disks } : specOf({ spec: text })
   if (isOfRevision(member, was, own, revision)) return { member }
-  const actual = describing(member, was, own, revision ?? UNKNOWN)
+  const actual = describing(member, was, own, revision ?? UNKNOWN_REVISION)
   if (phase === 'checking' || phase === 'baking') {
     const entry = withoutUpdate(site, { member: actual, vm }, id)
     if (!isRestore) return entry

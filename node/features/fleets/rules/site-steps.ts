@@ -15,7 +15,7 @@ import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
 import { fleetOfVm, type Head, type Member, type SiteFleet } from '../../../state/site-fleets.ts'
 import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
 import { countOf } from './counts.ts'
-import { isConflict, isLasting, isUnder } from './local-changes.ts'
+import { isConflict, isLasting } from './local-changes.ts'
 import {
   changesOf,
   created,
@@ -24,8 +24,6 @@ import {
   isToRun,
   nameOf,
   newMember,
-  type Placed,
-  placedIn,
   relabelled,
   returned,
   returnedAfresh,
@@ -40,6 +38,8 @@ import { recordNamed } from '../../../state/volumes.ts'
 import { afterReplacement } from './replaced-disks.ts'
 import { UNPROVEN } from '../../../state/fleet-troubles.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
+import { isUnder } from '../../../vm/spec-paths.ts'
+import { type Placed, placedIn } from '../../../state/fleet-vms.ts'
 
 /** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
 export type Trial = {

@@ -7,10 +7,10 @@ import { journalKey, positionIn, type Positions, printPositions } from '../../..
 import { type Routine, sleep, suspend } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import type { EventView } from '../../../rpc/views.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import { findPeer, findVm } from '../../../toolkit/lookup.ts'
 import { matcher, positionsAfter } from './list.ts'
 import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
+import type { Context } from '../context.ts'
 
 /** Journals of other sites are not copied here, so this peer polls them. */
 const OTHERS_MS = 10_000

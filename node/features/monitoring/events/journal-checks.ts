@@ -2,8 +2,8 @@
 import type { JournalCheck } from '../../../../storage/journal.ts'
 import { type Routine, suspend, waitFor } from '../../../base/routine.ts'
 import type { JournalCheckView, JournalView } from '../../../rpc/views.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { showJournal } from './view.ts'
+import type { Context, Handlers } from '../context.ts'
 
 export const JOURNALS = {
   /** Checks one journal after the other, because the longest takes seconds. */

@@ -9,10 +9,10 @@ import { type Routine, suspend } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../../rpc/views.ts'
 import { siteNamed } from '../../../state/mesh.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { findPeer, findVm, homeNameOf, reportedVms, splitName } from '../../../toolkit/lookup.ts'
 import { askOthers } from './sources.ts'
 import { levelOf, showEvent } from './view.ts'
+import type { Context, Handlers } from '../context.ts'
 
 type Query = Params<'events'>
 

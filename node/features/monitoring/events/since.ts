@@ -22,10 +22,10 @@ import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
 import { type EventView, newsView } from '../../../rpc/views.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { matcher, searchHistory } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
+import type { Context, Handlers } from '../context.ts'
 
 /** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
 const LATE_MS = 60_000

@@ -11,7 +11,7 @@ import type { Params } from '../../../rpc/operations.ts'
 import { type EventView, eventView } from '../../../rpc/views.ts'
 import { allAdmitted } from '../../../state/mesh-index.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import type { Context } from '../../../toolkit/context.ts'
+import type { Context } from '../context.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
 export const WAIT_MS = 3_000

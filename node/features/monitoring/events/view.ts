@@ -3,9 +3,9 @@ import type { PeerId } from '../../../../protocols/ids.ts'
 import type { JournalEntry } from '../../../../storage/journal.ts'
 import { EVENTS, type Row } from '../../../base/events/events.ts'
 import type { PeerEvent } from '../../../base/events/recent-events.ts'
-import type { Context } from '../../../toolkit/context.ts'
 import { EVENT_LEVELS, type EventView, type JournalView } from '../../../rpc/views.ts'
 import { VM_ID } from '../../../rpc/operations/row.ts'
+import type { Context } from '../context.ts'
 
 export function showEvent(context: Context, { id, peer, entry }: PeerEvent): EventView {
   const { self: _, ...journal } = showJournal(context, peer)

@@ -13,7 +13,6 @@ import {
   isOut,
   isPaused,
   type Known,
-  type LostGroup,
   namesOf,
   othersOf,
   placeOf,
@@ -25,6 +24,7 @@ import {
 } from './row.ts'
 import { forAbandoned } from './refusals.ts'
 import { forMoving, forStopped, forStranded, remedy } from './remedies.ts'
+import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 
 /** A site without a leader publishes nothing, unless another of its peers speaks for it. */
 const UNREPORTED_MS = 60_000

@@ -1,6 +1,7 @@
 /** The command that puts a host back in service, for a VM that needs it. */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { isOut, type Known, type Place, placeOf, type Remedy } from './row.ts'
+import { isOut, type Known, placeOf, type Remedy } from './row.ts'
+import type { Place } from '../../../toolkit/lookup.ts'
 
 /** Undefined while all hosts of the VM's site are in service. */
 export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {

@@ -6,23 +6,11 @@
 import type { UnmadeDisk } from '../../../rpc/operations/vms.ts'
 import type { VmView } from '../../../rpc/views.ts'
 import { remedy } from './remedies.ts'
-import {
-  isLost,
-  type Known,
-  type Lost,
-  namesOf,
-  placeOf,
-  type Remedy,
-  row,
-  vmCommand,
-  vmsThat,
-} from './row.ts'
+import { isLost, type Known, namesOf, placeOf, type Remedy, row, vmCommand, vmsThat } from './row.ts'
+import type { Lost } from '../../volumes/views.ts'
+import { missingImageOf } from '../../vms/unmade-disk.ts'
 
 type Lacking = VmView & { readonly disk: UnmadeDisk }
-
-/** The start of the id of an image that the VM's host or standby has failed to download. Reasons are clipped. */
-export const missingImageOf = ({ copy, why }: VmView): string | undefined =>
-  /(?:no reachable peer has|does not have)[^;]* image ([\da-f]{8,})/.exec(`${why}; ${copy?.why ?? ''}`)?.[1]
 
 export const mayLackData = (vm: VmView, { lostVolumes = [] }: Known): boolean =>
   !isLost(vm) && (missingImageOf(vm) !== undefined || lostVolumes.some(({ holderId }) => holderId === vm.id))

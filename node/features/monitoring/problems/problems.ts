@@ -8,7 +8,7 @@ import type { GroupView, JobView, PeerView, ProblemView, SiteView, VmView } from
 import { budgetSentence, minuteOf } from '../../../rpc/budget-text.ts'
 import { describeClock } from '../../../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
-import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
+import { RECOVERED_MS, recoveredText, recoveredTitle } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../../../vm/copy-advice.ts'
 import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../../../state/fleet-troubles.ts'
 import type { FleetSiteView, FleetStatus } from '../../../rpc/operations/rollouts.ts'
@@ -21,7 +21,6 @@ import type { Breach } from '../../../placement/breaches.ts'
 import {
   type Known,
   type Recommended,
-  type Place,
   type Level,
   type Cases,
   type Row,
@@ -47,6 +46,8 @@ import { forUnknownFolder } from './host-remedies.ts'
 import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
 import { idRecordOf } from '../../../vm/disks-folder.ts'
 import { LOST_DATA, lostDiskOf } from './lost-data.ts'
+import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
+import type { Place } from '../../../toolkit/lookup.ts'
 
 export type { Known }
 

@@ -1,18 +1,6 @@
 /** What `godwit status` says for a day after `site recover` has taken the VMs of a lost site. */
 import { listed } from '../../../base/text.ts'
-
-/** `from` and `to`: names of sites. `was`: its name at `from`. */
-export type RecoveredVm = {
-  readonly id: string
-  readonly name: string
-  readonly was: string
-  readonly from: string
-  readonly to: string
-  readonly host: string
-  readonly start: boolean
-  readonly atMs: number
-  readonly lostMs: number
-}
+import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 
 export const RECOVERED_MS = 24 * 3_600_000
 

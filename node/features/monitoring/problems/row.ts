@@ -3,7 +3,6 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../../../rpc/views.ts'
 import type { HostVerdict } from '../../../rpc/operations/placement.ts'
 import type { SignerView } from '../../../rpc/operations/signers.ts'
-import { type RecoveredVm } from './recovered-sites.ts'
 import type { Recommendation } from '../../../placement/policy/advice.ts'
 import type { FleetStatus } from '../../../rpc/operations/rollouts.ts'
 import type { Advice } from '../../../state/policies.ts'
@@ -15,6 +14,10 @@ import type { VmSpec } from '../../../vm/spec.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
 import { PAUSED_BY_LEASE } from '../../../reconcile/local-vm.ts'
 import type { UnmadeDisk } from '../../../rpc/operations/vms.ts'
+import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
+import type { Place } from '../../../toolkit/lookup.ts'
+import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
+import type { Lost } from '../../volumes/views.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -67,21 +70,6 @@ export type Detail = {
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 export type Recommended = Recommendation & { readonly name: string }
-export type Place = { readonly site: string; readonly name: string }
-export type Lost = Place & {
-  readonly why: string
-  /** The VM that is to get the volume at its next start. */
-  readonly holderId?: string | undefined
-  /** It was free when its host was removed, so no standby or replica has it. */
-  readonly isFinal?: boolean
-}
-/** A site whose majority was removed. `keeper` has its log, or a copy of it. */
-export type LostGroup = {
-  readonly name: string
-  readonly keeper: Place | undefined
-  /** Peers that may have a newer copy, and have not answered. Undefined until the peers were asked. */
-  readonly silent?: readonly string[]
-}
 /** The site that is to get the VMs of an abandoned one, and why its dry run has found a host for none of them. */
 export type Recovery = { readonly to: string; readonly refusal?: string }
 export type Level = ProblemView['level']

@@ -27,10 +27,10 @@ import { generationOf } from '../../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../../state/site-machine.ts'
 import { reportStart, whyDropped, withDestinations } from '../planned-steps.ts'
 import { refusesEntry } from '../../../toolkit/closed-guests.ts'
-import type { Context, Handlers } from '../../../toolkit/context.ts'
 import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { catchUp, proposeSite, tryToCatchUp } from '../../../toolkit/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
+import type { Context, Handlers } from '../context.ts'
 
 /** Between two looks at the jobs of a plan. */
 const LOOK_MS = 250

@@ -18,9 +18,8 @@ import type { Vms } from '../../../reconcile/vms.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
 import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../vm/protection.ts'
-import { protection, type Protection } from '../../../vm/spec-protection.ts'
+import type { Protection } from '../../../vm/spec-protection.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
-import { BackupTurns } from '../../backups/backup-turns.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { expired } from './expiry.ts'
 import { Holdings } from './holdings.ts'
@@ -34,7 +33,8 @@ import type { Rpc } from '../../../rpc/rpc.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
-import { revisionOfDisks } from '../../fleets/rules/replaced-disks.ts'
+import { revisionOfDisks } from '../../../state/fleet-vms.ts'
+import { siteRule } from '../../../vm/site-rule.ts'
 
 type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
@@ -54,7 +54,6 @@ const TICK_MS = 1_000
 const PRUNE_MS = 30_000
 
 export class Points {
-  readonly backups: BackupTurns
   readonly holdings: Holdings
   readonly capturer: Capturer
   readonly schedule: Schedule
@@ -69,7 +68,6 @@ export class Points {
   constructor(ports: Ports) {
     this.#ports = ports
     this.#tasks = new Tasks(ports.clock)
-    this.backups = new BackupTurns(ports)
     this.holdings = new Holdings(ports)
     const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
       revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
@@ -108,7 +106,6 @@ export class Points {
     const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
     return {
       ...this.sender.marksOf(vm),
-      ...this.backups.marksOf(vm),
       ...(why && { unprotected: { kind: 'paused', why } }),
     }
   }
@@ -150,12 +147,4 @@ export class Points {
     const { tombstones = [] } = this.#ports.agreement.site.state
     return tombstones.some((each) => each.vm === vm && each.name === undefined)
   }
-}
-
-let parsed: { readonly text: string; readonly rule: Protection } = { text: '{}', rule: {} }
-
-/** Keys of later versions are left out. */
-export function siteRule(text = '{}'): Protection {
-  if (parsed.text !== text) parsed = { text, rule: protection.strip().safeParse(JSON.parse(text)).data ?? {} }
-  return parsed.rule
 }

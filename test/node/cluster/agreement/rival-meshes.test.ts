@@ -3,10 +3,10 @@
  * the cut was over, for as long as anybody looked.
  */
 import test from 'ava'
-import type { Context } from '../../../../node/toolkit/context.ts'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import { Mesh } from '../../mesh.ts'
+import type { Context } from '../../../../node/features/context.ts'
 
 test('two recoveries of the mesh become one mesh when they are connected again', (t) => {
   const mesh = new Mesh(

@@ -2,7 +2,7 @@
 import { createPrivateKey, createPublicKey } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
 import { diagnose, type Findings } from '../../../../node/features/networks/diagnosis.ts'
-import { whyStaysAwake, whyWanted } from '../../../../node/features/sleep/site-needs.ts'
+import { whyStaysAwake, whyWanted } from '../../../../node/features/placement/site-needs.ts'
 import type { NetworkChange, NetworkDetail } from '../../../../node/rpc/operations/network-access.ts'
 import { networkNamed } from '../../../../node/state/networks.ts'
 import { failed, ok } from '../../../../protocols/outcome.ts'

@@ -9,9 +9,11 @@ import { refuseIf } from '../../../protocols/outcome.ts'
 import { type Routine, spawn } from '../../base/routine.ts'
 import { isUnheard, onlyIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { proposeMesh, proposeSite } from '../../toolkit/logs.ts'
-import { isHostLost } from '../vms/list.ts'
+import { isHostLost } from '../../toolkit/lookup.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { heldBy } from '../../state/inventory.ts'
+import type { Context } from './context.ts'
 
 const WHY = 'its source is lost'
 
@@ -42,3 +44,9 @@ function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
   const { epoch, m } = intent
   yield* proposeMesh(context, { kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) })
 }
+
+/** The VMs of this site whose host is lost, and whose newest reachable data is their synchronous copy on `standby`. */
+export const strandedAt = (context: Context, standby: PeerId): SiteVm[] =>
+  heldBy(context.agreement.site.state, standby).copies.filter(
+    ({ host, pair }) => pair?.copy !== undefined && isHostLost(context, host),
+  )

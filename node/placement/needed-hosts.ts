@@ -3,7 +3,7 @@
  *
  * Invariant: what refuses a sleep is what wakes a host, so no host goes to sleep only to be woken at once.
  */
-import type { PeerId } from '../../../protocols/ids.ts'
+import type { PeerId } from '../../protocols/ids.ts'
 
 export type SitePeer = {
   readonly id: PeerId

@@ -5,17 +5,16 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { REPLACE_MS } from '../../../protocols/roles/plan.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
-import { type Needs, type SitePeer, whyShort } from './needs.ts'
+import { type Needs, type SitePeer, whyShort } from '../../placement/needed-hosts.ts'
 import { networksOf } from '../../state/networks.ts'
 import { vmsNeeding } from '../../state/inventory.ts'
 import { isWitness } from '../../state/site.ts'
 import { isAsleep, isResting, sleepStateOf } from '../../state/sleep.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../../toolkit/context.ts'
 import { nameOfPeer, findPeer } from '../../toolkit/lookup.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
-import { recordOf } from './records.ts'
+import type { Context } from './context.ts'
 
 const UPGRADE = 'its site is being upgraded'
 
@@ -108,7 +107,7 @@ export function whyWanted(context: Context, host: PeerId): string | undefined {
     agreement: { site },
     observation,
   } = context
-  const { level = 0, versions = [] } = recordOf(context, host)?.sleeper ?? {}
+  const { level = 0, versions = [] } = site.state.sleep?.[host]?.sleeper ?? {}
   if (level < site.known || observation.versions().some((each) => !versions.includes(each))) return UPGRADE
   const [vm] = vmsNeeding(site.state, host)
   if (vm !== undefined) return `${vm} needs it`

@@ -1,0 +1,21 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfBackups } from '../backups/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfMesh } from '../mesh/context.ts'
+import type { Context as OfMoves } from '../moves/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { Context as OfPoints } from '../points/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+import type { Pairs } from './pairing/both-roles.ts'
+
+export type Context = OfBackups &
+  OfImages &
+  OfMesh &
+  OfMoves &
+  OfPlacement &
+  OfPoints &
+  OfVms & {
+    readonly pairs: Pairs
+  }
+export type Handlers = HandlersOf<Context>

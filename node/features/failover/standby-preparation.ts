@@ -1,0 +1,93 @@
+/**
+ * A standby gets what a start needs while the VM's host still answers: the images of changes that wait, and the user data with its secrets.
+ */
+import { imagesOf } from '../../../protocols/disk-state.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
+import { type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { networkOf } from './pairing/readiness.ts'
+import { imagesToStart } from '../../placement/start-needs.ts'
+import { standbyOf } from '../../state/pair-status.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { whyNoStartHere } from '../moves/start-here.ts'
+import type { Context, Handlers } from './context.ts'
+
+/** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
+const ANSWER_MS = 1_000
+
+/** `of` names what is fetched. `outcome` is that of the last attempt. */
+type Supply = {
+  readonly of: string
+  readonly cancellation: AbortController
+  isBusy: boolean
+  outcome?: Outcome<void>
+}
+
+const suppliesAt = memory(() => new Map<VmId, Supply>())
+
+export const STANDBY_PREPARATION = {
+  *'pair.prepare'(context, { params }) {
+    const { agreement, ports } = context
+    const vm = agreement.site.state.vms[params.vm]
+    if (vm === undefined || !isStandby(context, vm.id))
+      refuse({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm })
+    const supply = supplyFor(context, vm, params.userData)
+    const outcome = yield* poll(ANSWER_MS, () => supply.outcome)
+    const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
+    const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
+    return {
+      ...(lacks && { lacks: lacks.slice(0, UNPROTECTED_WHY_MAX) }),
+      ...(fault && { fault: fault.slice(0, UNPROTECTED_WHY_MAX) }),
+      isFetching: outcome === undefined,
+    }
+  },
+} satisfies Handlers
+
+function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
+  const vm = agreement.site.state.vms[id]
+  // The end of an earlier grant deletes the VM's user data.
+  return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
+}
+
+/** Begins to fetch when the needs have changed, or the last attempt has failed. */
+function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): Supply {
+  const supplies = suppliesAt(context)
+  const copy = context.pairs.copies.of(vm.id)
+  // A standby copy that is still to be made brings the images of its own disks.
+  const images = copy === undefined ? [] : imagesToStart(vm, copy.point.disks)
+  const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
+  for (const [id, each] of supplies)
+    if (id === vm.id ? each.of !== of : !isStandby(context, id)) {
+      supplies.delete(id)
+      each.cancellation.abort()
+    }
+  const supply = supplies.get(vm.id) ?? { of, cancellation: new AbortController(), isBusy: false }
+  supplies.set(vm.id, supply)
+  if (supply.isBusy || supply.outcome?.ok === true) return supply
+  function* fetchAll({ signal }: AbortController): Routine {
+    if (userData !== undefined) yield* fetchUserData(context, vm)
+    if (images.length === 0 || signal.aborted) return
+    yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))
+  }
+  supply.isBusy = true
+  context.bugs.runner('pair.prepare').run(fetchAll(supply.cancellation), (outcome) => {
+    supply.outcome = outcome
+    supply.isBusy = false
+  })
+  return supply
+}
+
+/** Storing it makes this host a recipient of its secrets, which the last step proves. */
+function* fetchUserData(context: Context, vm: SiteVm): Routine {
+  const { ports, secrets } = context
+  const { userData } = yield* ask(context, vm.host, 'vm.user-data', { name: vm.id })
+  if (!isStandby(context, vm.id)) return
+  yield* waitFor((done) => ports.userData.put(vm.id, userData, done))
+  yield* waitFor((done) => secrets.fill(vm.id, specOf(vm), userData, done))
+}

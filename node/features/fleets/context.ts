@@ -1,0 +1,15 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { Context as OfPoints } from '../points/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+import type { Revisions } from './revisions.ts'
+
+export type Context = OfImages &
+  OfPlacement &
+  OfPoints &
+  OfVms & {
+    readonly revisions: Revisions
+  }
+export type Handlers = HandlersOf<Context>

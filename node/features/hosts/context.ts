@@ -1,0 +1,11 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfMesh } from '../mesh/context.ts'
+import type { Context as OfMoves } from '../moves/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { Context as OfPoints } from '../points/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+
+export type Context = OfImages & OfMesh & OfMoves & OfPlacement & OfPoints & OfVms
+export type Handlers = HandlersOf<Context>

@@ -1,0 +1,8 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { Context as OfPeer, HandlersOf } from '../../toolkit/context.ts'
+import type { RoomView } from '../../rpc/views.ts'
+
+export type Context = OfPeer & {
+  readonly retention: { readonly quota: { view(): RoomView } }
+}
+export type Handlers = HandlersOf<Context>

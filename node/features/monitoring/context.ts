@@ -1,0 +1,22 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfBalance } from '../balance/context.ts'
+import type { Context as OfFailover } from '../failover/context.ts'
+import type { Context as OfFleets } from '../fleets/context.ts'
+import type { Context as OfMesh } from '../mesh/context.ts'
+import type { Context as OfNetworks } from '../networks/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { Context as OfPoints } from '../points/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+import type { Context as OfVolumes } from '../volumes/context.ts'
+
+export type Context = OfBalance &
+  OfFailover &
+  OfFleets &
+  OfMesh &
+  OfNetworks &
+  OfPlacement &
+  OfPoints &
+  OfVms &
+  OfVolumes
+export type Handlers = HandlersOf<Context>

@@ -1,0 +1,15 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfMoves } from '../moves/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+import type { Points } from './host/points.ts'
+
+export type Context = OfImages &
+  OfMoves &
+  OfPlacement &
+  OfVms & {
+    readonly points: Points
+  }
+export type Handlers = HandlersOf<Context>

@@ -1,0 +1,9 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfFleets } from '../fleets/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfMoves } from '../moves/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+
+export type Context = OfFleets & OfImages & OfMoves & OfVms
+export type Handlers = HandlersOf<Context>

@@ -1,0 +1,42 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfNetworks } from '../networks/context.ts'
+import type { Context as OfPlacement } from '../placement/context.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import type { HealthWatcher } from './health/watcher.ts'
+import type { SiteVm } from '../../state/site.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+
+export type Context = OfImages &
+  OfNetworks &
+  OfPlacement & {
+    readonly health: HealthWatcher
+    readonly powerCommands: PowerCommands
+    /** What commands on a VM have to know of its move (node/features/moves/host/moves.ts). */
+    readonly moves: {
+      activeMove(vm: VmId): string | undefined
+      admit(move: string, wanted?: SiteVm['wanted']): (() => void) | undefined
+      cancelling(vm: VmId): string | undefined
+      canForwardCommands(vm: VmId): boolean
+      readonly siteTies: {
+        join(
+          vm: Pick<SiteVm, 'id' | 'name' | 'spec'>,
+          commit: (done: Done<unknown>) => void,
+          done: Done<unknown>,
+        ): void
+      }
+    }
+    /** And of its standby (node/features/failover/pairing/host.ts). */
+    readonly pairs: {
+      readonly host: {
+        leasedFrom(vm: VmId): PeerId | undefined
+        isWaiting(vm: VmId): boolean
+        force(vm: VmId, done: Done<void>): void
+      }
+    }
+  }
+export type Handlers = HandlersOf<Context>
+
+/** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
+type PowerCommands = Map<VmId, { readonly command: string }>

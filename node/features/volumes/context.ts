@@ -1,0 +1,13 @@
+/** What this feature sees of its peer. It may import only the features that it names here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+import type { Context as OfPoints } from '../points/context.ts'
+import type { Context as OfVms } from '../vms/context.ts'
+import type { VolumeKeeper } from './host-volumes.ts'
+
+export type Context = OfImages &
+  OfPoints &
+  OfVms & {
+    readonly volumes: VolumeKeeper
+  }
+export type Handlers = HandlersOf<Context>

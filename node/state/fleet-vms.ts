@@ -1,0 +1,25 @@
+/** Reads from a site's log which VMs a fleet has, and which revision their disks are of. */
+import { fleetOfVm, type Member, type SiteFleet } from './site-fleets.ts'
+import type { SiteState, SiteVm } from './site.ts'
+import type { DiskRevision } from '../../protocols/fleets.ts'
+import type { VmId } from '../../protocols/ids.ts'
+
+export type Placed = { readonly member: Member; readonly vm: SiteVm }
+
+/** The VMs that the fleet has now. */
+export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet): Placed[] =>
+  members.flatMap((member) => {
+    const vm = vms[member.vm]
+    return vm === undefined || vm.deleting || member.phase === 'released' ? [] : [{ member, vm }]
+  })
+
+export const UNKNOWN_REVISION: DiskRevision = { number: 0, userDataDigest: '' }
+
+/** For a recovery point of the VM. @param renewed The last renewal that its disks have got. */
+export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): DiskRevision | undefined {
+  const member = fleetOfVm(site, vm)?.members.find((each) => each.vm === vm)
+  if (member === undefined || member.replaced !== undefined) return member?.replaced?.revision
+  const renewal = site.vms[vm]?.renewal
+  const edition = renewal === undefined || renewal.id === renewed ? member.has : member.before?.had
+  return edition ? { number: edition.revision, userDataDigest: edition.userDataDigest } : UNKNOWN_REVISION
+}
