@@ -1,9 +1,10 @@
 /** Sends the signal that wakes a host: magic packets, or a hook. The peers that can do so take turns. */
 import { describeFailure } from '../../../protocols/errors.ts'
-import { newUlid, type PeerId } from '../../../protocols/ids.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, spawn, suspend } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
+import { startJob } from '../../toolkit/jobs/runner.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { recordOf } from './records.ts'
 import { awakePeers } from '../placement/site-needs.ts'
@@ -75,27 +76,22 @@ export function* signalHere(context: Context, host: PeerId): Routine<Fault> {
 /** A job of this peer, for a site without a majority: its recovery needs every host. */
 export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: string }> {
   const { jobs, observation } = context
-  const { clock, dice } = context.ports
+  const { clock } = context.ports
   const peer = nameOfPeer(context, host)
   const known = jobs
     .list()
     .find(({ kind, state, subject }) => kind === 'wake' && state === 'running' && subject === peer)
   if (known !== undefined) return { job: known.id }
-  const id = newUlid(clock.wallMs(), dice)
-  const signals = new Signals(context, host)
-  const endMs = clock.nowMs() + timeoutMsOf(context, host)
-  function* signalUntilAwake(): Routine {
-    while (jobs.get(id)?.state === 'running' && !observation.liveness.answers(host)) {
+  return yield* startJob(context, { kind: 'wake', subject: peer }, function* (job) {
+    const signals = new Signals(context, host)
+    const endMs = clock.nowMs() + timeoutMsOf(context, host)
+    job.phase('waking')
+    for (;;) {
+      job.endIfCancelled(`job ${job.id}`)
+      if (observation.liveness.answers(host)) return {}
       if (clock.nowMs() >= endMs) refuse({ code: 'NOT_WOKEN', peer, why: signals.whyUnanswered })
       if (context.isReady()) yield* spawn(signals.sendIfDue())
       yield* sleep(LOOK_MS)
     }
-  }
-  jobs.begin(id, 'wake', peer, () => jobs.end(id, { code: 'CANCELLED', what: `job ${id}` }))
-  jobs.progress(id, { phase: 'waking' })
-  yield* suspend((resume, runner) => {
-    jobs.accept(id, undefined, resume)
-    runner.run(signalUntilAwake(), (end) => jobs.end(id, end.ok ? undefined : end.failure))
   })
-  return { job: id }
 }
