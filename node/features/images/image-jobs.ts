@@ -1,11 +1,10 @@
 /** Jobs that need a whole image on this peer: `image export`, `image verify`, and `image publish` (publish.ts). */
-import { newUlid } from '../../../protocols/ids.ts'
 import type { Cost } from '../../../protocols/move/messages.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import { cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { cancellable, type Routine, waitFor } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { type Job, type JobResult, resumeJob, type startJob } from '../../toolkit/jobs/runner.ts'
+import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findImage, readManifest } from './catalog.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -36,7 +35,7 @@ export function* runOnImage(
   work: (job: Job, manifest: Manifest) => Routine<JobResult | void>,
 ): Routine<{ job: string }> {
   const { image, bytes, name } = must(findImage(context, typed))
-  return yield* startAtOnce(context, { kind, subject: name }, function* (job) {
+  return yield* startJob(context, { kind, subject: name }, function* (job) {
     const use = context.retention.use(image)
     job.atEnd(() => use.release())
     const onCost = ({
@@ -62,11 +61,3 @@ export const progressOf =
   (job: Job, phase: string) =>
   (doneBytes: number, totalBytes: number): void =>
     job.progress({ phase, doneBytes, totalBytes })
-
-/** Like `startJob`, but the work begins before the job's record is on disk. */
-export const startAtOnce: typeof startJob = function* (peer, terms, work) {
-  const job = newUlid(peer.ports.clock.wallMs(), peer.ports.dice)
-  resumeJob(peer, job, terms, work)
-  yield* suspend((resume) => peer.jobs.accept(job, terms.order, resume))
-  return { job }
-}

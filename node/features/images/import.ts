@@ -13,10 +13,9 @@ import { shownPath } from '../../../storage/pipe-path.ts'
 import { attempt, cancellable, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { Imported } from '../../drivers/image-files.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
-import { startAtOnce } from './image-jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
 import type { Context, Handlers } from './context.ts'
@@ -32,7 +31,7 @@ export const IMAGE_IMPORT = {
     refuseIf(containerFault(context, params))
     yield* checkName(context, params.name, params.replace)
     const terms = { kind: 'image-import', subject: params.name } as const
-    return yield* startAtOnce(context, terms, (job) => importImage(context, job, params))
+    return yield* startJob(context, terms, (job) => importImage(context, job, params))
   },
 } satisfies Handlers
 
@@ -73,6 +72,7 @@ function* storeWithinQuota(context: Context, job: Job, order: Order): Routine<Im
   const cancel = (): void =>
     stop({ code: 'MOVE_CANCELLED', vm: order.name, why: 'cancelled by the operator' })
   job.signal.addEventListener('abort', cancel)
+  if (job.signal.aborted) cancel()
   const space = context.retention.quota.watch(`import of ${order.name}`, stop)
   try {
     const stored = yield* attempt(store(context, { ...job, signal }, order, (bytes) => space.expects(bytes)))

@@ -17,10 +17,9 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import { attempt, cancellable, type Routine, suspend } from '../../base/routine.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import { type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
+import { type Job, type JobResult, resumeJob, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
-import { startAtOnce } from './image-jobs.ts'
 import { checkName } from './names.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { isFull } from './store/quota.ts'
@@ -46,7 +45,7 @@ export const IMAGE_PULL = {
       bytesPerSecond: params.bwlimit,
       ...(container && { container }),
     }
-    return yield* startAtOnce(context, termsOf(order), (job) => pull(context, job, order))
+    return yield* startJob(context, termsOf(order), (job) => pull(context, job, order))
   },
 } satisfies Handlers
 
