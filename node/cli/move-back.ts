@@ -8,7 +8,6 @@ import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
 
-const LOOK_MS = 250
 /** For this peer's copies of the logs to have a move that has just ended, also after an election. */
 const LAG_MS = 10_000
 
@@ -56,10 +55,10 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
 
 /** The site's log says that the VM has left `home`, so a view that has it there is behind. @throws GodwitError */
 async function shownAway(session: Session, id: string, home: string): Promise<VmView> {
-  const { io } = session
-  for (const endMs = io.nowMs() + LAG_MS; io.nowMs() < endMs; await io.sleep(LOOK_MS)) {
+  const wait = new Wait(session, LAG_MS)
+  do {
     const { vm } = await session.get('vm.show', { name: id })
     if (vm.hostId !== home) return vm
-  }
-  throw new GodwitError({ code: 'TIMEOUT', what: 'the search for its host', afterMs: LAG_MS })
+  } while (await wait.again())
+  throw wait.timeout('the search for its host')
 }

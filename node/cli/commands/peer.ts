@@ -8,6 +8,7 @@ import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { Wait } from '../waits/wait.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
@@ -136,7 +137,6 @@ const STOP_MS_MAX = 22_000
 
 /** A site's log forgets a VM within a second of its move to another site, or after an election. */
 const LEFT_MS = 10_000
-const LOOK_MS = 250
 
 /** For each move, unless --timeout says otherwise: a disk over a slow link may take a day. */
 const MOVE_MS = 86_400_000
@@ -220,8 +220,8 @@ async function moveVmsAway(
 /** The moves were chosen from a list that may be old, and a VM may have arrived since. @throws GodwitError */
 async function confirmEmpty(session: Session, { id, name, site }: PeerView): Promise<number> {
   const peer = `${site}/${name}`
-  const endMs = session.io.nowMs() + LEFT_MS
-  let awaited = ''
+  const forVms = new Wait(session, LEFT_MS)
+  const forVolumes = new Wait(session, LEFT_MS + session.timeoutOr(MOVE_MS))
   for (;;) {
     const answer = await session.get('peer.drain', { name: id, dryRun: true })
     // An older peer sends neither.
@@ -230,16 +230,16 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
       if (volume === undefined) return answer.copies?.length ? handOver(session, id) : 0
       const peers = await session.get('peer.list')
       const hasHeir = peers.some((each) => each.site === site && each.state === 'alive' && !each.draining)
-      if (!hasHeir || answer.state !== 'alive' || session.io.nowMs() >= endMs + session.timeoutOr(MOVE_MS))
+      if (!hasHeir || answer.state !== 'alive' || forVolumes.leftMs <= 0)
         throw new GodwitError({ code: 'VOLUME_REFUSED', volume, cause: 'kept', by: peer })
-      if (volume !== awaited) session.note(`another host takes over volume ${(awaited = volume)}`)
-    } else if (session.io.nowMs() >= endMs)
+      forVolumes.report(`another host takes over volume ${volume}`)
+      await forVolumes.again()
+    } else if (!(await forVms.again()))
       throw new GodwitError(
         holds.length > 0
           ? { code: 'PEER_IN_USE', peer, vms: holds }
           : { code: 'PEER_UNREACHABLE', peer, afterMs: 0 },
       )
-    await session.io.sleep(LOOK_MS)
   }
 }
 

@@ -8,6 +8,7 @@ import type { OptionRow } from '../command.ts'
 import { humanDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { nameOfCreated } from './start.ts'
+import { ANSWER_MS, Wait } from './wait.ts'
 
 export const FAILOVER_FLAG: OptionRow = {
   flags: '--failover <mode>',
@@ -17,8 +18,6 @@ export const FAILOVER_FLAG: OptionRow = {
 
 /** The first copy has all data of the disks. */
 const COPY_MS = 3_600_000
-const ANSWER_MS = 30_000
-const LOOK_MS = 250
 const PROGRESS_MS = 15_000
 /** The host looks for a standby every 5 s, and its report takes a moment. */
 const CHOICE_MS = 8_000
@@ -40,7 +39,6 @@ export async function untilCopied(
   id: string,
   preferred: readonly string[] = [],
 ): Promise<void> {
-  const { io } = session
   const show = () => session.get('vm.show', { name: id }, ANSWER_MS)
   const { protect = {}, spec, vm: first } = await show()
   if (!isSynchronous(protect)) return
@@ -48,16 +46,16 @@ export async function untilCopied(
   const isAutomatic = spec.failover === 'automatic'
   if (isAutomatic) session.note(priceFor(name))
   if (session.has('detach')) return session.note(`godwit vm show ${name} says when its copy is in sync`)
-  const [startMs, afterMs] = [io.nowMs(), session.timeoutOr(COPY_MS)]
-  const last = { phase: '', sinceMs: startMs, saidMs: startMs }
-  for (; io.nowMs() - startMs < afterMs; await io.sleep(LOOK_MS)) {
+  const wait = new Wait(session, session.timeoutOr(COPY_MS))
+  const last = { phase: '', sinceMs: 0, saidMs: 0 }
+  do {
     const { vm } = await show()
     if (vm.wanted === 'stopped') return session.note(`${name} is stopped: its copy is made when it starts`)
     const { copy } = vm
     const phase = `${vm.state} ${copy?.state} ${copy?.at}`
     const isNew = phase !== last.phase
-    if (isNew) Object.assign(last, { phase, sinceMs: io.nowMs() })
-    const forMs = io.nowMs() - last.sinceMs
+    if (isNew) Object.assign(last, { phase, sinceMs: wait.elapsedMs })
+    const forMs = wait.elapsedMs - last.sinceMs
     const why = whyHopeless(vm, forMs)
     if (why !== undefined) throw new GodwitError({ code: 'NO_COPY', vm: name, why })
     const others = preferred.filter((host) => host !== vm.host)
@@ -66,16 +64,11 @@ export async function untilCopied(
       if (isElsewhere) session.warn([`${others.join(', ')} cannot hold the copy of ${name} now`])
       return sayReached(session, { ...vm, name }, copy)
     }
-    if (copy === undefined || (!isNew && io.nowMs() - last.saidMs < PROGRESS_MS)) continue
-    session.note(`${name}: ${describeCopy(copy)} (${humanDuration(io.nowMs() - startMs)})`)
-    last.saidMs = io.nowMs()
-  }
-  throw new GodwitError({
-    code: 'TIMEOUT',
-    what: `the copy of ${name}`,
-    afterMs,
-    next: `godwit vm show ${name}`,
-  })
+    if (copy === undefined || (!isNew && wait.elapsedMs - last.saidMs < PROGRESS_MS)) continue
+    session.note(`${name}: ${describeCopy(copy)} (${humanDuration(wait.elapsedMs)})`)
+    last.saidMs = wait.elapsedMs
+  } while (await wait.again())
+  throw wait.timeout(`the copy of ${name}`, `godwit vm show ${name}`)
 }
 
 function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: number): string | undefined {

@@ -6,12 +6,11 @@ import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import { isPeerAway } from '../job-poller.ts'
 import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
+import { ANSWER_MS, Wait } from './wait.ts'
 
 /** Without --timeout. Each wave may wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
 const LOOK_MS = 1_000
-/** The sites of the largest fleet, over a slow link. */
-const ANSWER_MS = 30_000
 /** Longer than a reboot of the peer's host. */
 const PEER_AWAY_MS = 600_000
 
@@ -24,31 +23,24 @@ const FAILED: ReadonlySet<string> = new Set(['failed', 'stuck', 'blocked'])
  * @throws GodwitError ROLLOUT_ENDED if it was withdrawn or superseded; TIMEOUT
  */
 export async function awaitRollout(session: Session, name: string, number: number): Promise<number> {
-  const { io } = session
-  const [startMs, afterMs] = [io.nowMs(), session.timeoutOr(ROLLOUT_MS)]
-  let [noted, answeredMs] = ['', startMs]
+  const wait = new Wait(session, session.timeoutOr(ROLLOUT_MS))
+  let answeredMs = 0
   do {
     let now = 'this peer does not answer'
     try {
       const seen = await look(session, name, number)
       if (typeof seen === 'number') return seen
-      ;[now, answeredMs] = [seen, io.nowMs()]
+      now = seen
+      answeredMs = wait.elapsedMs
     } catch (error) {
       const failure = failureOf(error)
-      if (!(isPeerAway(failure) || RULES[failure.code].retry) || io.nowMs() - answeredMs > PEER_AWAY_MS)
+      if (!(isPeerAway(failure) || RULES[failure.code].retry) || wait.elapsedMs - answeredMs > PEER_AWAY_MS)
         throw error
       session.close()
     }
-    if (now !== noted) session.note(`${name}, revision ${number}: ${now}`)
-    noted = now
-    await io.sleep(LOOK_MS)
-  } while (io.nowMs() - startMs < afterMs)
-  throw new GodwitError({
-    code: 'TIMEOUT',
-    what: `the rollout of ${name}`,
-    afterMs,
-    next: `it goes on: godwit fleet status ${name} --wait`,
-  })
+    wait.report(`${name}, revision ${number}: ${now}`)
+  } while (await wait.again(LOOK_MS))
+  throw wait.timeout(`the rollout of ${name}`, `it goes on: godwit fleet status ${name} --wait`)
 }
 
 /** The exit status, or how far it is. */

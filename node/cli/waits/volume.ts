@@ -1,23 +1,23 @@
 /** A volume that has just left its holder is free once that host has stored it. A command that attaches it waits for that. */
 import { failureOf } from '../../../protocols/errors.ts'
 import type { Session } from '../session.ts'
+import { Wait } from './wait.ts'
 
 const AGAIN_MS = 500
 
 export async function onceStored<T>(session: Session, attempt: () => Promise<T>): Promise<T> {
-  const endMs = session.io.nowMs() + session.timeoutMs
+  const wait = new Wait(session)
   for (;;) {
     try {
       return await attempt()
     } catch (error) {
       const failure = failureOf(error)
-      if (failure.code !== 'VOLUME_REFUSED' || session.io.nowMs() >= endMs) throw error
+      if (failure.code !== 'VOLUME_REFUSED' || wait.leftMs <= 0) throw error
       const isComing =
         failure.cause === 'leaving'
           ? await isStoring(session, failure)
           : failure.cause === 'lost' && failure.standby !== undefined
-      if (!isComing) throw error
-      await session.io.sleep(AGAIN_MS)
+      if (!isComing || !(await wait.again(AGAIN_MS))) throw error
     }
   }
 }

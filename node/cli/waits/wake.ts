@@ -3,7 +3,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { failureOfJob } from '../failures.ts'
 import { JobPoller } from '../job-poller.ts'
 import type { Session } from '../session.ts'
-import { ANSWER_MS, LOOK_MS, Wait } from './wait.ts'
+import { ANSWER_MS, Wait } from './wait.ts'
 
 /** The largest sleep.timeoutSeconds. The job fails by that of its host. */
 const WAKE_MS = 3_600_000
@@ -15,7 +15,6 @@ export async function wakeFor(
   session: Session,
   { peer, vm }: Failure & { code: 'HOST_ASLEEP' },
 ): Promise<void> {
-  const { io } = session
   const { job: id } = await session.get('peer.wake', { name: peer, why: `${vm} needs it` }, ANSWER_MS)
   session.note(`${vm} needs ${peer}, which is asleep: waking it (job ${id})`)
   const poller = new JobPoller(session, id, {}, (text) => session.note(text))
@@ -27,7 +26,8 @@ export async function wakeFor(
     if (!(await wait.again()))
       throw wait.timeout(`the wake of ${peer}`, `godwit job watch ${id}, then the same command`)
   }
-  for (const endMs = io.nowMs() + HEARD_MS; io.nowMs() < endMs; await io.sleep(LOOK_MS))
-    if ((await session.get('peer.show', { name: peer }, ANSWER_MS)).state === 'alive') break
+  const heard = new Wait(session, HEARD_MS)
+  while ((await session.get('peer.show', { name: peer }, ANSWER_MS)).state !== 'alive')
+    if (!(await heard.again())) break
   session.note(`${peer} is awake`)
 }
