@@ -33,10 +33,10 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
   run(process.execPath, [join(import.meta.dirname, 'bundler.ts'), folder])
 }
 
-/** The npm packages that the compiled files import. */
-function importedBy(folder: string): string[] {
+/** The npm packages that the product imports, in a checkout or compiled. */
+export function importedBy(folder: string): string[] {
   const names = new Set<string>()
-  for (const file of globSync(`${FOLDERS}/**/*.js`, { cwd: folder })) {
+  for (const file of globSync(`${FOLDERS}/**/*.{js,ts}`, { cwd: folder, exclude: ['node/packaging/**'] })) {
     const text = readFileSync(join(folder, file), 'utf8')
     for (const [, name = ''] of text.matchAll(
       /(?:\bfrom |^import |\bimport\()['"]((?:@[\w.-]+\/)?[\w][\w.-]*)(?:\/[\w./-]+)?['"]/gm,
