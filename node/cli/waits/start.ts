@@ -2,7 +2,7 @@
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
-import { AWAY_MS, isPeerAway } from '../job-poller.ts'
+import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 

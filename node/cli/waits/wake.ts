@@ -1,7 +1,7 @@
 /** Wakes the host that a request needs, and waits until the request can be repeated. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { failureOfJob } from '../failures.ts'
-import { JobPoller } from '../job-poller.ts'
+import { JobPoller } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 

@@ -10,10 +10,10 @@
  *   no peer has it, and its own is back has ended: an older peer keeps no jobs       FORGOTTEN_MS
  *   not the peer of this command        goes on, or has failed with that peer          AWAY_MS
  */
-import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { notBegun, UNMARKED } from '../../migration/move/not-begun.ts'
-import type { JobView } from '../rpc/views.ts'
-import type { Session } from './session.ts'
+import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Session } from '../session.ts'
 
 /** The job may run on another peer, over a slow link. */
 export const ANSWER_MS = 5_000
