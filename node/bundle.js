@@ -1,7 +1,7 @@
 // @ts-check
 /**
  * Runs Godwit from its bundle: the same program as main.ts, joined into few modules by packaging/bundler.ts. See
- * docs/decisions/0020-bundle.md. JavaScript, because a process that has stripped types once keeps 17 MiB for that.
+ * docs/internals/decisions/0020-bundle.md. JavaScript, because a process that has stripped types once keeps 17 MiB for that.
  *
  *   length of the index (4 bytes) | index (JSON) | the modules
  *

@@ -1,5 +1,5 @@
 /**
- * All protocols between peers, one row each. docs/PROTOCOLS.md is printed from this table and from the comments in the
+ * All protocols between peers, one row each. docs/internals/protocols.md is printed from this table and from the comments in the
  * files that `source` names; a test checks that no protocol is missing.
  */
 import { answer, ASK, ask, FIRST_ASK, PROPOSE, proposal } from './ask/messages.ts'

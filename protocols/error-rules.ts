@@ -1,4 +1,4 @@
-/** What people read about each failure of errors.ts: a sentence, and what to type next. docs/ERRORS.md is printed from RULES. */
+/** What people read about each failure of errors.ts: a sentence, and what to type next. docs/reference/errors.md is printed from RULES. */
 import type { Code, Failure, Place } from './errors.ts'
 import type { Spelled } from './phrases.ts'
 
@@ -15,7 +15,7 @@ export type Rule<C extends Code> = {
 
 const later = (pending: boolean | undefined): string =>
   pending === true ? '; the command may still be carried out once the disk can be written' : ''
-/** For people. docs/ERRORS.md passes the name of the field instead of a number. */
+/** For people. docs/reference/errors.md passes the name of the field instead of a number. */
 function span(ms: number): string {
   if (!Number.isFinite(ms)) return String(ms)
   if (ms < 1_000) return `${Math.round(ms)} ms`
@@ -24,7 +24,7 @@ function span(ms: number): string {
 }
 /** The beginning of a magnet link identifies it. */
 const brief = (source: string): string => (source.length > 100 ? `${source.slice(0, 97)}...` : source)
-/** For people. docs/ERRORS.md passes the name of the field instead of a number. */
+/** For people. docs/reference/errors.md passes the name of the field instead of a number. */
 function size(bytes: number): string {
   if (!Number.isFinite(bytes)) return String(bytes)
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']

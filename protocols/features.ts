@@ -81,7 +81,7 @@ export const LAST_COPIES = 32
 export const CHECKED_CHANGES = 33
 export const TRANSITIONS = 34
 
-/** docs/PROTOCOLS.md is printed from this table. */
+/** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
   {
     level: STAGGERED_ELECTIONS,

@@ -1,5 +1,5 @@
 /**
- * A pair: the host of a VM, and the *standby* that holds a synchronous copy of its disks (docs/DESIGN.md, Failover). The VM's host is the
+ * A pair: the host of a VM, and the *standby* that holds a synchronous copy of its disks (docs/internals/design.md, Failover). The VM's host is the
  * only writer of a pair's terms. It numbers them, writes them to its own disk, and then proposes them to the site's log.
  *
  *   behind ──the copy has caught up──▶ synced ──a takeover is possible──▶ armed

@@ -1,5 +1,5 @@
 /**
- * What holds the cut of docs/ARCHITECTURE.md: folders in a line, a package only in its adapter, and no clock, dice,
+ * What holds the cut of docs/internals/architecture.md: folders in a line, a package only in its adapter, and no clock, dice,
  * promise, file or socket in a core. Each rule is one test, which lists all files that break it.
  */
 import { globSync, readFileSync } from 'node:fs'

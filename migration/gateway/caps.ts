@@ -1,6 +1,6 @@
 /**
  * Applies the operator's rate limits to traffic with the outside, together with all other bulk traffic
- * (docs/decisions/0015-rates.md). The peer owns the limits. Its threads ask before they transfer bytes, one call at a
+ * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads ask before they transfer bytes, one call at a
  * time for each direction, and are told for how long they need not ask while there is no limit.
  */
 import type { Shaper } from '../../protocols/libp2p/shaper.ts'

@@ -1,5 +1,5 @@
 /**
- * Routines: work of several steps that reads from top to bottom (docs/decisions/0001-ports-are-callbacks.md).
+ * Routines: work of several steps that reads from top to bottom (docs/internals/decisions/0001-ports-are-callbacks.md).
  *
  *     function* backUp(context: Context, job: Job, vm: VmId, to: string): Routine<Backup> {
  *       const point = yield* capture(context, job, vm)

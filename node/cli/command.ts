@@ -1,4 +1,4 @@
-/** The form of a command. Parsing, help, completion and docs/CLI.md are made from it. */
+/** The form of a command. Parsing, help, completion and docs/reference/cli.md are made from it. */
 import type { Noun } from '../endpoints/control/names-file.ts'
 import type { KindOf, Method } from '../rpc/operations.ts'
 import { FORMATS, type Values, type Words } from './invocation.ts'

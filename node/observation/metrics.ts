@@ -1,5 +1,5 @@
 /**
- * Every metric of a peer, one row each, and their output in Prometheus' text format. docs/METRICS.md is printed from METRICS. Names follow
+ * Every metric of a peer, one row each, and their output in Prometheus' text format. docs/reference/metrics.md is printed from METRICS. Names follow
  * promtool's rules: base units, and `_total` for counters. node/features/monitoring/metric-values.ts collects the values.
  */
 import { type Done, failed, ok } from '../../protocols/outcome.ts'

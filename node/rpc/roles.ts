@@ -2,7 +2,7 @@
  * Which role an operation needs. An *operator* of the host may ask everything; node/api/scopes/ limits those at other machines.
  * A *viewer* may ask what changes nothing, is no secret, and reaches
  * neither a guest nor a file of the host, whatever its parameters are: test/node/api/reach.test.ts tries each such operation. So an
- * option that reaches further makes another operation (`operationOf`). The table of docs/ACCESS.md is printed from this.
+ * option that reaches further makes another operation (`operationOf`). The table of docs/reference/permissions.md is printed from this.
  */
 import { type Method, OPERATIONS } from './operations.ts'
 import type { Reach } from './operations/row.ts'

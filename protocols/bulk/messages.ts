@@ -1,6 +1,6 @@
 /**
  * The key for one socket of bulk bytes. It is requested over libp2p, which has proved the identity of both peers, so in
- * the handshake the key proves to each end who the other one is: docs/decisions/0012-bulk-sockets.md.
+ * the handshake the key proves to each end who the other one is: docs/internals/decisions/0012-bulk-sockets.md.
  */
 import { codec } from '../codec.ts'
 import { boolean, bytes, integer, list, matching, type Of, optional, record, text } from '../shape.ts'

@@ -1,5 +1,5 @@
 /**
- * Frames of one channel over several sockets, its lanes (docs/decisions/0012-bulk-sockets.md). They are split into
+ * Frames of one channel over several sockets, its lanes (docs/internals/decisions/0012-bulk-sockets.md). They are split into
  * numbered pieces, which are sent over any lane and put in order at the other end. On its lane a piece is a frame:
  *
  *   kind, 1 byte │ number, 4 bytes, wraps at 2^32 │ bytes

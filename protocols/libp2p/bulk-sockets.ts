@@ -1,6 +1,6 @@
 /**
  * Sockets for bulk bytes, beside libp2p: TLS 1.3 with a pre-shared key that one peer gave the other over libp2p
- * (docs/decisions/0012-bulk-sockets.md). Each socket carries a channel, a lane of one (lanes-channel.ts), or pulses
+ * (docs/internals/decisions/0012-bulk-sockets.md). Each socket carries a channel, a lane of one (lanes-channel.ts), or pulses
  * (pulses.ts).
  *
  *   dialling    request a ticket ──▶ dial ──handshake──▶ open

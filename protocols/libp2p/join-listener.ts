@@ -1,7 +1,7 @@
 /**
  * The join listener: a separate libp2p node on its own port, with the peer's identity, where strangers ask to join. It
  * serves the join protocol only, so that a stranger never reaches any other. Connections, their duration and the
- * attempts a minute are bounded. It is open until the last token expires. See docs/decisions/0004-join-door.md.
+ * attempts a minute are bounded. It is open until the last token expires. See docs/internals/decisions/0004-join-door.md.
  */
 import type { Connection, Stream } from '@libp2p/interface'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'

@@ -1,6 +1,6 @@
 /**
  * A channel over one or more sockets, its lanes: more than one where a single socket cannot fill a link that loses
- * packets (docs/decisions/0012-bulk-sockets.md). The rules are in bulk/: pieces.ts for what a lane carries,
+ * packets (docs/internals/decisions/0012-bulk-sockets.md). The rules are in bulk/: pieces.ts for what a lane carries,
  * lane-sender.ts for which lane carries it, lane-count.ts for how many there are.
  *
  * When a lane closes, its pieces in flight are sent again over another. The end that was dialled decides on the number

@@ -1,6 +1,6 @@
 /**
  * NAT traversal: libp2p's AutoNAT and DCUtR, adapted to a mesh whose peers are connected already, and TCP dials from
- * one port, as hole punching needs them. See docs/decisions/0009-nat.md.
+ * one port, as hole punching needs them. See docs/internals/decisions/0009-nat.md.
  */
 import { createServer, type AddressInfo } from 'node:net'
 import { autoNAT } from '@libp2p/autonat'

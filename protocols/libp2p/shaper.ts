@@ -1,6 +1,6 @@
 /**
  * When bytes of bulk may be sent and read: by the operator's caps, the limits of single channels
- * (docs/decisions/0015-rates.md), and the pacing of bulk-pacer.ts. Channels that have to wait take turns, with one
+ * (docs/internals/decisions/0015-rates.md), and the pacing of bulk-pacer.ts. Channels that have to wait take turns, with one
  * timer for all.
  *
  * Raft messages, telemetry and requests do not pass here: they are sent at once.

@@ -1,4 +1,4 @@
-/** The libp2p options that all nodes share: TCP, TLS 1.3, yamux. Why TLS: docs/decisions/0005-encrypter.md. */
+/** The libp2p options that all nodes share: TCP, TLS 1.3, yamux. Why TLS: docs/internals/decisions/0005-encrypter.md. */
 import { tcp } from '@libp2p/tcp'
 import { yamux } from '@libp2p/yamux'
 import type { ComponentLogger, Logger } from '@libp2p/interface'

@@ -1,5 +1,5 @@
 /**
- * The scenario `chain`: an office and its shops with every feature at once (docs/TESTING.md).
+ * The scenario `chain`: an office and its shops with every feature at once (docs/internals/testing.md).
  *
  *   the mesh forms ──▶ a week, drawn by the seed (week.ts) or read from a script ──▶ the ending (ending.ts)
  */

@@ -1,5 +1,5 @@
 /**
- * Every acknowledged write survives (promise 5 of docs/DESIGN.md). Clients report here what they request and which
+ * Every acknowledged write survives (promise 5 of docs/internals/design.md). Clients report here what they request and which
  * answers they get. After the faults, each subject must be as one of its last writes left it: one that no later
  * acknowledged write replaced.
  *

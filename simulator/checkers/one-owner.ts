@@ -1,5 +1,5 @@
 /**
- * A VM never runs twice (promise 3 of docs/DESIGN.md). The checker sees the processes of the guests on the simulated
+ * A VM never runs twice (promise 3 of docs/internals/design.md). The checker sees the processes of the guests on the simulated
  * hosts, whatever the peers believe.
  */
 import type { RunningGuest } from '../hypervisor.ts'

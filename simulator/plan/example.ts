@@ -1,6 +1,6 @@
 /** What `godwit sim example` prints: a network to start from, which is valid as it is. */
 export const EXAMPLE = `# A network for godwit sim. Change it to yours, then: godwit sim check mesh.yaml
-# Every key: docs/SIMULATOR.md
+# Every key: docs/guides/simulator.md
 name: Bakery
 
 defaults: # for sites that say nothing else

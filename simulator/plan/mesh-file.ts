@@ -1,5 +1,5 @@
 /**
- * The form of mesh.yaml, in which operators describe a network. docs/SIMULATOR.md prints its table from here: `description` is what a
+ * The form of mesh.yaml, in which operators describe a network. docs/reference/network-file.md prints its table from here: `description` is what a
  * key means, `as` how its value is written, `otherwise` what holds without it.
  */
 import { z } from 'zod'

@@ -34,7 +34,7 @@ const BACK_MS = { least: 500, range: 8_000 }
 const UNDER_WAY_MS = 4_000
 const CANCELS_MS = 700
 const FIRST_HOME: Epoch = [0, 1, 0, 0]
-/** The longest time to a refusal (docs/DESIGN.md), and one interval of the measurement. */
+/** The longest time to a refusal (docs/internals/design.md), and one interval of the measurement. */
 const REFUSED_MS = 2_050
 const TOKEN = { site: '', expiryMs: 600_000 }
 const VM = { spec: specNamed('more'), start: true, dryRun: false }

@@ -1,4 +1,4 @@
-/** A repository of backups: its marker, and the record of each backup. docs/BACKUP-FORMAT.md has the format. */
+/** A repository of backups: its marker, and the record of each backup. docs/reference/backup-format.md has the format. */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../protocols/errors.ts'

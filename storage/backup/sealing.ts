@@ -1,4 +1,4 @@
-/** The key of a repository, and how it encrypts and authenticates what is stored (docs/BACKUP-FORMAT.md). */
+/** The key of a repository, and how it encrypts and authenticates what is stored (docs/reference/backup-format.md). */
 import { createCipheriv, createDecipheriv, createHash, hash, hkdfSync, randomBytes } from 'node:crypto'
 
 export type Sealer = {

@@ -1,5 +1,5 @@
 /**
- * The chunk store on files: frames in segments, and an index of them (docs/decisions/0006-chunk-store.md).
+ * The chunk store on files: frames in segments, and an index of them (docs/internals/decisions/0006-chunk-store.md).
  *
  * A chunk is stored as soon as the kernel has its frame. Until the next checkpoint only this process knows its place;
  * after a crash the segments are scanned for it. A checkpoint syncs the segments before the index, so the index never

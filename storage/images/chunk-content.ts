@@ -13,7 +13,7 @@ export const chunkIdOf = (content: Uint8Array): ChunkId => hash('sha256', conten
 
 /**
  * Level 1 takes three quarters of the time for 3 % more bytes, level 9 four times as long for 4 % less
- * (docs/decisions/0014-ingest.md).
+ * (docs/internals/decisions/0014-ingest.md).
  */
 export const LEVEL = 3
 

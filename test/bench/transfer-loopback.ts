@@ -18,7 +18,7 @@ const TIMEOUT_MS = 600_000
 
 type Figures = { readonly mibPerS: number; readonly cpuPerMib: number }
 /**
- * Godwit on sockets of its own, and on libp2p's streams (docs/decisions/0012-bulk-sockets.md); webtorrent in the order
+ * Godwit on sockets of its own, and on libp2p's streams (docs/internals/decisions/0012-bulk-sockets.md); webtorrent in the order
  * of the file, its default, and rarest first, as in a swarm and as Godwit does.
  */
 type Method = 'godwit' | 'godwit-streams' | 'bare-tls' | 'webtorrent' | 'webtorrent-rarest'

@@ -1,6 +1,6 @@
 /**
  * What each operation concerns, for operators whose role holds only in a project or at a site (gate.ts). Each operation is in exactly one
- * rule, which test/node/api/scopes.test.ts checks. The table of docs/ACCESS.md is printed from this.
+ * rule, which test/node/api/scopes.test.ts checks. The table of docs/reference/permissions.md is printed from this.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Routine } from '../../base/routine.ts'

@@ -1,5 +1,5 @@
 /**
- * The configuration keys, one row each. Flags, help, `config show` and docs/CONFIG.md are made from it; config-schema.ts says
+ * The configuration keys, one row each. Flags, help, `config show` and docs/reference/config.md are made from it; config-schema.ts says
  * which values are valid. Imports no package, because every command loads this file.
  */
 import { join } from 'node:path'

@@ -1,6 +1,6 @@
 /**
  * Everything that a peer reports to its operators: one row for each event, with its level, its parameters and its sentence.
- * docs/EVENTS.md is printed from this table. The level is that of an operator who reads the log: `warn` needs a look, `info` tells what
+ * docs/reference/events.md is printed from this table. The level is that of an operator who reads the log: `warn` needs a look, `info` tells what
  * happened, `debug` is for finding out why.
  */
 import type { Level } from '../log.ts'

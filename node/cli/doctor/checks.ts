@@ -1,6 +1,6 @@
 /**
  * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and says for
- * each finding what to do. The table in docs/operations/install.md is printed from this one.
+ * each finding what to do. The table in docs/reference/doctor.md is printed from this one.
  */
 import { describeClock } from '../../base/clock-difference.ts'
 import { listed } from '../../base/text.ts'

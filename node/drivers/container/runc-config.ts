@@ -1,4 +1,4 @@
-/** The config.json of a container, which says what confines it. docs/operations/container-hosts.md describes the same. Pure. */
+/** The config.json of a container, which says what confines it. docs/guides/containers.md describes the same. Pure. */
 import { basename } from 'node:path'
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { MIB, type SlottedDisk, slotted } from '../../vm/disk-slots.ts'

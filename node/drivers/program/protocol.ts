@@ -1,4 +1,4 @@
-/** What a driver program is asked, and what it answers (docs/operations/runtimes.md). Fields may be added; unknown ones are ignored. */
+/** What a driver program is asked, and what it answers (docs/guides/driver-programs.md). Fields may be added; unknown ones are ignored. */
 import { z } from 'zod'
 import type { VmSpec } from '../../vm/spec.ts'
 

@@ -1,5 +1,5 @@
 /**
- * The keys of a site's policy, as operators write them; docs/POLICY.md is printed from it. The log holds only the keys that were written, so
+ * The keys of a site's policy, as operators write them; docs/reference/policy.md is printed from it. The log holds only the keys that were written, so
  * the others follow the defaults of the running version (site-policy.ts).
  */
 import { z } from 'zod'

@@ -1,5 +1,5 @@
 /**
- * The type of checkers. A checker is a row with an id from the check-list (docs/TESTING.md). It is told what changed,
+ * The type of checkers. A checker is a row with an id from the check-list (docs/internals/testing.md). It is told what changed,
  * reads the true state, and throws a Violation at the first instant at which its rule does not hold. The files group
  * the rows by subject, and rows.ts lists them all.
  */

@@ -1,5 +1,5 @@
 /**
- * `npm run --silent raft:script -- FILE...`: runs Raft scripts (docs/RAFT-SCRIPTS.md) and prints each with the new
+ * `npm run --silent raft:script -- FILE...`: runs Raft scripts (docs/internals/raft-scripts.md) and prints each with the new
  * output of its commands. So the output of a script that still holds is the script itself.
  */
 import { readFileSync, writeFileSync } from 'node:fs'

@@ -12,7 +12,7 @@ import type { Question } from '../question.ts'
 const { chunkBytes } = SETTING
 /**
  * Of all sites together. The rest of a large image follows at the pace that the swarm has by then, some per cent above the least
- * that the links allow (docs/decisions/0007-swarm.md).
+ * that the links allow (docs/internals/decisions/0007-swarm.md).
  */
 const TRANSFERS_MAX = 10_240
 const CHUNKS = { min: 64, max: 512 }

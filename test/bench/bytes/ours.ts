@@ -30,7 +30,7 @@ const START_MS = 300_000
 const TIMEOUT_MS = 600_000
 const [SOURCE, PEER] = ['source', 'peer'] as const
 
-/** A slow link, on which the second level (docs/decisions/0013-second-level.md) saves most. */
+/** A slow link, on which the second level (docs/internals/decisions/0013-second-level.md) saves most. */
 export async function openWan(rateMbit: number, rttMs: number): Promise<Lab | string> {
   const sites = [SOURCE, PEER].map((name) => ({ name, peers: [name] }))
   const lab = await openLab({ sites, rttMs, rateMbit }).catch((error: unknown) => (error as Error).message)

@@ -1,5 +1,5 @@
 /**
- * The product's planner behind the line protocol of the placement benchmark (docs/BENCHMARKS.md): one JSON request a line, one answer.
+ * The product's planner behind the line protocol of the placement benchmark (docs/internals/benchmarks.md): one JSON request a line, one answer.
  * It only translates. What a request does not say is as in DEFAULT_POLICY, and it plans after every sample, as a site's leader does.
  */
 import { createInterface } from 'node:readline'

@@ -7,7 +7,7 @@ import { clock, part, rate, short, span } from './phrases.ts'
 /** In bytes a second. */
 const RATE_MIN = 1_000
 
-/** Phases of a job (docs/DESIGN.md, section 8), as an operator sees them. */
+/** Phases of a job (docs/internals/design.md, section 8), as an operator sees them. */
 const STEPS: readonly (readonly [title: string, phases: readonly string[]])[] = [
   ['Reserve', ['starting', 'reserving', 'intending', 'marking']],
   ['Copy while it runs', ['seeding', 'seeded', 'updating', 'waiting', 'readying', 'copying']],

@@ -1,4 +1,4 @@
-/** Synchronous copies and failover on this peer (docs/DESIGN.md, Failover): for its own VMs, and for those of other hosts. */
+/** Synchronous copies and failover on this peer (docs/internals/design.md, Failover): for its own VMs, and for those of other hosts. */
 import type { VmId } from '../../../../protocols/ids.ts'
 import { all } from '../../../base/tasks.ts'
 import type { Copies } from '../../../drivers/pairing.ts'

@@ -1,4 +1,4 @@
-/** What causes each kind of problem. docs/PROBLEMS.md shows their words. */
+/** What causes each kind of problem. docs/reference/problems.md shows their words. */
 import type { PeerView, VmView } from '../../../../node/rpc/views.ts'
 import type { Known } from '../../../../node/features/monitoring/problems/problems.ts'
 import { groupView, jobView } from '../../cli/support.ts'
