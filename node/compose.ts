@@ -52,10 +52,10 @@ import { SiteFleets } from './features/fleets/site-fleets.ts'
 import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { Loops } from './toolkit/loops.ts'
-import { FEATURES } from './features/features.ts'
 import { refreshReplicas } from './toolkit/fresh-load.ts'
 import { type Routine, waitFor } from './base/routine.ts'
 import type { Context } from './features/context.ts'
+import { HOST_LOOPS } from './features/host-loops.ts'
 
 export class Node {
   readonly context: Context
@@ -242,8 +242,7 @@ export class Node {
       startedMs: ports.clock.nowMs(),
       isReady: this.ready,
     }
-    for (const { loops = [] } of FEATURES) this.#loops.add(loops)
-    for (const feature of FEATURES) feature.setUp?.(this.context)
+    this.#loops.add(HOST_LOOPS)
     this.#copying = copyingOf(this.context)
     this.#queue = new QueueRunner(this.context)
     this.#sleep = new SleepWatch(this.context)

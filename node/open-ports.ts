@@ -235,6 +235,7 @@ async function openAll(
     ...(config.placement.command.length > 0 && {
       placementProgram: placementProgram(config.placement.command),
     }),
+    load: (module, done) => answer(done, async () => module()),
     secrets: {
       ...secrets,
       keys: (done) =>

@@ -31,9 +31,14 @@ import type { Done } from '../protocols/outcome.ts'
 import type { SealingKeys } from './reconcile/host-secrets.ts'
 import type { BugMark } from './base/events/bugs.ts'
 
+/** `() => import(path)`. */
+export type Module<T> = () => PromiseLike<T>
+
 export type Ports = {
   readonly clock: Clock
   readonly dice: Dice
+  /** Loads code that not every peer needs. */
+  readonly load: <T>(module: Module<T>, done: Done<T>) => void
   /** Id of this boot of the machine. */
   readonly boot: string
   /** The bug that has ended an earlier process of this peer. */

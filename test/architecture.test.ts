@@ -15,24 +15,27 @@ const FOLDERS = ['protocols', 'storage', 'migration', 'node', 'simulator', 'test
  */
 const ROOMS = [
   ['base'],
-  ['config', 'events'],
   ['vm'],
-  ['state', 'network', 'imports'],
-  ['fleets'],
-  ['raft', 'drivers', 'placement', 'sleep'],
-  ['data-folder', 'history', 'guest-access'],
+  ['state'],
+  ['placement'],
+  ['drivers'],
   ['rpc'],
-  ['agreement', 'jobs'],
-  ['reconcile', 'peers'],
-  ['observation', 'alerts', 'traces'],
-  ['tunnels'],
-  ['routing'],
-  ['images', 'problems', 'doctor'],
-  ['moving', 'points', 'pairing', 'health'],
-  ['volumes'],
+  ['cluster'],
+  ['reconcile'],
+  ['observation'],
   ['ports.ts'],
+  ['toolkit'],
+  ['features'],
   ['api'],
-  ['cli', 'status', 'control', 'parts', 'packaging'],
+  ['endpoints'],
+  ['cli', 'parts', 'packaging'],
+]
+
+/** The same inside the folders that group several. */
+const INNER_ROOMS = [
+  ['cluster/raft', 'cluster/data-folder', 'cluster/agreement', 'cluster/peers'],
+  ['drivers/network', 'drivers/common', 'drivers/qemu', 'drivers/guest-access'],
+  ['endpoints/control', 'endpoints/status'],
 ]
 
 /** Who may import which package. A package that is not here may not be imported at all. */
@@ -48,29 +51,30 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['hypercore', /^(test\/)?storage\/hypercore\//],
   ['webtorrent', /^(migration\/webtorrent|test\/bench)\//],
   ['s3mini', /^storage\/backup\/bucket\.ts$/],
-  ['sax', /^node\/imports\/xml\.ts$/],
+  ['sax', /^node\/vm\/imports\/xml\.ts$/],
   ['socks', /^protocols\/web\//],
-  ['@opentelemetry/', /^node\/traces\/collector\.ts$/],
-  ['nodemailer', /^node\/alerts\/mail\.ts$/],
+  ['@opentelemetry/', /^node\/observation\/traces\/collector\.ts$/],
+  ['nodemailer', /^node\/observation\/alerts\/mail\.ts$/],
   ['commander', /^(node\/cli\/|simulator\/(cli|nightly\/main)\.ts$)/],
   ['cli-table3', /^node\/cli\//],
-  ['hono', /^node\/status\//],
-  ['@hono/', /^node\/status\//],
-  ['prom-client', /^node\/(observation\/metrics\.ts$|status\/)/],
+  ['hono', /^node\/endpoints\/status\//],
+  ['@hono/', /^node\/endpoints\/status\//],
+  ['prom-client', /^node\/(observation\/metrics\.ts$|endpoints\/status\/)/],
   ['esbuild', /^node\/packaging\/bundler\.ts$/],
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
-    /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|fleets\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
+    /^(node\/(base\/config\/(yaml|yaml-bounds|config)\.ts$|features\/fleets\/rules\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
   ],
   ['zod', /^((test\/)?node|simulator\/plan)\//],
+  ['typescript', /^test\/unyielded\.ts$/],
   ['ava', /^test\//],
   ['@fast-check/ava', /^test\/properties\.ts$/],
 ]
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */
 const ADAPTERS =
-  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container|contract|program)|drivers\/qemu|network\/linux|cli|status|control|proc|packaging))\//
+  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container|contract|program)|drivers\/qemu|drivers\/network\/linux|cli|endpoints|packaging))\//
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
@@ -124,6 +128,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/start.ts': 'opens, composes and starts a peer',
   'node/vm/user-data-files.ts': 'reads and writes the user data of VMs',
   'node/observation/proc.ts': 'reads /proc',
+  'simulator/features.ts': 'loads all features before a simulation starts',
   'simulator/cli.ts': 'entry point',
   'simulator/terminals.ts': 'runs the real command line',
   'simulator/chain/chain.ts': 'awaits real command lines',
@@ -166,6 +171,7 @@ const files = globSync(`{${FOLDERS.join(',')}}/**/*.{ts,js,mjs}`, { cwd: root })
 const sources = files.filter((file) => file.endsWith('.ts'))
 const rank = (path: string): number => FOLDERS.indexOf(path.split('/')[0] ?? '')
 const roomOf = (path: string): string => path.split('/')[1] ?? ''
+const featureOf = (path: string): string | undefined => /^node\/features\/([^/]+)\//.exec(path)?.[1]
 const rowOf = (path: string): number =>
   roomOf(path).includes('.') && roomOf(path) !== 'ports.ts'
     ? ROOMS.length - 1
@@ -215,6 +221,23 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
     own.filter((path) => rank(path) > rank(file)).map((path) => `${path} is to the right`),
   'imports inside node/ point down': ({ file, own }) =>
     own.filter((path) => isAbove(path, file)).map((path) => `${path} is not below`),
+  'imports inside a group of folders point down': ({ file, own }) =>
+    INNER_ROOMS.flatMap((rooms) => {
+      const at = (path: string): number => rooms.findIndex((room) => path.startsWith(`node/${room}/`))
+      return own
+        .filter((path) => at(file) !== -1 && at(path) > at(file))
+        .map((path) => `${path} is not below`)
+    }),
+  // The linter refuses a cycle of contexts, so features cannot use each other in a loop.
+  'a feature imports only the features that its context.ts names': ({ file, own }) => {
+    const feature = featureOf(file)
+    if (feature === undefined) return []
+    const declared = project.find((each) => each.file === `node/features/${feature}/context.ts`)?.own ?? []
+    const allowed = [feature, ...declared.flatMap((path) => featureOf(path) ?? [])]
+    return own
+      .filter((path) => roomOf(path) === 'features' && !allowed.includes(featureOf(path) ?? ''))
+      .map((path) => `${path} is not declared`)
+  },
   'each folder of node/ has a row': ({ file }) =>
     file.startsWith('node/') && rowOf(file) === -1 ? ['is in a folder without a row'] : [],
   'imports name TypeScript or JSON files': ({ own }) =>
@@ -262,7 +285,9 @@ test('the rules find what they forbid', (t) => {
     ['protocols/a.ts', "import type {\n  b,\n} from '../storage/b.ts'", /to the right/],
     ['node/a.ts', "const b = import('../simulator/b.ts')", /to the right/],
     ['node/state/a.ts', "import type { b } from '../api/b.ts'", /not below/],
-    ['node/cluster/raft/a.ts', "import { b } from '../drivers/qemu/b.ts'", /not below/],
+    ['node/cluster/raft/a.ts', "import { b } from '../peers/b.ts'", /not below/],
+    ['node/features/vms/a.ts', "import { b } from '../backups/b.ts'", /not declared/],
+    ['node/features/vms/a.ts', "import { b } from '../context.ts'", /not declared/],
     ['node/api/a.ts', "import { b } from '../compose.ts'", /not below/],
     ['node/attic/a.ts', '', /without a row/],
     ['node/a.ts', "import { b } from './b.js'", /does not end in .ts/],

@@ -1,11 +1,11 @@
 /** Answers requests on this peer with the handlers of its features. A bug fails only its request. */
 import type { Failure } from '../../protocols/errors.ts'
-import { must, refuseIf } from '../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../protocols/outcome.ts'
 import { attempt, type Routine, routineOf, spawn } from '../base/routine.ts'
-import { HANDLERS } from '../features/features.ts'
+import { featureFor } from '../features/features.ts'
 import { withVolumeHint } from '../features/volumes/views.ts'
 import type { Call } from '../rpc/call.ts'
-import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
+import { isMethod, type Operation, OPERATIONS, type RequestName } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
 import { answerOf } from '../toolkit/forwarding.ts'
@@ -15,6 +15,8 @@ import { followVm } from './follow-vm.ts'
 import { withEffect } from './lost-answers.ts'
 import { refusedForRuntime } from './program-refusals.ts'
 import type { Context } from '../features/context.ts'
+import { loadFeature } from '../features/loader.ts'
+import { REQUEST_NAMES } from '../rpc/request-permissions.ts'
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:
@@ -30,7 +32,7 @@ export function handlers(
       context()
         .bugs.runner(method)
         .run(answer(context(), { method, params, hops }, refusal()), done)
-  return Object.fromEntries(Object.keys(HANDLERS).map((method) => [method, handlerFor(method)]))
+  return Object.fromEntries(REQUEST_NAMES.map((method) => [method, handlerFor(method)]))
 }
 
 function* answer(context: Context, call: Call<never>, refusal: Failure | undefined): Routine<unknown> {
@@ -43,14 +45,20 @@ function* perform(context: Context, call: Call<never>, refusal: Failure | undefi
   const row = isMethod(method) ? OPERATIONS[method] : undefined
   if (row?.changes !== false) refuseIf(refusal)
   refuseIf(refusedForRuntime(context, method, params))
-  if (row === undefined) return yield* handle(context, call)
-  if (row.passed !== vmById) return yield* inCurrentLogs(context, row, call)
-  return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed))
+  const handle = yield* loadHandler(context, method as RequestName)
+  if (row === undefined) return yield* handle(call)
+  if (row.passed !== vmById) return yield* inCurrentLogs(context, row, call, handle)
+  return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed, handle))
 }
 
 /** What a handler misses before its first wait may have been created a moment ago, on any peer. So it runs again with current logs. */
-function* inCurrentLogs(context: Context, row: Operation, call: Call<never>): Routine<unknown> {
-  const run = (): Routine<unknown> => withEffect(context, row, call, () => handle(context, call))
+function* inCurrentLogs(
+  context: Context,
+  row: Operation,
+  call: Call<never>,
+  handle: Handle,
+): Routine<unknown> {
+  const run = (): Routine<unknown> => withEffect(context, row, call, () => handle(call))
   const first = yield* spawn(run())
   const isMissing = first.outcome?.ok === false && first.outcome.failure.code === 'NOT_FOUND'
   if (!isMissing || row.foundIn === undefined) return yield* first.join()
@@ -58,8 +66,11 @@ function* inCurrentLogs(context: Context, row: Operation, call: Call<never>): Ro
   return yield* run()
 }
 
-function handle(context: Context, call: Call<never>): Routine<unknown> {
-  const handler: (context: Context, call: Call<never>) => unknown =
-    HANDLERS[call.method as keyof typeof HANDLERS]
-  return answerOf(routineOf(handler, context, call))
+type Handle = (call: Call<never>) => Routine<unknown>
+
+export function* loadHandler(context: Context, method: RequestName): Routine<Handle> {
+  const row = featureFor(method)
+  const handler = row && (yield* loadFeature(context, row)).handlers[method]
+  if (handler === undefined) refuse({ code: 'UNSUPPORTED', what: method })
+  return (call) => answerOf(routineOf<[Context, Call<never>], unknown>(handler, context, call))
 }

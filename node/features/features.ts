@@ -1,64 +1,97 @@
-/** All features of a peer. */
-import type { HandlersOf } from '../toolkit/context.ts'
+/** All features. A peer loads one at the first request that it answers, or once its loops may have work (loader.ts). */
+import type { Module } from '../ports.ts'
 import type { Feature } from '../toolkit/feature.ts'
-import { BACKUPS_FEATURE } from './backups/feature.ts'
-import { BALANCE_FEATURE } from './balance/feature.ts'
-import { FAILOVER_FEATURE } from './failover/feature.ts'
-import { FLEETS_FEATURE } from './fleets/feature.ts'
-import { HOSTS_FEATURE } from './hosts/feature.ts'
-import { IMAGES_FEATURE } from './images/feature.ts'
-import { JOBS_FEATURE } from './jobs/feature.ts'
-import { MESH_FEATURE } from './mesh/feature.ts'
-import { MONITORING_FEATURE } from './monitoring/feature.ts'
-import { MOVES_FEATURE } from './moves/feature.ts'
-import { NETWORKS_FEATURE } from './networks/feature.ts'
-import { PLACEMENT_FEATURE } from './placement/feature.ts'
-import { POINTS_FEATURE } from './points/feature.ts'
-import { PROJECTS_FEATURE } from './projects/feature.ts'
-import { QUEUE_FEATURE } from './queue/feature.ts'
-import { SLEEP_FEATURE } from './sleep/feature.ts'
-import { VMS_FEATURE } from './vms/feature.ts'
-import { VOLUMES_FEATURE } from './volumes/feature.ts'
 import type { Context } from './context.ts'
 
-export const FEATURES: readonly Feature<Context>[] = [
-  BACKUPS_FEATURE,
-  BALANCE_FEATURE,
-  FAILOVER_FEATURE,
-  FLEETS_FEATURE,
-  HOSTS_FEATURE,
-  IMAGES_FEATURE,
-  JOBS_FEATURE,
-  MESH_FEATURE,
-  MONITORING_FEATURE,
-  MOVES_FEATURE,
-  NETWORKS_FEATURE,
-  PLACEMENT_FEATURE,
-  POINTS_FEATURE,
-  PROJECTS_FEATURE,
-  QUEUE_FEATURE,
-  SLEEP_FEATURE,
-  VMS_FEATURE,
-  VOLUMES_FEATURE,
-]
+export type FeatureRow = {
+  readonly load: Module<{ FEATURE: Feature<Context> }>
+  /** Its requests. `vm` stands for `vm.list`, `vm.start` and so on, unless another feature names one more exactly. */
+  readonly answers: readonly string[]
+  /** Whether its loops may have work. It is asked after each change, and must not import the feature. */
+  readonly isUsed?: (context: Context) => boolean
+}
 
-export const HANDLERS: Required<HandlersOf<Context>> = {
-  ...BACKUPS_FEATURE.handlers,
-  ...BALANCE_FEATURE.handlers,
-  ...FAILOVER_FEATURE.handlers,
-  ...FLEETS_FEATURE.handlers,
-  ...HOSTS_FEATURE.handlers,
-  ...IMAGES_FEATURE.handlers,
-  ...JOBS_FEATURE.handlers,
-  ...MESH_FEATURE.handlers,
-  ...MONITORING_FEATURE.handlers,
-  ...MOVES_FEATURE.handlers,
-  ...NETWORKS_FEATURE.handlers,
-  ...PLACEMENT_FEATURE.handlers,
-  ...POINTS_FEATURE.handlers,
-  ...PROJECTS_FEATURE.handlers,
-  ...QUEUE_FEATURE.handlers,
-  ...SLEEP_FEATURE.handlers,
-  ...VMS_FEATURE.handlers,
-  ...VOLUMES_FEATURE.handlers,
+export const FEATURES = {
+  backups: { load: () => import('./backups/feature.ts'), answers: ['backup'] },
+  balance: { load: () => import('./balance/feature.ts'), answers: ['balance', 'policy'] },
+  failover: {
+    load: () => import('./failover/feature.ts'),
+    answers: ['failover', 'pair', 'recovery', 'site.recover', 'vm.failover'],
+  },
+  fleets: { load: () => import('./fleets/feature.ts'), answers: ['fleet'] },
+  hosts: {
+    load: () => import('./hosts/feature.ts'),
+    answers: ['peer.drain', 'peer.lives', 'peer.remove', 'peer.stores', 'peer.votes', 'site.remove'],
+  },
+  images: { load: () => import('./images/feature.ts'), answers: ['image', 'kept'] },
+  jobs: { load: () => import('./jobs/feature.ts'), answers: ['job'] },
+  mesh: {
+    load: () => import('./mesh/feature.ts'),
+    answers: [
+      'digests',
+      'links',
+      'move.permit',
+      'operator',
+      'peer',
+      'raft',
+      'round-trips',
+      'signature',
+      'signer',
+      'site',
+      'token',
+      'vm.plan',
+    ],
+  },
+  monitoring: {
+    load: () => import('./monitoring/feature.ts'),
+    answers: ['alert', 'audit', 'capacity', 'events', 'history', 'load', 'problems', 'status', 'top'],
+  },
+  moves: {
+    load: () => import('./moves/feature.ts'),
+    answers: [
+      'balance.costs',
+      'guest.check',
+      'job.recorded',
+      'move',
+      'plan',
+      'site.prices',
+      'vm.forecast',
+      'vm.move',
+      'vm.move-batch',
+      'vm.rehearse',
+    ],
+  },
+  networks: { load: () => import('./networks/feature.ts'), answers: ['network', 'tunnel'] },
+  placement: {
+    load: () => import('./placement/feature.ts'),
+    answers: ['device', 'host', 'image.room', 'peer.drained', 'peer.label', 'site.offer'],
+  },
+  points: {
+    load: () => import('./points/feature.ts'),
+    answers: [
+      'point',
+      'replica',
+      'site.protect',
+      'vm.copy',
+      'vm.export',
+      'vm.files',
+      'vm.import',
+      'vm.restore',
+      'vm.snapshot',
+    ],
+  },
+  projects: { load: () => import('./projects/feature.ts'), answers: ['project', 'usage'] },
+  queue: { load: () => import('./queue/feature.ts'), answers: ['queue'] },
+  sleep: { load: () => import('./sleep/feature.ts'), answers: ['peer.sleep', 'peer.wake', 'sleep'] },
+  vms: { load: () => import('./vms/feature.ts'), answers: ['guest', 'secrets', 'spec', 'user-data', 'vm'] },
+  volumes: { load: () => import('./volumes/feature.ts'), answers: ['volume'] },
+} satisfies Record<string, FeatureRow>
+
+const BY_REQUEST = new Map(
+  Object.values<FeatureRow>(FEATURES).flatMap((row) => row.answers.map((name) => [name, row])),
+)
+
+export function featureFor(method: string): FeatureRow | undefined {
+  const dot = method.lastIndexOf('.')
+  return BY_REQUEST.get(method) ?? (dot === -1 ? undefined : featureFor(method.slice(0, dot)))
 }

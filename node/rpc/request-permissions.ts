@@ -10,7 +10,7 @@ import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import { homeOf, isRemoved, type MeshState } from '../state/mesh.ts'
 import { specText } from '../state/vm-spec.ts'
 import { omitDefaults } from '../vm/defaults.ts'
-import { type Operation, OPERATIONS, type Params } from './operations.ts'
+import { type Operation, OPERATIONS, type Params, type RequestName } from './operations.ts'
 import { PEER_QUESTIONS } from './peer-questions.ts'
 
 type Question = Pick<Operation, 'askers' | 'params' | 'passed' | 'reaches' | 'secret'> & {
@@ -91,3 +91,5 @@ export function refusesAsker(
   const isHome = askers === 'home' && homeOf(mesh, (params as Params<'move.reserve'>).vm).site === asker.site
   return isHome ? undefined : { code: 'FORBIDDEN', what: method, peer: id, allowed: askers }
 }
+
+export const REQUEST_NAMES = Object.keys({ ...OPERATIONS, ...PEER_QUESTIONS }) as RequestName[]

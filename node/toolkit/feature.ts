@@ -15,8 +15,6 @@ export type Feature<C> = {
   readonly interruptedJobs?: {
     readonly [K in JobKind]?: (context: C, job: Interrupted) => Routine | void
   }
-  /** Called once, before the peer starts. */
-  readonly setUp?: (context: C) => void
 }
 
 /**

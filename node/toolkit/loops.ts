@@ -68,12 +68,12 @@ export class Loops<C extends Peer> {
 
   add(rows: readonly Loop<C>[]): void {
     this.#loops.push(...rows.map((row) => new RunningLoop(this.#context(), row)))
+    this.update()
   }
 
   /** Something has changed. Entries come in batches, so the loops look at the end of the turn. */
   update(): void {
-    if (this.#loops.length > 0)
-      this.#tasks.soon('update', 0, () => this.#loops.forEach((loop) => loop.changed()))
+    this.#tasks.soon('update', 0, () => this.#loops.forEach((loop) => loop.changed()))
   }
 
   stop(): void {

@@ -11,7 +11,7 @@ import { BACKUP_SCHEDULE } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 import type { Context } from './context.ts'
 
-export const BACKUPS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...BACKUP_CREATION,
     ...BACKUP_DRILL,

@@ -8,7 +8,7 @@ import { REBALANCE } from './rebalance.ts'
 import { POLICY_TEST } from './replay.ts'
 import type { Context } from './context.ts'
 
-export const BALANCE_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...POLICY,
     ...REBALANCE,

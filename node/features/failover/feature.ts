@@ -10,7 +10,7 @@ import { REMAINS } from './lost-site/remains.ts'
 import { STANDBY } from './standby.ts'
 import type { Context } from './context.ts'
 
-export const FAILOVER_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...SITE_RECOVERY,
     ...REMAINS,

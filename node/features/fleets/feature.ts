@@ -9,7 +9,7 @@ import { ROLLOUT_HANDLERS } from './rollouts.ts'
 import { FLEET_ORDERS } from './site-orders.ts'
 import type { Context } from './context.ts'
 
-export const FLEETS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...FLEET_PUBLISHING,
     ...ROLLOUT_HANDLERS,

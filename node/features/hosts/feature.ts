@@ -7,7 +7,7 @@ import { DRAIN_AND_REMOVE } from './drain-and-remove.ts'
 import { SITE_REMOVAL } from './remove-site.ts'
 import type { Context } from './context.ts'
 
-export const HOSTS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...DRAIN_AND_REMOVE,
     ...SITE_REMOVAL,

@@ -16,7 +16,7 @@ import { PULL_PLAN } from './pull-plan.ts'
 import { IMAGE_PULL } from './pull.ts'
 import type { Context } from './context.ts'
 
-export const IMAGES_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...IMAGE_CATALOG,
     ...IMAGE_JOBS,

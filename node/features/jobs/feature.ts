@@ -7,7 +7,7 @@ import { JOB_LIST } from './list.ts'
 import { ONE_JOB } from './show-and-cancel.ts'
 import type { Context } from './context.ts'
 
-export const JOBS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...JOB_LIST,
     ...ONE_JOB,

@@ -17,7 +17,7 @@ import { SITE_WITNESS } from './site-witness.ts'
 import { VIEWER_TOKENS } from './viewer-tokens.ts'
 import type { Context } from './context.ts'
 
-export const MESH_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...SIGNER_HANDLERS,
     ...CUTS,

@@ -13,7 +13,7 @@ import { STATUS } from './show-problems.ts'
 import { ALERT_TEST } from './test-alert.ts'
 import type { Context } from './context.ts'
 
-export const MONITORING_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...JOURNALS,
     ...EVENT_LIST,

@@ -13,7 +13,7 @@ import { RECORDED_MOVES } from './recorded-moves.ts'
 import { PRICES } from './prices.ts'
 import type { Context } from './context.ts'
 
-export const MOVES_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...MOVE_COSTS,
     ...JOB_PLANS,

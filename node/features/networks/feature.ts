@@ -14,7 +14,7 @@ import { TUNNEL_HANDLERS } from './tunnels.ts'
 import { NETWORK_WAYS } from './ways.ts'
 import type { Context } from './context.ts'
 
-export const NETWORKS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...TUNNEL_HANDLERS,
     ...NETWORK_CHANGES,

@@ -11,7 +11,7 @@ import { SITE_OFFERS } from './offers.ts'
 import { PLACEMENT_QUOTA } from './placement-quota.ts'
 import type { Context } from './context.ts'
 
-export const PLACEMENT_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...DRAINED,
     ...SITE_OFFERS,

@@ -14,7 +14,7 @@ import { SITE_RULE } from './site-rule.ts'
 import { SNAPSHOTS } from './snapshots.ts'
 import type { Context } from './context.ts'
 
-export const POINTS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...POINT_CATALOG,
     ...POINT_FILES,

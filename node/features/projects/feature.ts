@@ -7,7 +7,7 @@ import { PROJECT_HANDLERS } from './projects.ts'
 import { USAGE } from './usage.ts'
 import type { Context } from './context.ts'
 
-export const PROJECTS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...PROJECT_HANDLERS,
     ...USAGE,

@@ -7,7 +7,7 @@ import { LAST_SEEN } from './last-seen.ts'
 import { QUEUE_ORDERS } from './orders.ts'
 import type { Context } from './context.ts'
 
-export const QUEUE_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...QUEUE_ORDERS,
     ...LAST_SEEN,

@@ -6,7 +6,7 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { SLEEP_ORDERS } from './orders.ts'
 import type { Context } from './context.ts'
 
-export const SLEEP_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...SLEEP_ORDERS,
   },

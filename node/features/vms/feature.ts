@@ -17,7 +17,7 @@ import { VM_DETAIL } from './show.ts'
 import { USER_DATA } from './user-data.ts'
 import type { Context } from './context.ts'
 
-export const VMS_FEATURE = {
+export const FEATURE = {
   handlers: {
     ...GUEST_ACCESS,
     ...VM_LIST,

@@ -6,4 +6,4 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { VOLUME_HANDLERS } from './volumes.ts'
 import type { Context } from './context.ts'
 
-export const VOLUMES_FEATURE = { handlers: VOLUME_HANDLERS } satisfies Feature<Context>
+export const FEATURE = { handlers: VOLUME_HANDLERS } satisfies Feature<Context>

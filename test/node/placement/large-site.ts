@@ -1,6 +1,5 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
-import { type Routine, routineOf, Runner } from '../../../node/base/routine.ts'
-import { HANDLERS } from '../../../node/features/features.ts'
+import { type Routine, Runner } from '../../../node/base/routine.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { CPU_LEVELS } from '../../../node/vm/cpu-levels.ts'
@@ -9,6 +8,7 @@ import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { peerIdOf } from '../../../simulator/cluster.ts'
 import { Mesh } from '../mesh.ts'
 import type { Context } from '../../../node/features/context.ts'
+import { loadHandler } from '../../../node/api/dispatch.ts'
 
 const [HOSTS, RACK, VMS] = [256, 8, 4_000]
 
@@ -40,12 +40,12 @@ function cpuMs(): number {
 }
 
 export type Request = (context: Context) => Routine<unknown>
-type Handler = (context: Context, call: object) => unknown
 
-export const asking =
-  (method: RequestName, params: object): Request =>
-  (context) =>
-    routineOf(HANDLERS[method] as Handler, context, { method, params, hops: 0 })
+export const asking = (method: RequestName, params: object): Request =>
+  function* (context) {
+    const handle = yield* loadHandler(context, method)
+    return yield* handle({ method, params: params as never, hops: 0 })
+  }
 
 export class LargeSite {
   readonly #mesh = new Mesh([{ name: 'aa', peers: 1 }])
