@@ -195,6 +195,7 @@ export const problemView = z.object({
   on: z.string().describe('host on which to type the command; empty for any'),
   next: z.array(z.string()).describe('the words of the command'),
   does: z.string().describe('what the command is good for, after "to"'),
+  vms: z.array(z.string()).optional().describe('all its VMs as site/name, if several; texts name only a few'),
   withSite,
 })
 

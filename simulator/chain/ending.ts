@@ -257,12 +257,12 @@ async function problemsAt({ terminals }: Chain, host: SimHost): Promise<ProblemV
 
 /** By the VM's name, or as a problem of its whole host or site. */
 function names(
-  { kind, level, next, text, title }: ProblemView,
+  { kind, level, next, text, title, vms = [] }: ProblemView,
   { address, host, record, site }: Vm,
 ): boolean {
   // These report what has happened, and not that something is wrong.
   if (kind === 'taken-over' || kind === 'recovered-site') return false
-  const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next]
+  const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
   const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
   return (

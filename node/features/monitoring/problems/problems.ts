@@ -895,6 +895,7 @@ export function problemsOf(known: Known): ProblemView[] {
       return Number.isFinite(ms) ? new Date(Math.round(ms / 1_000) * 1_000).toISOString() : null
     }
     const host = on?.(cases, known)
+    const vms = cases.filter(isVm).map(placeOf)
     return [
       {
         level,
@@ -907,6 +908,7 @@ export function problemsOf(known: Known): ProblemView[] {
         ...(host && isRepeated(known, host.name) && { withSite: { on: placeOf(host) } }),
         next: [...next(cases, known)],
         does: does(cases, known),
+        ...(vms.length > 1 && { vms }),
       },
     ]
   })
@@ -921,6 +923,8 @@ function groupsOf({ isApart, of }: Row<unknown>, known: Known): unknown[][] {
 
 const isRepeated = ({ peers }: Known, name: string): boolean =>
   peers.filter((peer) => peer.name === name).length > 1
+
+const isVm = (one: unknown): one is VmView => one instanceof Object && 'hostId' in one && 'wanted' in one
 
 const isCases = (all: readonly unknown[]): all is Cases<unknown> => all.length > 0
 

@@ -108,3 +108,13 @@ test('a VM that was taken over can move back at once if its old host answers', (
   t.is(does('removed'), 'see its recovery points')
   t.regex(does(known().peers[0]?.name ?? '') ?? '', /if you want to$/)
 })
+
+test('a problem lists the VMs for which its texts have no room', (t) => {
+  const copy = { state: 'catching-up', at: 'heron', since: '2026-11-21T11:00:00.000Z', why: '' } as const
+  const lagging = known({ change: (vm) => ({ ...vm, copy }) })
+  t.regex(first(lagging)?.title ?? '', / and \d+ more$/)
+  t.deepEqual(
+    first(lagging)?.vms,
+    lagging.vms.map(({ name, site }) => `${site}/${name}`),
+  )
+})
