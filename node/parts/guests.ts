@@ -50,7 +50,7 @@ import { imagesIn } from '../features/points/host/holdings.ts'
 import { HealthWatcher } from '../features/vms/health/watcher.ts'
 import type { HandOver } from '../features/networks/routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
-import { VolumeKeeper } from '../features/volumes/host-volumes.ts'
+import { HostVolumes } from '../features/volumes/host-volumes.ts'
 import { deviceMark, releasedBy } from '../reconcile/held-devices.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
@@ -83,7 +83,7 @@ export class Guests {
   readonly points: Points
   readonly backupTurns: BackupTurns
   readonly pairs: Pairs
-  readonly volumes: VolumeKeeper
+  readonly volumes: HostVolumes
   readonly health: HealthWatcher
   readonly presentation: GrantPresentation
   readonly #userData: UserDataDependencies
@@ -158,7 +158,7 @@ export class Guests {
       endedUnder: (vm) => demands.endedUnder(vm),
       changed: () => demands.changed(),
     })
-    this.volumes = new VolumeKeeper({
+    this.volumes = new HostVolumes({
       ...ports,
       self,
       agreement,

@@ -86,6 +86,8 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     isReady: () => vms.isStarted && !deps.isBlocked(),
     lacksDisks: (vm) => vms.lacksDisks(vm),
     links,
+    seed: (vm, done) =>
+      runner.run(deps.points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }), done),
     ...forHost(ports, deps),
   })
   ports.transport.watch((peer, isUp) => {
@@ -157,7 +159,6 @@ type OfHost =
   | 'grants'
   | 'readinessOf'
   | 'rpc'
-  | 'seed'
   | 'whyAlone'
   | 'isRemoved'
   | 'whyAway'
@@ -166,7 +167,7 @@ type OfHost =
   | 'wishOf'
 
 function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
-  const { agreement, points, rpc, self, vms } = deps
+  const { agreement, rpc, self, vms } = deps
   const contact = new WitnessContact(agreement.siteGroup, ports)
   const whySilent = (peer: PeerId): string | undefined => {
     const state = peer === self ? 'alive' : deps.observation().liveness.stateOf(peer)
@@ -191,7 +192,6 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     grants: () => vms.grants(),
     wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
     whyAlone: (vm) => (deps.isHandedOver(vm) || vms.isHeld(vm) ? 'it is being moved' : undefined),
-    seed: (vm, done) => points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }, done),
     choose(vm, wish, except) {
       const record = agreement.site.state.vms[vm]
       const all = hostsOf(logsOf(agreement), vm).map((host) => {

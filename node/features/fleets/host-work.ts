@@ -3,7 +3,6 @@ import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
-import type { Point } from '../../../protocols/points.ts'
 import { type Branch, poll, type Routine, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -95,7 +94,7 @@ export const FLEET_HOST_WORK = {
 function* capture({ points: { capturer } }: Context, vm: VmId): Routine<DiskState> {
   yield* poll(TURN_MS, () => !capturer.isCapturing(vm))
   const order = { cause: 'update', keepMs: POINT_KEEP_MS } as const
-  const point = yield* waitFor<Point>((done) => capturer.capture(vm, order, done))
+  const point = yield* capturer.capture(vm, order)
   return point.disks
 }
 

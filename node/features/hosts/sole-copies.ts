@@ -1,7 +1,6 @@
 /** What this host stores that no log lists, and that may be nowhere else: recovery points, disks that were set aside, and images. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
-import type { ConfirmedCopies } from '../images/store/remote-copies.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { allVersions } from '../images/store/versions.ts'
 import { imagesToStart } from '../../placement/start-needs.ts'
 import type { Holding } from '../points/host/holdings.ts'
@@ -54,12 +53,10 @@ function* findImages(
     needed.filter(({ image }) => ports.manifests.has(image)).map((each) => [each.image, each]),
   )
   const { remoteCopies } = retention
-  const elsewhere = yield* suspend<ConfirmedCopies>((resume) =>
-    remoteCopies.find([...known.keys()], heirs, resume),
-  )
+  const elsewhere = yield* remoteCopies.confirm([...known.keys()], heirs)
   const rare = [...known.values()].filter(({ image }) => !elsewhere.has(image))
   const ids = rare.map(({ image }) => image)
-  const here = yield* attempt(waitFor<{ held: boolean[] }>((done) => remoteCopies.answer(ids, done)))
+  const here = yield* attempt(remoteCopies.answer(ids))
   return rare
     .filter((_, at) => !here.ok || here.value.held[at])
     .map(({ name, ...what }) => ({ kind: 'image', name, what, heirs: inOrderFor(what.image, heirs) }))

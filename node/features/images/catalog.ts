@@ -64,7 +64,7 @@ export const IMAGE_CATALOG = {
 
   *'image.show'(context, { params }) {
     const found = must(findImage(context, params.name))
-    const held = yield* attempt(waitFor<HeldImage>((done) => context.retention.held.count(found.image, done)))
+    const held = yield* attempt(context.retention.held.count(found.image))
     const [view] = yield* viewImages(context, [found], new Map(held.ok ? [[found.image, held.value]] : []))
     return view as ImageView
   },

@@ -1,6 +1,6 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
-import { type Routine, waitFor } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
@@ -30,7 +30,7 @@ export const KEPT_COPIES = {
 type Terms = { readonly dryRun: boolean; readonly force: boolean }
 
 function* listKept(context: Context): Routine<KeptView[]> {
-  const kept = yield* waitFor<KeptView[]>((done) => context.retention.keptCopies.list(done))
+  const kept = yield* context.retention.keptCopies.list()
   return kept.map((each) => withVmName(context, each))
 }
 
@@ -38,7 +38,7 @@ function* deleteKept({ ports, retention }: Context, view: KeptView, terms: Terms
   const copy = ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
   // Another command has deleted it since.
   if (copy === undefined) refuse({ code: 'NOT_FOUND', what: 'kept copy', name: view.name })
-  yield* waitFor((done) => retention.keptCopies.delete(copy, terms, done))
+  yield* retention.keptCopies.delete(copy, terms)
   return view
 }
 

@@ -3,16 +3,14 @@ import { isTracker } from '../../../migration/torrent/metainfo.ts'
 import { TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import { waitFor } from '../../base/routine.ts'
 import { findImage } from './catalog.ts'
 import { progressOf, runOnImage } from './image-jobs.ts'
-import type { PublishedNow } from './store/publications.ts'
 import type { Handlers } from './context.ts'
 
 export const IMAGE_PUBLISHING = {
   *'image.unpublish'(context, { params }) {
     const { image, name } = must(findImage(context, params.name))
-    const count = yield* waitFor<number>((done) => context.publications.unpublish(image, done))
+    const count = yield* context.publications.unpublish(image)
     if (count === 0) refuse({ code: 'NOT_FOUND', what: 'publication', name: params.name })
     return { id: image, name }
   },
@@ -31,8 +29,10 @@ export const IMAGE_PUBLISHING = {
       const found = findImage(context, params.name)
       const name = `${found.ok ? found.value.name : manifest.image.slice(0, 12)}.raw`
       const terms = { name, listen, trackers, private: params.private, path }
-      const { infoHash, address: on } = yield* waitFor<PublishedNow>((done) =>
-        publications.publish(manifest, terms, progressOf(job, 'hashing'), done),
+      const { infoHash, address: on } = yield* publications.publish(
+        manifest,
+        terms,
+        progressOf(job, 'hashing'),
       )
       const magnet = `magnet:?xt=urn:btih:${infoHash}&dn=${name}&x.pe=${on}`
       return { torrent: shownPath(path), infoHash, address: on, magnet }

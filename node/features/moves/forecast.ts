@@ -156,7 +156,7 @@ export const MOVE_COST = {
       sum.comparedBytes += cost.comparedBytes
     }
     // What crosses is the least that has to be stored.
-    yield* waitFor((done) => retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, done))
+    yield* retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes)
     const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
     if (isQuick) return { ...sum, bytesPerSecond: null }
     const speed = yield* suspend<number | undefined>((resume) => speeds.from(from, resume))

@@ -6,7 +6,6 @@ import type { Echo, Probe, RouterPlan } from '../../drivers/network/router.ts'
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
 import { untilRouted } from './changes.ts'
-import type { TunnelReport } from './tunnels/tunnels.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const NETWORK_PROBES = {
@@ -16,7 +15,7 @@ export const NETWORK_PROBES = {
     const next = plan.routes[to]
     if (next === undefined)
       return { guest, ...(isHere(plan, to) && { path: 'local', rttMs: 0, mtu: NETWORK_MTU }) }
-    const tunnel = yield* waitFor<TunnelReport>((done) => context.tunnels.probe(next, done))
+    const tunnel = yield* context.tunnels.probe(next)
     return { guest, next, ...tunnel }
   },
 

@@ -44,7 +44,7 @@ export const PLACEMENT_QUOTA = {
       // Without its manifest, all data of the image counts as missing.
       bytes += missing.ok ? missing.value : dataBytes
     }
-    yield* waitFor((done) => retention.quota.canReserve(what, bytes * FRAME_SHARE, done))
+    yield* retention.quota.canReserve(what, bytes * FRAME_SHARE)
     return { room: true }
   },
 } satisfies Handlers

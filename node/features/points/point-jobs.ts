@@ -1,9 +1,9 @@
 /** What the jobs on recovery points share: the capture and the download of a point, and the wait for a VM's start. */
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import { cancellable, poll, type Routine, sleep, suspend } from '../../base/routine.ts'
+import { attempt, cancellable, poll, type Routine, sleep } from '../../base/routine.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
@@ -35,7 +35,7 @@ export function* captureSoon(
   job?.phase('capturing')
   for (;;) {
     job?.endIfCancelled('the recovery point')
-    const made = yield* suspend<Outcome<Point>>((done) => points.capturer.capture(vm, terms, done))
+    const made = yield* attempt(points.capturer.capture(vm, terms))
     if (made.ok) return made.value
     if (made.failure.code === 'NOT_GRANTED' && grant !== undefined) {
       const by = 'a move or deletion, which has taken it from its host meanwhile'

@@ -35,7 +35,7 @@ import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilities.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
-import { freeVolumeIn, imageNamed, originsIn, commitWithTies } from './creation.ts'
+import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
 import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
 import { specWarnings } from './spec-warnings.ts'
@@ -264,14 +264,15 @@ export function* proposeSpec(
   next: Pick<SiteVm, 'name' | 'spec'>,
   command: SiteCommand,
 ): Routine<unknown> {
+  function* commit(): Routine<unknown> {
+    yield* completeAddresses(context, { id, addresses, spec: next.spec })
+    return yield* proposeSite(context, command)
+  }
   const changing = changingOf(context)
   if (changing.has(id)) refuse({ code: 'BUSY', vm: name, by: 'another vm set' })
   changing.add(id)
   try {
-    return yield* commitWithTies(context, { ...next, id }, function* () {
-      yield* completeAddresses(context, { id, addresses, spec: next.spec })
-      return yield* proposeSite(context, command)
-    })
+    return yield* context.moves.siteTies.join({ ...next, id }, commit())
   } finally {
     changing.delete(id)
   }

@@ -7,6 +7,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { HealthWatcher } from './health/watcher.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Done } from '../../../protocols/outcome.ts'
+import type { Routine } from '../../base/routine.ts'
 
 export type Context = OfImages &
   OfNetworks &
@@ -20,11 +21,7 @@ export type Context = OfImages &
       cancelling(vm: VmId): string | undefined
       canForwardCommands(vm: VmId): boolean
       readonly siteTies: {
-        join(
-          vm: Pick<SiteVm, 'id' | 'name' | 'spec'>,
-          commit: (done: Done<unknown>) => void,
-          done: Done<unknown>,
-        ): void
+        join<T>(vm: Pick<SiteVm, 'id' | 'name' | 'spec'>, commit: Routine<T>): Routine<T>
       }
     }
     /** And of its standby (node/features/failover/pairing/host.ts). */

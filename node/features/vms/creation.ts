@@ -1,10 +1,10 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
-import { type Outcome, must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
-import { type Routine, suspend } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
 import { tiedAt } from '../../placement/groups.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -176,7 +176,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   try {
     if (dryRun) return must(whyNoAddresses(context, vm) ?? ok(answer))
     if (userData !== undefined) yield* ask(context, host, 'user-data.keep', { name: id, userData })
-    if (replaces === undefined) yield* commitWithTies(context, vm, commit)
+    if (replaces === undefined) yield* context.moves.siteTies.join(vm, commit())
     else yield* commit()
     return answer
   } finally {
@@ -214,18 +214,6 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
   const host = findSleeper(context, request, hosts, given)
   if (host === undefined) refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64) })
   return { host, isAsleep: true }
-}
-
-/** Runs `commit` once the mesh's log has accepted the VM's new ties by site, if it has any. */
-export function* commitWithTies(
-  { moves }: Context,
-  vm: Pick<SiteVm, 'id' | 'name' | 'spec'>,
-  commit: () => Routine<unknown>,
-): Routine<unknown> {
-  const outcome = yield* suspend<Outcome<unknown>>((resume, runner) =>
-    moves.siteTies.join(vm, (done) => runner.run(commit(), done), resume),
-  )
-  return must(outcome)
 }
 
 function hostOfSite(context: Context, typed: string): PeerId {

@@ -3,11 +3,11 @@ import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 import type { Context as OfVms } from '../vms/context.ts'
-import type { VolumeKeeper } from './host-volumes.ts'
+import type { HostVolumes } from './host-volumes.ts'
 
 export type Context = OfImages &
   OfPoints &
   OfVms & {
-    readonly volumes: VolumeKeeper
+    readonly volumes: HostVolumes
   }
 export type Handlers = HandlersOf<Context>

@@ -79,7 +79,7 @@ const RETRY_MS = [1_000, 60_000] as const
 /** A large volume does not hold up a small one, and a drain does not start all downloads at once. */
 const AT_ONCE = 4
 
-export class VolumeKeeper {
+export class HostVolumes {
   readonly #ports: Ports
   readonly #shelf: Shelf
   readonly #busy = new Set<string>()

@@ -7,7 +7,6 @@
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { chunkCount } from '../../../../storage/images/manifest.ts'
 import { type HeldImage, heldIn, heldOp, notHeldOp } from '../../../../storage/records.ts'
@@ -54,12 +53,8 @@ export class HeldImages {
     this.#runner.run(within(WAIT_MS, this.#counting.join()), () => done(this.#held))
   }
 
-  count(image: ImageId, done: Done<HeldImage>): void {
-    this.#runner.run(this.#count(image), done)
-  }
-
   /** Counts again. Fails when the manifest is not here, or damaged. */
-  *#count(image: ImageId): Routine<HeldImage> {
+  *count(image: ImageId): Routine<HeldImage> {
     const { chunks, manifests, store } = this.#ports
     const manifest = yield* readManifest(manifests, image)
     const storeBytes = chunks.bytes()
@@ -88,7 +83,7 @@ export class HeldImages {
   *#countQueued(): Routine {
     for (const image of this.#queue) {
       this.#queue.delete(image)
-      yield* attempt(this.#count(image))
+      yield* attempt(this.count(image))
     }
   }
 }

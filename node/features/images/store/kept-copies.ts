@@ -13,7 +13,7 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import type { Directory } from '../../../../protocols/directory.ts'
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
-import { type Done, refuse } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import type { Disks, KeptCopy } from '../../../drivers/disks.ts'
@@ -74,12 +74,8 @@ export class KeptCopies {
     this.#measuring = false
   }
 
-  list(done: Done<KeptView[]>): void {
-    this.#runner.run(this.#list(), done)
-  }
-
   /** All copies, the oldest first, each with the peer that holds the same data. */
-  *#list(): Routine<KeptView[]> {
+  *list(): Routine<KeptView[]> {
     const { kept, remote } = yield* this.#survey()
     return kept.map((copy) => this.#viewOf(copy, remote))
   }
@@ -109,12 +105,8 @@ export class KeptCopies {
     return { copies, bytes: sizes.reduce((sum, bytes) => sum + bytes, diskBytes) }
   }
 
-  delete(copy: KeptCopy, terms: Deletion, done: Done<void>): void {
-    this.#runner.run(this.#delete(copy, terms), done)
-  }
-
   /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
-  *#delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion): Routine {
+  *delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion): Routine {
     const { disks, manifests } = this.#ports
     const { content, name } = copy
     const listed = imagesOfCopy(copy).filter((image) => this.#remoteCopies.beginDeletion(image))

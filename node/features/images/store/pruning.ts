@@ -20,7 +20,7 @@ import { type Done, ok } from '../../../../protocols/outcome.ts'
 import type { ChunkNames } from '../../../../storage/images/chunk-names.ts'
 import type { ChunkStore, Collected, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import type { Gateway, UnfinishedImport } from '../../../../migration/torrent/gateway.ts'
-import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { PruneItem } from '../../../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { describeOwner, type RetentionFacts } from './references.ts'
@@ -45,19 +45,13 @@ const BEING_DELETED: Decision = { drops: false, why: 'another command is deletin
 
 export class Pruning {
   readonly #ports: Ports
-  readonly #runner: Runner
 
   constructor(ports: Ports) {
     this.#ports = ports
-    this.#runner = new Runner(ports.clock)
-  }
-
-  prune(terms: Terms, done: Done<PruneItem[]>): void {
-    this.#runner.run(this.#prune(terms), done)
   }
 
   /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
-  *#prune(terms: Terms): Routine<PruneItem[]> {
+  *prune(terms: Terms): Routine<PruneItem[]> {
     const { images, freed } = yield* this.#pruneImages(terms)
     const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
     return items.map((item) => withFreed(item, freed))

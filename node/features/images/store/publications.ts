@@ -22,7 +22,7 @@ import { key } from '../../../../storage/keyspace.ts'
 import { type Publication, publication } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
-import { attempt, cancellable, type Routine, Runner, sleep, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, Runner, sleep, waitFor } from '../../../base/routine.ts'
 import { readManifest } from './stored-chunks.ts'
 
 type Ports = {
@@ -59,8 +59,6 @@ export class Publications {
   readonly #ports: Ports
   readonly #listen: string
   readonly #runner: Runner
-  /** It is never stopped, so that each request is answered. */
-  readonly #requests: Runner
   readonly #all = new Map<string, Publication>()
   readonly #use: Use
   readonly #uses = new Map<string, { release(): void }>()
@@ -79,7 +77,6 @@ export class Publications {
     this.#listen = listen
     this.#use = use
     this.#runner = new Runner(ports.clock)
-    this.#requests = new Runner(ports.clock)
     for (const [, value] of ports.store.recovered(key('publication'))) {
       const found = publication.decode(value)
       this.#all.set(found.infoHash, found)
@@ -114,32 +111,14 @@ export class Publications {
       : { code: 'PEER_BUSY', peer: 'this peer', what: 'published images' }
   }
 
-  publish(
-    manifest: Manifest,
-    terms: PublishTerms,
-    onProgress: OnProgress,
-    done: Done<PublishedNow>,
-  ): { cancel(): void } {
-    const controller = new AbortController()
-    this.#requests.run(this.#publish(manifest, terms, onProgress, controller.signal), done)
-    return { cancel: () => controller.abort() }
-  }
-
   /** The image must be complete on this peer. */
-  *#publish(
-    manifest: Manifest,
-    terms: PublishTerms,
-    onProgress: OnProgress,
-    signal: AbortSignal,
-  ): Routine<PublishedNow> {
+  *publish(manifest: Manifest, terms: PublishTerms, onProgress: OnProgress): Routine<PublishedNow> {
     const { gateway } = this.#ports
     const { bytes, image } = manifest
     const where = this.address(terms.listen)
     if (!('listen' in where)) refuse(where)
     const pieceBytes = Math.max(pieceBytesFor(bytes), manifest.chunkBytes)
-    const pieces = yield* cancellable<Uint8Array>(signal, (done) =>
-      gateway.hash(manifest, pieceBytes, onProgress, done),
-    )
+    const pieces = yield* waitFor<Uint8Array>((done) => gateway.hash(manifest, pieceBytes, onProgress, done))
     const torrent = buildMetainfo({ ...terms, bytes, pieceBytes, pieces })
     const { infoHash } = parseMetainfo(torrent)
     const { trackers, private: isPrivate } = terms
@@ -151,12 +130,8 @@ export class Publications {
     return { ...record, address, peers: 0, uploadedBytes: 0 }
   }
 
-  unpublish(image: ImageId, done: Done<number>): void {
-    this.#requests.run(this.#unpublish(image), done)
-  }
-
   /** Ends all publications of an image. @returns How many there were. */
-  *#unpublish(image: ImageId): Routine<number> {
+  *unpublish(image: ImageId): Routine<number> {
     const { gateway, store } = this.#ports
     const own = [...this.#all.values()].filter((each) => each.image === image)
     for (const { infoHash } of own) {

@@ -15,7 +15,7 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../../protocols/limits.ts'
 import { type Done, ok, refuse } from '../../../../protocols/outcome.ts'
 import type { ChunkStore } from '../../../../storage/images/chunk-store.ts'
-import { attempt, type Routine, Runner, suspend, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, Runner, suspend } from '../../../base/routine.ts'
 import type { Quota } from '../../../base/config/quota.ts'
 import type { RoomView } from '../../../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
@@ -135,12 +135,8 @@ export class StorageQuota {
     }
   }
 
-  canReserve(what: string, bytes: number, done: Done<void>): void {
-    this.#runner.run(this.#canReserve(what, bytes), done)
-  }
-
   /** Fails if `reserve` would fail now. Nothing is reserved or deleted. */
-  *#canReserve(what: string, bytes: number): Routine {
+  *canReserve(what: string, bytes: number): Routine {
     if (this.#freeBytes() >= bytes) return
     const deletable = yield* this.#keptCopies.findDeletable()
     if (this.#freeBytes() + deletable.bytes < bytes) refuse(this.#refusal(what, bytes))
@@ -158,7 +154,7 @@ export class StorageQuota {
     if (this.#freeBytes() + deletable.bytes < neededBytes) return
     for (const copy of deletable.copies) {
       if (this.#freeBytes() >= neededBytes) return
-      yield* attempt(waitFor((done) => this.#keptCopies.delete(copy, {}, done)))
+      yield* attempt(this.#keptCopies.delete(copy, {}))
       yield* suspend((resume) => this.#garbage.freeSpace(resume))
     }
   }

@@ -19,9 +19,8 @@ import {
   CONFIRM_COPY_PEERS_MAX,
   CONFIRM_COPY_WAIT_MS,
 } from '../../../../protocols/limits.ts'
-import { type Done, must } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
-import { attempt, parallel, type Routine, Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../../base/routine.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { countMissingChunks } from './stored-chunks.ts'
@@ -37,13 +36,11 @@ export type ConfirmedCopies = ReadonlyMap<ImageId, { readonly peer: PeerId; read
 
 export class RemoteCopies {
   readonly #ports: Ports
-  readonly #runner: Runner
   readonly #rpc: Pick<Rpc, 'call'>
   readonly #deleting = new Set<ImageId>()
 
   constructor(ports: Ports, rpc: Pick<Rpc, 'call'>) {
     this.#ports = ports
-    this.#runner = new Runner(ports.clock)
     this.#rpc = rpc
   }
 
@@ -57,10 +54,6 @@ export class RemoteCopies {
   /** The image is deleted, or stays. */
   endDeletion(image: ImageId): void {
     this.#deleting.delete(image)
-  }
-
-  find(images: readonly ImageId[], peers: readonly PeerId[], done: (copies: ConfirmedCopies) => void): void {
-    this.#runner.run(this.confirm(images, peers), (found) => done(must(found)))
   }
 
   /** Asks all peers at once. @param peers Those most likely to hold the images first. */
@@ -84,12 +77,8 @@ export class RemoteCopies {
     return copies
   }
 
-  answer(images: readonly ImageId[], done: Done<{ held: boolean[] }>): void {
-    this.#runner.run(this.#answer(images), done)
-  }
-
   /** Answers another peer that wants to delete these images: which of them this peer holds, complete and synced. */
-  *#answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
+  *answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
     const { chunks, manifests } = this.#ports
     // With the hold, chunks that are checked now are not collected, and `sync` fails if one of them turns out to be
     // lost.

@@ -7,8 +7,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { PLACEMENT } from '../../../../protocols/features.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
-import { type Routine, waitFor } from '../../../base/routine.ts'
+import type { Routine } from '../../../base/routine.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { deletedUnder } from '../../../state/site.ts'
 import { fellowsIn, groupsOfMesh, isBySite, tiesOf } from '../../../state/ties.ts'
@@ -34,12 +33,8 @@ export class SiteTies {
     this.#deps = deps
   }
 
-  join(vm: Vm, commit: (done: Done<unknown>) => void, done: Done<unknown>): void {
-    this.#deps.runner.run(this.#join(vm, waitFor(commit)), done)
-  }
-
   /** Runs `commit`, which writes the spec to the site's log, once the mesh's log has its hard rules by site. */
-  *#join<T>(vm: Vm, commit: Routine<T>): Routine<T> {
+  *join<T>(vm: Vm, commit: Routine<T>): Routine<T> {
     const { agreement } = this.#deps
     const { id, name } = vm
     const ties = tiesOf(vm).filter(isBySite)

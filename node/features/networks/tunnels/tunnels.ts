@@ -155,12 +155,8 @@ export class Tunnels {
     return [...this.#tunnels.values()].filter(({ carries, isUp, isWanted }) => carries || isUp || isWanted)
   }
 
-  probe(peer: PeerId, done: Done<TunnelReport>): void {
-    this.#runner.run(this.#measure(peer), done)
-  }
-
   /** Opens the tunnel if need be, and measures it with packets. */
-  *#measure(peer: PeerId): Routine<TunnelReport> {
+  *probe(peer: PeerId): Routine<TunnelReport> {
     const opened = yield* attempt(this.#bringUp(peer))
     const tunnel = this.#tunnels.get(peer)
     if (!opened.ok || tunnel === undefined) return { path: 'down' }

@@ -20,7 +20,7 @@ import {
   withoutMemory,
 } from '../../../../protocols/points.ts'
 import type { Grant } from '../../../../storage/records.ts'
-import { attempt, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Moment, Taken } from '../../../drivers/moment.ts'
@@ -38,7 +38,6 @@ import type { DiskRevision } from '../../../../protocols/fleets.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
-  readonly runner: Runner
   readonly dice: () => number
   readonly drivers: Drivers
   readonly userData: UserDataFiles
@@ -87,12 +86,8 @@ export class Capturer {
     return this.#inProgress.has(vm)
   }
 
-  capture(vm: VmId, order: Order, done: Done<Point>): void {
-    this.#ports.runner.run(this.#capture(vm, order), done)
-  }
-
   /** Fails with BUSY while the VM is started, stopped, captured or handed over. */
-  *#capture(vm: VmId, { keepMs, moment, ...order }: Order): Routine<Point> {
+  *capture(vm: VmId, { keepMs, moment, ...order }: Order): Routine<Point> {
     const { clock, dice, drivers, vms } = this.#ports
     const grant = vms.grantOf(vm) ?? refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
     const { epoch, name } = grant

@@ -14,9 +14,11 @@ import { captureMsOf, DEFAULT_KEEP, historyMsOf, lifetimeMs } from '../../../vm/
 import type { Protection } from '../../../vm/spec-protection.ts'
 import type { Capturer } from './capturer.ts'
 import type { Holdings } from './holdings.ts'
+import type { Runner } from '../../../base/routine.ts'
 
 type Ports = {
   readonly clock: Clock
+  readonly runner: Runner
   readonly events: Events
   readonly vms: Pick<Vms, 'grants' | 'hasGuest'>
   ruleOf(grant: Grant): Protection
@@ -94,7 +96,7 @@ export class Schedule {
       lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs, historyMsOf(rule)),
     )
     this.#running.add(vm)
-    this.#capturer.capture(vm, { cause: 'schedule', keepMs }, (outcome) => {
+    this.#ports.runner.run(this.#capturer.capture(vm, { cause: 'schedule', keepMs }), (outcome) => {
       this.#running.delete(vm)
       const nowMs = this.#holdings.uptimeMs()
       turn.notBeforeMs = nowMs + GAP_MS

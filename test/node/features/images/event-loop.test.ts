@@ -30,6 +30,7 @@ import {
 import { clock } from '../../../bench/loopback/ports.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { valueOf } from '../../drivers/qemu/outcome.ts'
+import { Runner } from '../../../../node/base/routine.ts'
 
 const [GIB, TIB] = [1024 ** 3, 1024 ** 4]
 const TASK_MS_MAX = 50
@@ -139,7 +140,9 @@ test.serial(
     const { manifest } = await inTurns(t, 'the import', () =>
       toPromise<{ manifest: Manifest }>((done) => files.import(path, 'auto', () => {}, done)),
     )
-    await inTurns(t, 'the count', () => toPromise((done) => held.count(manifest.image, done)))
+    await inTurns(t, 'the count', () =>
+      toPromise((done) => new Runner(clock).run(held.count(manifest.image), done)),
+    )
     await inTurns(t, 'the verification', () => toPromise((done) => files.verify(manifest, () => {}, done)))
     await inTurns(t, 'finding garbage', () => toPromise<ChunkNames>((done) => markChunks(manifests, done)))
     for (const format of ['raw', 'qcow2'] as const)

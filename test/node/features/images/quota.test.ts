@@ -15,7 +15,7 @@ import { SimDisks } from '../../../../simulator/disks.ts'
 import { nothingOutside } from '../../../../simulator/no-gateway.ts'
 import { type Image, imageOf, range } from '../../../migration/swarm/support.ts'
 import { vmNumber } from '../../drivers/qemu/machines.ts'
-import { type ImageHost, isComplete, Scene } from './scene.ts'
+import { type ImageHost, isComplete, runnerOf, Scene } from './scene.ts'
 
 const KIB = 1024
 /** Six chunks of 4 KiB each, which do not compress. The images share none. */
@@ -100,7 +100,9 @@ test('no kept copy is deleted when all of them would not free enough', (t) => {
 test('the only copy of data and pinned images stay, however much space is needed', async (t) => {
   const { reserve, disks, host, stage, kept } = scene(5, [images[1] as Image], { bytes: 70 * KIB })
   stage.settle<void>((done) => host.pins.pin({ image: idOf(1), name: '', atMs: 0 }, done))
-  const listed = stage.settle<readonly { elsewhere: string }[]>((done) => kept.list(done))
+  const listed = stage.settle<readonly { elsewhere: string }[]>((done) =>
+    runnerOf(host).run(kept.list(), done),
+  )
   t.deepEqual(
     listed.map(({ elsewhere }) => elsewhere),
     ['', 'p1'],

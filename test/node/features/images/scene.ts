@@ -11,6 +11,7 @@ import type { Done, Outcome } from '../../../../protocols/outcome.ts'
 import { nothingOutside } from '../../../../simulator/no-gateway.ts'
 import { SimStore } from '../../../../simulator/store.ts'
 import { holds, type Image, type Peer, Stage } from '../../../migration/swarm/support.ts'
+import { Runner } from '../../../../node/base/routine.ts'
 
 export type ImageHost = {
   peer: Peer
@@ -57,7 +58,7 @@ export class Scene {
     terms: { dryRun?: boolean; force?: boolean } = {},
   ): { outcome?: Outcome<PruneItem[]> } {
     const run: { outcome?: Outcome<PruneItem[]> } = {}
-    host.pruning.prune({ dryRun: false, force: false, ...terms }, (outcome) => {
+    runnerOf(host).run(host.pruning.prune({ dryRun: false, force: false, ...terms }), (outcome) => {
       if (run.outcome !== undefined) throw new Error('done twice')
       run.outcome = outcome
     })
@@ -87,7 +88,7 @@ export class Scene {
     const pins = new Pins(store)
     const handlers = {
       'image.vouch': ({ images }: { images: ImageId[] }, done: Done<unknown>) =>
-        remoteCopies.answer(images, done),
+        runnerOf(host).run(remoteCopies.answer(images), done),
     }
     const rpc = new PeerRequests(
       transport,
@@ -120,3 +121,5 @@ export class Scene {
 /** Whether a host has an image completely, with its manifest. */
 export const isComplete = ({ peer }: ImageHost, image: Image): boolean =>
   peer.manifests.list().includes(image.manifest.image) && holds(peer, image)
+
+export const runnerOf = ({ peer }: Pick<ImageHost, 'peer'>): Runner => new Runner(peer.sim.life.clock)
