@@ -42,7 +42,7 @@ export class Runner extends Tasks {
       try {
         reached = step()
       } catch (error) {
-        return done(this.#outcomeOf(error))
+        return done(this.outcomeOf(error))
       }
       if (reached.done) return done(ok(reached.value))
       step = this.#startWait(routine, reached.value, done)
@@ -67,7 +67,8 @@ export class Runner extends Tasks {
     return next
   }
 
-  #outcomeOf(error: unknown): Outcome<never> {
+  /** The failure for an exception. A bug is reported, or thrown again if this runner reports none. */
+  outcomeOf(error: unknown): Outcome<never> {
     if (error instanceof GodwitError) return failed(error.failure)
     if (this.#reportBug === undefined) throw error
     this.#reportBug(error)
@@ -97,13 +98,21 @@ export function* cancellable<T>(
   signal: AbortSignal,
   start: (done: Done<T>) => { cancel(): void },
 ): Routine<T> {
-  let work: { cancel(): void } | undefined
-  const cancel = (): void => work?.cancel()
-  signal.addEventListener('abort', cancel)
+  const runner = yield* ownRunner()
+  let cancel = (): void => {}
   try {
     return yield* waitFor<T>((done) => {
-      work = start(done)
+      const work = start(done)
+      cancel = () => {
+        // An exception in a listener of a signal would end the process.
+        try {
+          work.cancel()
+        } catch (error) {
+          done(runner.outcomeOf(error))
+        }
+      }
       if (signal.aborted) cancel()
+      else signal.addEventListener('abort', cancel)
     })
   } finally {
     signal.removeEventListener('abort', cancel)

@@ -126,3 +126,15 @@ test('a port resumes nothing after its runner has stopped', (t) => {
   )
   t.deepEqual(ends, [])
 })
+
+test('a bug in the cancellation of a port fails only its routine', (t) => {
+  const result = ran((runner) => {
+    const cancellation = new AbortController()
+    runner.after(100, () => cancellation.abort())
+    return cancellable(cancellation.signal, () => ({ cancel: broken }))
+  })
+  t.deepEqual(result, {
+    bugs: ['TypeError: planted'],
+    ends: [[failed({ code: 'INTERNAL', why: 'planted' }), 100]],
+  })
+})
