@@ -69,6 +69,7 @@ function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms
       if (outcome.ok) jobs.end(id, undefined, { result: outcome.value })
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
       else jobs.end(id, outcome.failure)
-      for (const release of releases) release()
+      // A bug in one release must neither end the peer nor skip the others.
+      for (const release of releases) runner.run(routineOf(release))
     })
 }

@@ -1,5 +1,6 @@
 import test from 'ava'
 import { Jobs } from '../../../node/toolkit/jobs/jobs.ts'
+import { resumeJob } from '../../../node/toolkit/jobs/runner.ts'
 import { World } from '../../../simulator/world.ts'
 
 const MIB = 1024 ** 2
@@ -75,4 +76,20 @@ test('a finished job does not change, and cannot be cancelled', (t) => {
   at(1_000, 10 * MIB)
   t.like(jobs.get('J'), { state: 'failed', code: 'DISK_FULL', doneBytes: 0 })
   t.false(jobs.cancel('J'))
+})
+
+test('a bug in one release of a job is reported, and the other releases run', (t) => {
+  const { jobs, world } = started()
+  const seen: string[] = []
+  const bugs = { report: (_: string, error: unknown) => seen.push(String(error)) }
+  const peer = { bugs, jobs, ports: { clock: world.clock() } }
+  resumeJob(peer as never, 'K', { kind: 'backup', subject: 'web' }, (job) => {
+    job.atEnd(() => {
+      throw new TypeError('planted')
+    })
+    job.atEnd(() => seen.push('released'))
+    return {}
+  })
+  t.deepEqual(seen, ['TypeError: planted', 'released'])
+  t.is(jobs.get('K')?.state, 'done')
 })
