@@ -7,7 +7,7 @@
 import { readFileSync } from 'node:fs'
 import { relative, resolve } from 'node:path'
 import { type Expression, type Node, SyntaxKind } from 'typescript/unstable/ast'
-import { API, type Checker, type Type } from 'typescript/unstable/sync'
+import { API, type Type } from 'typescript/unstable/sync'
 
 const config = resolve(process.argv[2] ?? 'tsconfig.json')
 const api = new API()
@@ -25,7 +25,7 @@ for (const path of program.getSourceFileNames()) {
   const calls = undelegatedCalls(file)
   checker.getTypeAtLocation(calls).forEach((type, at) => {
     const call = calls[at]!
-    if (!isRoutine(type) || isHandedOver(call, checker)) return
+    if (!isRoutine(type) || isHandedOver(call)) return
     const line = file.text.slice(0, call.end).split('\n').length
     console.error(`${relative('.', path)}:${line}: this routine never runs; write yield* before it`)
     process.exitCode = 1
@@ -52,14 +52,22 @@ function hasAsterisk(node: Node): boolean {
   return Reflect.get(node, 'asteriskToken') !== undefined
 }
 
-function isHandedOver(call: Node, checker: Checker): boolean {
+function isHandedOver(call: Node): boolean {
   let user = userOf(call)
   const expected = checker.getContextualType(call as Expression)
   if (user.kind !== SyntaxKind.ReturnStatement && user.kind !== SyntaxKind.ArrowFunction)
     return isRoutine(expected)
   while (Reflect.get(user, 'parameters') === undefined) user = user.parent
   // A plain function may return a routine. Its callers are checked in turn.
-  return !hasAsterisk(user) && (expected === undefined || isRoutine(expected))
+  return !hasAsterisk(user) && (expected === undefined || isRoutine(expected) || isHandler(user))
+}
+
+/** The return type of a handler does not show its routine if the answer is `unknown`, which absorbs the rest of a union. */
+function isHandler({ parent }: Node): boolean {
+  const table = parent.kind === SyntaxKind.PropertyAssignment ? parent.parent : parent
+  if (table.kind !== SyntaxKind.ObjectLiteralExpression) return false
+  const expected = checker.getContextualType(table as Expression)
+  return expected !== undefined && /^Handlers(Of<|$)/.test(checker.typeToString(expected))
 }
 
 function isRoutine(type: Type | undefined): boolean {

@@ -14,7 +14,6 @@ export const STANDBY = {
 
   'pair.open': ({ pairs }, { params }) => waitFor((done) => pairs.standby.open(params, done)),
 
-  *'pair.settle'({ pairs }, { params }) {
-    return yield* waitFor((done) => pairs.copies.settle(params.vm, params.session, done))
-  },
+  'pair.settle': ({ pairs }, { params }) =>
+    waitFor((done) => pairs.copies.settle(params.vm, params.session, done)),
 } satisfies Handlers

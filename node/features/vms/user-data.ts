@@ -16,9 +16,8 @@ export const USER_DATA = {
     return { userData }
   },
 
-  *'user-data.keep'({ ports }, { params }) {
-    yield* waitFor((done) => ports.userData.put(params.name, params.userData, done))
-  },
+  'user-data.keep': ({ ports }, { params }) =>
+    waitFor((done) => ports.userData.put(params.name, params.userData, done)),
 
   *'vm.variables'({ ports }, { params: { name, unless } }) {
     const stored = yield* waitFor<Uint8Array | undefined>((done) => ports.drivers.disks.variables(name, done))
