@@ -29,7 +29,7 @@ const SEARCHES: Readonly<Record<Goal, (board: Board) => Search>> = {
 
 export const plan = (snapshot: Snapshot, policy: Policy): Plan => finish(planning(snapshot, policy))
 
-/** `plan` with pauses, for a peer (../slices.ts). */
+/** `plan` with pauses, for a peer (node/features/placement/search.ts). */
 export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
   const board = yield* Board.of(snapshot, policy)
   for (const goal of GOALS.filter((each) => policy.goals.includes(each))) {
