@@ -17,7 +17,7 @@ import { memory } from '../../toolkit/feature.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
-import { withAllVms } from '../vms/all-vms.ts'
+import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { findDue, handOver, type Left, type Occasion } from './hand-over.ts'
 import { namesOf } from './sole-copies.ts'
@@ -139,7 +139,7 @@ function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<Ha
   const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
   yield* tryToCatchUp(context, 'mesh')
   const left = yield* handOver(context, occasion, goesOn)
-  yield* withAllVms(context)
+  yield* refreshVms(context)
   return { left, atMs: ports.clock.nowMs() }
 }
 

@@ -8,7 +8,7 @@ import { showFleets } from '../fleets/views.ts'
 import { showJobs, showPeers, showSites, showStatus } from '../mesh/show.ts'
 import { showSigners } from '../mesh/signers.ts'
 import { findBreaches } from '../placement/rule-checks.ts'
-import { withAllVms } from '../vms/all-vms.ts'
+import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
@@ -30,7 +30,7 @@ export const STATUS = {
 } satisfies Handlers
 
 function* collectFacts(context: Context): Routine<Known> {
-  yield* withAllVms(context)
+  yield* refreshVms(context)
   const breaches = yield* findBreaches(context)
   return yield* withRemedyFacts(context, knownTo(context, showStatus(context), breaches))
 }

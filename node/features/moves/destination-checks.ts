@@ -25,7 +25,7 @@ import { whyCold } from './host/live-checks.ts'
 import type { Addresses } from '../../drivers/network/bridge-subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from './host/remedies.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import { withCurrentDrain } from '../placement/drained.ts'
+import { catchUpIfDraining } from '../placement/drained.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
@@ -44,7 +44,7 @@ export const DESTINATION_CHECKS = {
     const { params } = call
     const { vm, name, spec, from, host, followers = [] } = params
     yield* atLeader(context, call)
-    yield* withCurrentDrain(context, host)
+    yield* catchUpIfDraining(context, host)
     const learnt = yield* learnHosts(context, specOf(params).placement)
     const { site } = context.agreement
     const { state } = site

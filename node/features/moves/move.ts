@@ -28,7 +28,7 @@ import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
 import type { Call } from '../../rpc/call.ts'
 import { PAIRS } from '../../../protocols/features.ts'
-import { withCurrentDrain } from '../placement/drained.ts'
+import { catchUpIfDraining } from '../placement/drained.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { checkSecretsAt } from '../vms/secrets.ts'
@@ -211,7 +211,7 @@ type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> {
   const { agreement } = context
   const named = findTarget(context, params.to)
-  yield* withCurrentDrain(context, named.ok ? named.value.host : undefined)
+  yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
   refuseIf(whyNotNow(context, vm))
   const target = targetOf(context, vm, params.to)
   const bound = whyBound(agreement.site.state, vm)

@@ -34,6 +34,6 @@ export const DRAINED = {
 } satisfies Handlers
 
 /** A move to a host may follow the end of its drain at once, before this peer's copy of the mesh's log has that. */
-export function* withCurrentDrain(context: Context, host: PeerId | null | undefined): Routine {
+export function* catchUpIfDraining(context: Context, host: PeerId | null | undefined): Routine {
   if (context.agreement.mesh.state.peers[host ?? '']?.draining === true) yield* tryToCatchUp(context, 'mesh')
 }

@@ -35,7 +35,7 @@ export const VM_LIST = {
   *'vm.list'(context, { params }) {
     // names-file.ts calls it every few seconds, without parameters.
     if (!params.whole) return showVms(context)
-    yield* withAllVms(context)
+    yield* refreshVms(context)
     yield* refreshReplicas(context)
     return showVms(context)
   },
@@ -63,7 +63,7 @@ export const VM_LIST = {
 } satisfies Handlers
 
 /** Ends once `showVms` has the VMs that gossip leaves out, or after WAIT_MS. */
-export function* withAllVms(context: Context): Routine {
+export function* refreshVms(context: Context): Routine {
   yield* within(WAIT_MS, refresh(context, [...cutHosts(context), ...cutSites(context)]))
 }
 
