@@ -17,18 +17,21 @@ export type Site = { readonly id: string; readonly name: string }
 
 type Terms = {
   readonly timeoutMs?: number
-  /** Of a change: the command that shows whether it was made. No second peer is asked after a silent one, which may have made it. */
+  /**
+   * A request that changes something names the command that shows whether the change was made.
+   * No second peer is asked after a silent one, which may have made it.
+   */
   readonly check?: string
-  /** Of a question about a peer of the site: all its peers are asked until one answers, and that one last, because it may be dead. */
+  /** The peer that the question is about. All peers of the site are asked until one answers; that peer comes last, as it may be dead. */
   readonly about?: PeerId
 }
 type SiteCall = Call<{ readonly site?: string | undefined }>
 
-/** One may have died a moment ago, or not be upgraded yet. Each further one makes an operator wait longer for a site that is cut off. */
+/** A peer may have died a moment ago, or not be upgraded yet. Each further one makes an operator wait longer for a site that is cut off. */
 const PEERS_ASKED = 2
 /** A dial over a slow link, and a read from the site's leader. */
 const ANSWER_MS = 4_000
-/** Most of them need a dial first. */
+/** Bounds the dials in progress: most sites are not connected when they are asked. */
 export const SITES_AT_ONCE = 32
 
 /** Without a name, this peer's site. @throws GodwitError NOT_FOUND */

@@ -14,7 +14,7 @@ type Reader = Writer<GroupName> & { readonly rpc: Rpc; readonly ports: { readonl
 
 /** A read from the leader, and the entries that this peer lacks, over a slow link. */
 const CATCH_UP_MS = 6_000
-/** Of changes that meet, one succeeds in each round. */
+/** One of several concurrent changes succeeds in each round, so this many can run at once. */
 const ATTEMPTS = 8
 
 export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteCommand): Routine<unknown> =>

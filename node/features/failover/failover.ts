@@ -35,10 +35,8 @@ import type { Context, Handlers } from './context.ts'
 
 export const FAILOVER = {
   *'vm.failover'(context, { params }) {
-    const { as, host, mode, name, point, recoversAt, site, start, toId } = yield* planFailover(
-      context,
-      params,
-    )
+    const plan = yield* planFailover(context, params)
+    const { as, host, mode, name, point, recoversAt, site, start, toId } = plan
     if (mode === 'takeover' && !params.force) refuse({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host })
     if (recoversAt !== undefined)
       yield* ask(context, recoversAt, 'failover.recover', { name: point.vm }, { timeoutMs: SETTLE_MS })

@@ -16,9 +16,9 @@ export type Handlers = HandlersOf<Context>
 /** What the leader of a site remembers between its plans (balance/). */
 type Balance = {
   load?: SiteLoad | undefined
-  /** While an older peer keeps it out of the site's log. */
+  /** The leader holds the advice here while an older peer keeps it out of the site's log. */
   advice?: Advice | undefined
-  /** Of the last run of the administrator's program; empty if there was none. */
+  /** Why the last run of the administrator's program has failed; empty if it has not. */
   fault: string
   isReplaying?: boolean
 }

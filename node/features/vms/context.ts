@@ -24,7 +24,7 @@ export type Context = OfImages &
         join<T>(vm: Pick<SiteVm, 'id' | 'name' | 'spec'>, commit: Routine<T>): Routine<T>
       }
     }
-    /** And of its standby (node/features/failover/pairing/host.ts). */
+    /** What commands on a VM have to know of its standby (node/features/failover/pairing/host.ts). */
     readonly pairs: {
       readonly host: {
         leasedFrom(vm: VmId): PeerId | undefined
