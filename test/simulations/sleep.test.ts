@@ -228,6 +228,16 @@ long('a host is woken for an upgrade, for the VMs of a lost host, and without a 
   t.is(site.stateOf('aa-3', left), 'alive')
 })
 
+test('a wake without a majority ends with its cancel, so that the next order does not join it', (t) => {
+  const site = new Site(3, 0)
+  for (const host of ['aa-2', 'aa-3']) site.host(host).cutPower()
+  site.run(20_000)
+  const { job } = site.get('aa-1', 'peer.wake', { name: 'aa-3' })
+  const { jobs } = site.context('aa-1')
+  t.true(jobs.cancel(job))
+  t.is(jobs.get(job)?.state, 'cancelled')
+})
+
 long('a drain and a copy wake the only host with room, and a dry run does not', (t) => {
   const site = new Site(3, 0)
   const [web = ''] = ['aa-1', 'aa-2'].map((host) => site.vmOn(host, `on-${host}`, { memoryMiB: 10_000 }))

@@ -2,7 +2,7 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, sleep, spawn, suspend } from '../../base/routine.ts'
+import { attempt, type Routine, spawn, suspend, within } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { startJob } from '../../toolkit/jobs/runner.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
@@ -85,13 +85,15 @@ export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: 
   return yield* startJob(context, { kind: 'wake', subject: peer }, function* (job) {
     const signals = new Signals(context, host)
     const endMs = clock.nowMs() + timeoutMsOf(context, host)
+    // A cancel must end the job at once, or the next order would join it.
+    const cancel = yield* spawn(suspend<Event>((resume) => job.signal.addEventListener('abort', resume)))
     job.phase('waking')
     for (;;) {
       job.endIfCancelled(`job ${job.id}`)
       if (observation.liveness.answers(host)) return {}
       if (clock.nowMs() >= endMs) refuse({ code: 'NOT_WOKEN', peer, why: signals.whyUnanswered })
       if (context.isReady()) yield* spawn(signals.sendIfDue())
-      yield* sleep(LOOK_MS)
+      yield* within(LOOK_MS, cancel.join())
     }
   })
 }
