@@ -4,14 +4,14 @@ import { NETWORKS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
-import { failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
-import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
+import { failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { freeAddresses, freeBlocks, networkNamed, openPool, unreported } from '../../state/networks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { proposeSite } from '../../toolkit/logs.ts'
+import { proposeSite, retryOutdated } from '../../toolkit/logs.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from './context.ts'
 
@@ -20,8 +20,6 @@ type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: Issue
 
 /** For a network that was just created, or a block that is on its way. A follower waits 2 s for the whole request. */
 const ARRIVAL_MS = 1_000
-/** Another peer of the site may choose the same address at the same moment. */
-const ATTEMPTS_MAX = 5
 /** After these no log has the VM. After any other failure its addresses stay taken. */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NAME_TAKEN',
@@ -35,25 +33,24 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
 const proposedBy = memory(() => new Set<string>())
 
 /** @param holder The id of a VM, or of whatever else gets the address. */
-export function* issueAddress(context: Context, network: string, holder: string): Routine<IssuedAddress> {
+export function issueAddress(context: Context, network: string, holder: string): Routine<IssuedAddress> {
   const proposed = proposedBy(context)
-  for (let attempts = 1; ; attempts++) {
+  // Another peer of the site may choose the same address at the same moment.
+  return retryOutdated(function* () {
     yield* poll(ARRIVAL_MS, () => nextIssue(context, network).ok)
     const issue = must(nextIssue(context, network))
     proposed.add(issue.held.address)
-    const outcome = yield* suspend<Outcome<unknown>>((resume) =>
-      context.agreement.proposeSite({ ...issue, holder }, (decided) => {
-        // The routine's next choice must skip the address too: this peer may not have applied the entry that has taken it.
-        resume(decided)
-        proposed.delete(issue.held.address)
-      }),
-    )
-    if (outcome.ok) return issue.held
-    if (outcome.failure.code !== 'STALE' || attempts === ATTEMPTS_MAX) refuse(outcome.failure)
-  }
+    try {
+      yield* proposeSite(context, { ...issue, holder })
+      return issue.held
+    } finally {
+      // The choice that follows at once must skip the address too: this peer may not have applied the entry that has taken it.
+      context.ports.clock.after(0, () => proposed.delete(issue.held.address))
+    }
+  })
 }
 
-/** Returns addresses to the pool that nothing has used. If that fails, they stay taken. */
+/** Gives unused addresses back to the pool. If that fails, they stay taken. */
 export function* releaseAddresses(context: Context, addresses: IssuedAddress[]): Routine {
   if (addresses.length > 0) yield* attempt(proposeSite(context, { kind: 'addresses-release', addresses }))
 }
