@@ -1,10 +1,11 @@
 /** `policy test`: replays the site's recorded load under two policies, from where the VMs are now, as if every step were accepted. */
 import { refuse } from '../../../protocols/outcome.ts'
-import { type Routine, sleep } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import { lengthOf, type SiteLoad, timeAt } from '../../observation/history/site-load.ts'
 import { reachMs, TIERS } from '../../rpc/history-tiers.ts'
 import { replaying } from '../../placement/planner/replay.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
+import type { Search } from '../../placement/planner/work.ts'
 import { advisedSteps, stepText } from '../../placement/policy/advice.ts'
 import { isOpen, policyOf, resolved, type SitePolicy } from '../../placement/policy/site-policy.ts'
 import { HOUR_MS } from '../../rpc/history-params.ts'
@@ -18,9 +19,9 @@ import { readLoad } from '../placement/load.ts'
 import { withCosts } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Of the leader's time for one test. */
+/** The leader spends at most this long on one test. */
 const REPLAY_MS = 4 * 60_000
-/** Each is a plan: a week in steps of five minutes. */
+/** Each point in time costs one plan. These cover a week in steps of five minutes. */
 const POINTS_MAX = 2_016
 /** VMs times values. A larger site is replayed in longer steps. */
 const VALUES_MAX = 200_000
@@ -57,21 +58,20 @@ function* replayBoth(context: Context, tested: SitePolicy, spanMs: number): Rout
   const costs = yield* readCosts(context)
   const bare = yield* runSearch(snapshotting(context))
   const scene = { costs, load, snapshot: yield* informed(context, bare, load) }
-  function* both(): Generator<void, ReplayView[]> {
-    return [
-      { policy: 'current', ...(yield* replay(context, scene, current)) },
-      { policy: 'new', ...(yield* replay(context, scene, tested)) },
-    ]
+  function* replayInTime(policy: SitePolicy): Search<Figures> {
+    const search = replay(context, scene, policy)
+    do {
+      const slice = search.next()
+      if (slice.done) return slice.value
+      if (!context.isReady()) refuse({ code: 'STOPPING', peer: peerName })
+      yield
+    } while (ports.clock.nowMs() <= untilMs)
+    refuse({ code: 'TIMEOUT', what: 'the replay', afterMs: REPLAY_MS, next: 'the same with --since 6h' })
   }
-  const search = both()
-  do {
-    // Between two slices the peer answers heartbeats and requests.
-    yield* sleep(0)
-    const slice = search.next()
-    if (slice.done) return slice.value
-    if (!context.isReady()) refuse({ code: 'STOPPING', peer: peerName })
-  } while (ports.clock.nowMs() <= untilMs)
-  refuse({ code: 'TIMEOUT', what: 'the replay', afterMs: REPLAY_MS, next: 'the same with --since 6h' })
+  return [
+    { policy: 'current', ...(yield* runSearch(replayInTime(current))) },
+    { policy: 'new', ...(yield* runSearch(replayInTime(tested))) },
+  ]
 }
 
 /** A young site is read again, in the finer steps that its short history allows. */
@@ -89,13 +89,14 @@ function* readHistory(context: Context, finestMs: number, spanMs: number): Routi
   return stepMs < load.stepMs ? yield* readLoad(context, stepMs, knownMs, undefined) : load
 }
 
+type Figures = Omit<ReplayView, 'policy'>
 type Scene = { readonly costs: Costs; readonly load: SiteLoad; readonly snapshot: Snapshot }
 
 function* replay(
   { agreement, config }: Context,
   { costs, load, snapshot }: Scene,
   policy: SitePolicy,
-): Generator<void, Omit<ReplayView, 'policy'>> {
+): Search<Figures> {
   const length = lengthOf(load)
   const msAfter = (index: number): number => timeAt(load, load.points - length + index + 1)
   // What holds a host or a VM back at this moment did not when the history began.
