@@ -10,6 +10,7 @@ import type { Asker } from '../features/moves/plans/step-kind.ts'
 import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
 import { unlessOlder } from './failures.ts'
+import { CLOCK } from './waits/clock.ts'
 import { ANSWER_MS, AWAY_MS } from './waits/job-poller.ts'
 import { LOOK_MS } from './waits/wait.ts'
 import type { Session } from './session.ts'
@@ -55,15 +56,7 @@ export async function draft(session: Session, moves: Moves): Promise<PlanDraft> 
   return must(drafted).plan
 }
 
-const runnerOf = ({ io }: Session): Runner =>
-  new Runner({
-    nowMs: () => io.nowMs(),
-    wallMs: () => io.nowMs(),
-    after(delayMs, run) {
-      const timer = setTimeout(run, delayMs)
-      return { cancel: () => clearTimeout(timer) }
-    },
-  })
+const runnerOf = ({ io }: Session): Runner => new Runner({ ...CLOCK, nowMs: () => io.nowMs() })
 
 /** Every request goes to the peer of the command, which passes it on. */
 function askerOf(session: Session): Asker {

@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process'
 import { accessSync, constants } from 'node:fs'
 import { delimiter, resolve as resolvePath } from 'node:path'
-import type { Clock } from '../../../protocols/clock.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { readHolder, removeHolder, writeHolder } from '../../endpoints/control/restart-file.ts'
@@ -14,6 +13,7 @@ import { DRY_RUN } from '../input/confirmation.ts'
 import { INTERRUPTED, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { locate } from '../socket-path.ts'
+import { CLOCK } from '../waits/clock.ts'
 import { Wait } from '../waits/wait.ts'
 
 const UNIT = ['systemctl', 'restart', 'godwit']
@@ -151,13 +151,4 @@ function run([program = '', ...args]: readonly string[], done: (why: string) => 
   const child = spawn(program, args, { stdio: ['ignore', process.stderr, process.stderr] })
   child.once('error', ({ message }) => done(`${line}: ${message}`))
   child.once('exit', (code, signal) => done(code === 0 ? '' : `${line} ended with ${signal ?? code}`))
-}
-
-const CLOCK: Clock = {
-  nowMs: () => performance.now(),
-  wallMs: () => Date.now(),
-  after(delayMs, after) {
-    const timer = setTimeout(after, delayMs)
-    return { cancel: () => clearTimeout(timer) }
-  },
 }
