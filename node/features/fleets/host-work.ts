@@ -20,9 +20,9 @@ type Work = {
   uses?: { release(): void }[]
 }
 
-/** A question waits so long for the end of its work. */
+/** A request waits this long for its work to end. */
 const WAIT_MS = 2_000
-/** Of the point before a shutdown. It is needed only if the snapshot after it fails. */
+/** The recovery point before a shutdown is kept this long. It is needed only if the snapshot after it fails. */
 const POINT_KEEP_MS = 7 * 86_400_000
 /** A point that no leader has asked for by then is too old for an update. */
 const POINT_FRESH_MS = 60_000

@@ -11,7 +11,7 @@ import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
 import type { Context } from './context.ts'
 
-/** What goes on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
+/** The kinds of sole copies that a host hands over on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
 const KINDS = {
   drain: ['image', 'history'],
   sleep: ['image', 'history', 'passing', 'replica'],

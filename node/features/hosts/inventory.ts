@@ -25,9 +25,9 @@ import { strandedAt } from '../vms/lost-source.ts'
 import type { Context, Handlers } from './context.ts'
 
 export type Listed = {
-  /** On the peer, or on their way to it. */
+  /** The VMs that are on the peer, or are moving to it. */
   readonly vms: readonly string[]
-  /** The free ones that it keeps. */
+  /** The volumes on the peer that no VM holds. */
   readonly volumes: readonly string[]
   /** Data of lost hosts and VMs, which no drain takes away. */
   readonly remains: readonly string[]
@@ -143,7 +143,7 @@ function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<Ha
   return { left, atMs: ports.clock.nowMs() }
 }
 
-/** Why this peer cannot leave with the copies that no host has taken. Undefined if a warning is enough. */
+/** Why this peer cannot leave with the sole copies that no host has taken. Undefined if a warning is enough. */
 function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Left[]): string | undefined {
   const { level, state } = context.agreement.site
   const { peer: self } = context.config.identity

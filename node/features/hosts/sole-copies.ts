@@ -37,7 +37,7 @@ export function* findSoleCopies(context: Context): Routine<SoleCopy[]> {
   return [...images, ...pointsOf(context, heirs), ...unstoredOf(context)]
 }
 
-/** Those of the site's catalog, and those that the next start of one of its VMs needs, which no heir has whole. */
+/** Finds the images that no heir has whole, among those that the site's catalog lists or the next start of a VM needs. */
 function* findImages(
   { agreement, ports, retention }: Context,
   heirs: readonly PeerId[],

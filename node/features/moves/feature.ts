@@ -6,7 +6,7 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { MOVE_COSTS } from './costs.ts'
 import { JOB_PLANS } from './plans/plans.ts'
 import { DESTINATION_CHECKS } from './destination-checks.ts'
-import { MOVE_COST } from './forecast.ts'
+import { DESTINATION_FORECAST } from './forecast.ts'
 import { GUEST_CHECKS } from './guest-checks.ts'
 import { MOVES } from './move.ts'
 import { RECORDED_MOVES } from './recorded-moves.ts'
@@ -18,7 +18,7 @@ export const FEATURE = {
     ...MOVE_COSTS,
     ...JOB_PLANS,
     ...DESTINATION_CHECKS,
-    ...MOVE_COST,
+    ...DESTINATION_FORECAST,
     ...GUEST_CHECKS,
     ...MOVES,
     ...RECORDED_MOVES,

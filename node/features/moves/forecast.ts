@@ -123,12 +123,12 @@ function forecastOf(
 const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =>
   Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
 
-/** They save the move most of its work, if it follows. */
+/** The images save a move most of its work, if one follows the forecast. */
 function discardLater({ ports, retention }: Context, images: readonly ImageId[]): void {
   ports.clock.after(KEPT_MS, () => retention.discard(images))
 }
 
-/** Its disks as they are now. A VM that never ran has none: it moves as the images that it was created from. */
+/** Captures the VM's disks as they are now. A VM that never ran has none: it moves as the images that it was created from. */
 function* capture({ ports }: Context, vm: SiteVm): Routine<{ images: DiskState; overlayBytes: number }> {
   if (!ports.drivers.disks.has(vm.id)) return { images: vm.disks, overlayBytes: 0 }
   const disks = yield* waitFor<readonly CapturedDisk[]>((done) => ports.drivers.capture(vm.id, done))
@@ -136,7 +136,7 @@ function* capture({ ports }: Context, vm: SiteVm): Routine<{ images: DiskState; 
   return { images, overlayBytes: disks.reduce((sum, disk) => sum + disk.overlayBytes, 0) }
 }
 
-export const MOVE_COST = {
+export const DESTINATION_FORECAST = {
   /** At the destination. */
   *'move.cost'(context, { params }) {
     const { agreement, ports, retention, speeds } = context
@@ -155,7 +155,7 @@ export const MOVE_COST = {
       sum.unsureBytes += cost.unsureBytes
       sum.comparedBytes += cost.comparedBytes
     }
-    // What crosses is the least that has to be stored.
+    // This host has to store at least the bytes that are sent.
     yield* retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes)
     const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
     if (isQuick) return { ...sum, bytesPerSecond: null }

@@ -64,9 +64,7 @@ export const SLEEP_ORDERS = {
     return { isReady: context.isReady() }
   },
 
-  *'sleep.inherit'(context, { params }) {
-    return yield* takeSoleCopy(context, params)
-  },
+  'sleep.inherit': (context, { params }) => takeSoleCopy(context, params),
 } satisfies Handlers
 
 /** Finds the host that the order names. The handler continues only at that host's site. */
