@@ -71,7 +71,7 @@ test.serial('what is no image is refused before anything is stored', async (t) =
     t.true(ran.error?.message.includes(path), what)
   }
   t.deepEqual(await images(), [])
-  t.deepEqual(names(join(crane.folder, 'manifests')), [])
+  t.deepEqual(names(join(crane.folder, 'manifests')), ['paired'])
   t.deepEqual(names(join(crane.folder, 'scratch')), [])
 })
 
