@@ -6,7 +6,6 @@ import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
-import type { Manifest } from '../../../storage/images/manifest.ts'
 import type { HeldImage } from '../../../storage/records.ts'
 import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { ImageView } from '../../rpc/views.ts'
@@ -46,10 +45,6 @@ export function findImage({ agreement }: Context, typed: string): Outcome<SiteIm
 }
 
 export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
-
-/** Fails if this peer does not have the manifest. */
-export const readManifest = ({ ports }: Context, image: ImageId): Routine<Manifest> =>
-  waitFor((done) => ports.manifests.get(image, done))
 
 export const IMAGE_CATALOG = {
   /** Answers a peer of another site (search.ts). */

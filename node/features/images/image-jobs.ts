@@ -5,7 +5,8 @@ import type { Manifest } from '../../../storage/images/manifest.ts'
 import { cancellable, type Routine, waitFor } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
-import { findImage, readManifest } from './catalog.ts'
+import { findImage } from './catalog.ts'
+import { readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const IMAGE_JOBS = {
@@ -52,7 +53,7 @@ export function* runOnImage(
     }
     const wanted = { images: [{ image, bytes }], onWait: job.onWait }
     yield* cancellable(job.signal, (done) => context.pull(wanted, onCost, done))
-    const manifest = yield* readManifest(context, image)
+    const manifest = yield* readManifest(context.ports.manifests, image)
     return { image, name, ...(yield* work(job, manifest)) }
   })
 }

@@ -21,10 +21,9 @@ import { setNewest } from '../../base/collections.ts'
 import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import type { LocationView } from '../../rpc/views.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { readManifest } from './catalog.ts'
 import { asCandidates } from './pull.ts'
 import { searchImage } from './search.ts'
-import { countStoredChunks } from './store/stored-chunks.ts'
+import { countStoredChunks, readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers, Holding } from './context.ts'
 
 type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding, 'atMs'> }
@@ -55,7 +54,7 @@ export const IMAGE_LOCATIONS = {
 function* surveyImage(context: Context, image: ImageId, candidates: readonly Candidate[]): Routine<Survey> {
   const { chunks, clock, dice, transport } = context.ports
   const terms = { transport, clock, dice, exact: false, withinMs: AVAILABILITY_MS }
-  const manifest = yield* attempt(readManifest(context, image))
+  const manifest = yield* attempt(readManifest(context.ports.manifests, image))
   if (!manifest.ok) {
     const others = yield* suspend<Omit<Survey, 'own'>>((resume) =>
       surveyUnseen(terms, image, candidates, resume),

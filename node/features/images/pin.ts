@@ -5,8 +5,8 @@ import { attempt, waitFor } from '../../base/routine.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findAwakePeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { findImage, readManifest } from './catalog.ts'
-import { countStoredChunks } from './store/stored-chunks.ts'
+import { findImage } from './catalog.ts'
+import { countStoredChunks, readManifest } from './store/stored-chunks.ts'
 import type { Handlers } from './context.ts'
 
 /** The other peer counts the stored chunks of the image, which may be a terabyte. */
@@ -29,7 +29,7 @@ export const IMAGE_PINS = {
       refuse({ code: 'NOT_HELD', image: name || image, peer: uniqueNameOf(context, self) })
     if (undo) yield* waitFor((done) => retention.pins.unpin(image, done))
     else yield* waitFor((done) => retention.pins.pin({ image, name, atMs: ports.clock.wallMs() }, done))
-    const manifest = yield* attempt(readManifest(context, image))
+    const manifest = yield* attempt(readManifest(ports.manifests, image))
     const view = { image, name, ...namingPeers(context, { peer: self }), pinned: retention.pins.has(image) }
     if (!manifest.ok) return { ...view, chunks: 0, missing: 0 }
     const { missing } = yield* countStoredChunks(manifest.value, ports.chunks)

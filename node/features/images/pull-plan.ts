@@ -12,7 +12,7 @@ import type { Manifest } from '../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { PlanView } from '../../rpc/views.ts'
 import { namingPeers } from '../../toolkit/lookup.ts'
-import { readManifest } from './catalog.ts'
+import { readManifest } from './store/stored-chunks.ts'
 import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import type { Context, Handlers } from './context.ts'
@@ -83,7 +83,7 @@ function* fetchManifest(
   { image, site }: FoundImage,
   only: readonly PeerId[],
 ): Routine<Omit<Plan, 'cost'>> {
-  const held = yield* attempt(readManifest(context, image))
+  const held = yield* attempt(readManifest(context.ports.manifests, image))
   if (held.ok) return { manifest: held.value, manifestBytes: 0 }
   const exclusive = only.length > 0
   const sources = exclusive ? only : holdersOf(context, site)
