@@ -52,7 +52,7 @@ type Question = {
 /** By topic and subject. */
 const inquiriesAt = memory(() => new Map<string, Inquiry>())
 
-export function* withRemedyFacts(context: Context, known: Known): Routine<Known> {
+export function* addRemedyFacts(context: Context, known: Known): Routine<Known> {
   const { clock } = context.ports
   const inquiries = inquiriesAt(context)
   for (const [key, { atMs }] of inquiries) if (clock.nowMs() - atMs > KEPT_MS) inquiries.delete(key)
@@ -138,7 +138,7 @@ function* askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Fact
   facts.detail = detail
   const isHostGone = vm.hostState === 'removed' || vm.why === PASSED_ON
   if (!isHostGone && vm.lacksDisks === undefined) {
-    facts.detail = yield* withCause(context, vm, detail, peers)
+    facts.detail = yield* addCause(context, vm, detail, peers)
     return
   }
   const hasStandbyCopy = Boolean(detail.vm.copy?.at)
@@ -157,7 +157,7 @@ function* askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Fact
 }
 
 /** Adds why a VM that still has its host does not run. */
-function* withCause(
+function* addCause(
   context: Context,
   vm: VmView,
   detail: Answer<'vm.show'>,

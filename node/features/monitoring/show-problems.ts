@@ -14,7 +14,7 @@ import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
-import { withRemedyFacts } from './remedy-facts.ts'
+import { addRemedyFacts } from './remedy-facts.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const STATUS = {
@@ -32,7 +32,7 @@ export const STATUS = {
 function* collectFacts(context: Context): Routine<Known> {
   yield* refreshVms(context)
   const breaches = yield* findBreaches(context)
-  return yield* withRemedyFacts(context, knownTo(context, showStatus(context), breaches))
+  return yield* addRemedyFacts(context, knownTo(context, showStatus(context), breaches))
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({
