@@ -1,5 +1,5 @@
 /** The launcher, the bundler and the reader of bundles, in a checkout whose program is a few lines. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
@@ -57,4 +57,13 @@ test('the bundle runs while it is that of the sources, and only a peer makes it'
   truncateSync(join(root, BUNDLE), 10)
   t.like(run('up'), { text: 'two…', isBundled: true })
   t.like(run('upgraded'), { text: 'two…', isBundled: true })
+})
+
+test('the status page is built from its sources without a warning, and later warnings are printed', (t) => {
+  const script = `
+    const { pageHtml } = await import('./node/endpoints/status/page-html.ts')
+    pageHtml()
+    process.emitWarning('later')`
+  const { stderr } = spawnSync(process.execPath, ['-e', script], { cwd: PROJECT, env: {}, encoding: 'utf8' })
+  t.deepEqual(stderr.match(/\w*Warning: .*/g), ['Warning: later'])
 })

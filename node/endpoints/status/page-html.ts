@@ -31,12 +31,23 @@ function modules(file: string, done: Set<string>): string[] {
 const variableOf = (file: string): string => `$${file.replaceAll('-', '_')}`
 
 const scriptOf = (text: string): string =>
-  stripTypeScriptTypes(text)
+  stripTypes(text)
     .replaceAll(/^\s*\/\*\*[\s\S]*?\*\/$|^\s*\/\/.*$/gm, '')
     .replaceAll(/^export /gm, '')
     .replaceAll(/[ \t]+$/gm, '')
     .replaceAll(/\n{2,}/g, '\n')
     .trim()
+
+/** Node warns that this API is experimental. The warning would stand between the JSON lines of the peer's log. */
+function stripTypes(text: string): string {
+  const emitWarning: unknown = Reflect.get(process, 'emitWarning')
+  process.emitWarning = () => {}
+  try {
+    return stripTypeScriptTypes(text)
+  } finally {
+    Object.assign(process, { emitWarning })
+  }
+}
 
 export const pageHtml = (): string =>
   read('frame.html')
