@@ -31,7 +31,10 @@ export function simImageFiles(world: World, files: Map<string, SimGuestImage>, s
       readImage(stores, image, (read) => done(read.ok ? ok(void files.set(path, read.value)) : read))
       return { cancel: () => {} }
     },
-    verify: (_manifest, _onProgress, done) => world.after(1, () => done(ok({ missing: 0, corrupt: 0 }))),
+    verify: (_manifest, _onProgress, done) => {
+      world.after(1, () => done(ok({ missing: 0, corrupt: 0 })))
+      return { cancel: () => {} }
+    },
   }
 }
 

@@ -152,13 +152,16 @@ export async function openGateway(
           return {}
         },
       }
-      let cancel = (): void => {}
+      const cancelled = new GodwitError({ code: 'CANCELLED', what: 'hashing' })
+      let isCancelled = false
+      let cancel = (): void => void (isCancelled = true)
       void ports.pieces.of(manifest, pieceBytes).then((kept) => {
+        if (isCancelled) return done(failed(cancelled.failure))
         if (kept !== undefined) return done(ok(kept))
         const thread = run<Uint8Array>(done, handlers, ({ calls }) =>
           calls.call('hash', { image, bytes, chunkBytes, pieceBytes } satisfies Hash),
         )
-        cancel = () => void thread.end(new GodwitError({ code: 'CANCELLED', what: 'hashing' }))
+        cancel = () => void thread.end(cancelled)
       })
       return { cancel: () => cancel() }
     },

@@ -19,6 +19,7 @@ type OnProgress = (doneBytes: number, totalBytes: number) => void
 
 type ImportTerms = Pick<SourceTerms, 'checksum' | 'container' | 'file' | 'label' | 'onPulled'>
 export type Imported = Ingested
+export type BadChunks = { readonly missing: number; readonly corrupt: number }
 
 /** Each call ends once, and its progress never decreases. */
 export type ImageFiles = {
@@ -41,7 +42,7 @@ export type ImageFiles = {
     done: Done<void>,
   ): { cancel(): void }
   /** Reads every chunk and compares it with its hash. */
-  verify(manifest: Manifest, onProgress: OnProgress, done: Done<{ missing: number; corrupt: number }>): void
+  verify(manifest: Manifest, onProgress: OnProgress, done: Done<BadChunks>): { cancel(): void }
 }
 
 /** @param pieces Given when this peer publishes images: the hashes for a .torrent are computed during the import. */
@@ -79,10 +80,14 @@ export function imageFiles(
       answer(done, async () => must(await exportImage(manifest, stores.chunks, to, options)))
       return { cancel: () => abort.abort(new GodwitError({ code: 'CANCELLED', what: 'the export' })) }
     },
-    verify: (manifest, onProgress, done) =>
+    verify(manifest, onProgress, done) {
+      const abort = new AbortController()
+      const options = { onProgress, signal: abort.signal }
       answer(done, async () => {
-        const { missing, corrupt } = must(await verifyImage(manifest, stores.chunks, { onProgress }))
+        const { missing, corrupt } = must(await verifyImage(manifest, stores.chunks, options))
         return { missing, corrupt }
-      }),
+      })
+      return { cancel: () => abort.abort(new GodwitError({ code: 'CANCELLED', what: 'the verification' })) }
+    },
   }
 }

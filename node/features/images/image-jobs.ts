@@ -2,7 +2,8 @@
 import type { Cost } from '../../../protocols/move/messages.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import { cancellable, type Routine, waitFor } from '../../base/routine.ts'
+import { cancellable, type Routine } from '../../base/routine.ts'
+import type { BadChunks } from '../../drivers/image-files.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findImage } from './catalog.ts'
@@ -19,7 +20,7 @@ export const IMAGE_JOBS = {
 
   'image.verify': (context, { params: { name } }) =>
     runOnImage(context, name, 'image-verify', function* (job, manifest) {
-      const { missing, corrupt } = yield* waitFor<{ missing: number; corrupt: number }>((done) =>
+      const { missing, corrupt } = yield* cancellable<BadChunks>(job.signal, (done) =>
         context.ports.images.verify(manifest, progressOf(job, 'verifying'), done),
       )
       if (corrupt > 0)

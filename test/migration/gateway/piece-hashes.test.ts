@@ -33,4 +33,8 @@ test('an import computes the same piece hashes as the finished image has', async
   t.is(await none.of(manifest, CHUNK_BYTES), undefined)
   const made = await toPromise<Uint8Array>((done) => gateway.hash(manifest, CHUNK_BYTES, () => {}, done))
   t.true(expected.equals(made))
+
+  // This cancel comes before the thread has started.
+  const cancelled = await new Promise((done) => gateway.hash(manifest, CHUNK_BYTES, () => {}, done).cancel())
+  t.like(cancelled, { failure: { code: 'CANCELLED' } })
 })

@@ -144,6 +144,8 @@ test.serial(
       toPromise((done) => new Runner(clock).run(held.count(manifest.image), done)),
     )
     await inTurns(t, 'the verification', () => toPromise((done) => files.verify(manifest, () => {}, done)))
+    const cancelled = await new Promise((done) => files.verify(manifest, () => {}, done).cancel())
+    t.like(cancelled, { failure: { code: 'CANCELLED' } })
     await inTurns(t, 'finding garbage', () => toPromise<ChunkNames>((done) => markChunks(manifests, done)))
     for (const format of ['raw', 'qcow2'] as const)
       await inTurns(t, `the export as ${format}`, () =>
