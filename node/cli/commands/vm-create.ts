@@ -179,8 +179,7 @@ export async function create(session: Session, spec: object): Promise<number> {
   for (const line of downloadsOf(answered.value)) session.note(line)
   if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
-  else if (startIt && !session.has('detach'))
-    await untilRunning(session, id, inSite(name), begun + session.wakingMs)
+  else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.wakingMs)
   const { failover, protect } = spec as Partial<NewSpec>
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)
