@@ -4,6 +4,7 @@ import { REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../protocols/limits.
 import { must } from '../../protocols/outcome.ts'
 import { keyInLine, whyUnsigned } from '../../protocols/signatures.ts'
 import { listed } from '../base/text.ts'
+import { copyTimeout, keepsNoCopy } from '../features/fleets/rules/copy-messages.ts'
 import { readRevision, type RevisionFile, writeRevision } from '../features/fleets/rules/revision-file.ts'
 import type { Revision } from '../features/fleets/rules/revision.ts'
 import { type Draft, planRevision, type Published } from '../features/fleets/rules/waves.ts'
@@ -88,19 +89,14 @@ export async function publishRevision(session: Session, fleet: ReadFleet, draft:
     })
     if (answer.isPublished) return revision
     without.push(...answer.refusals.map(({ id }) => id))
-    session.warn(answer.refusals.map(({ peer, why }) => `${peer} keeps no copy of ${what}: ${why}`))
+    session.warn(answer.refusals.map((each) => keepsNoCopy(revision, each)))
     if (io.nowMs() - notedMs < PROGRESS_MS) continue
     notedMs = io.nowMs()
     session.note(
       `copying the images of ${what} to ${listed(answer.keepers)}: ${humanShare(answer.doneBytes / answer.totalBytes)}`,
     )
   }
-  throw new GodwitError({
-    code: 'TIMEOUT',
-    what: `copying the images of ${what}`,
-    afterMs,
-    next: 'it is not published; the same command goes on from what was copied',
-  })
+  throw new GodwitError(copyTimeout(revision, afterMs))
 }
 
 async function withVouchedPrunes(session: Session, fleet: ReadFleet): Promise<Published> {

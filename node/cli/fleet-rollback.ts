@@ -1,19 +1,26 @@
 /** `fleet rollback`: withdraws the candidate, or publishes the content of an earlier stable revision under a new number. */
+import { failureOf } from '../../protocols/errors.ts'
 import { listed } from '../base/text.ts'
+import { isCopyTimeout } from '../features/fleets/rules/copy-messages.ts'
+import { draftFrom, isWithdrawal, targetOf } from '../features/fleets/rules/rollback.ts'
 import { planRevision } from '../features/fleets/rules/waves.ts'
-import type { RevisionView } from '../rpc/operations/rollouts.ts'
+import { keyFileOf } from './credentials/key-file.ts'
 import { agreed } from './input/confirmation.ts'
-import { usage } from './failures.ts'
+import { unlessOlder, usage } from './failures.ts'
 import { fetchRevision, isUnvouched, publishRevision, readFleet } from './fleet-publish.ts'
 import { awaitRollout } from './waits/rollout.ts'
 import type { Session } from './session.ts'
 
 export async function rollBack(session: Session): Promise<number> {
   const [name, to, dryRun] = [session.word('fleet'), session.count('to'), session.has('dryRun')]
-  const { candidate, stable } = await session.get('fleet.base', { name })
+  const base = await session.get('fleet.base', { name })
+  const { candidate, newest, stable } = base
   let number = stable
-  if (candidate !== 0 && (to ?? stable) === stable) {
-    await session.get('fleet.steer', { name, step: 'withdraw', dryRun })
+  if (isWithdrawal(base, to)) {
+    const answer = await unlessOlder(
+      session.get('fleet.rollback', { name, dryRun, ifBase: { candidate, newest, stable } }),
+    )
+    if (answer === undefined) await session.get('fleet.steer', { name, step: 'withdraw', dryRun })
     const then =
       stable === 0 ? 'there is none to go back to' : `its sites go back to revision ${stable} in their hours`
     session.note(`revision ${candidate} ${dryRun ? 'would be' : 'was'} withdrawn; ${then}`)
@@ -39,8 +46,8 @@ async function restore(session: Session, name: string, restores: number): Promis
       `revision ${restores} has no signature of your key or of a signer in this machine's configuration`,
       'godwit apply -f DIR, with the files of that revision',
     )
-  const { images, project, sites, template } = file.revision
-  const draft = { fleet: name, project, template, images, sites, restores }
+  const draft = draftFrom(name, file.revision)
+  const { sites } = draft
   const planned = planRevision(fleet, draft)
   const changed = Object.keys(sites).filter((site) => planned.sites[site]?.wave !== undefined)
   const added = Object.keys(fleet.stable?.sites ?? {}).filter((site) => !Object.hasOwn(sites, site))
@@ -49,7 +56,9 @@ async function restore(session: Session, name: string, restores: number): Promis
   const plan = `revision ${restores} as revision ${planned.number}, which changes ${listed(changed) || 'no site'}`
   if (!session.has('dryRun')) {
     if (!(await agreed(session, `Publish ${plan}?`))) return undefined
-    await publishRevision(session, fleet, draft)
+    const { candidate, newest, stable } = fleet.base
+    const order = { name, to: restores, ifBase: { candidate, newest, stable } }
+    if (!(await publishAtPeer(session, order))) await publishRevision(session, fleet, draft)
   }
   session.note(
     `${session.has('dryRun') ? 'would publish' : 'published'} ${plan}; change the files too, or their next revision undoes it`,
@@ -57,27 +66,15 @@ async function restore(session: Session, name: string, restores: number): Promis
   return planned.number
 }
 
-function targetOf(name: string, history: readonly RevisionView[], to: number | undefined): number {
-  const earlier = history.filter(({ state }) => state === 'stable')
-  const [stable, newest, next] = [earlier.pop(), history.at(-1), `godwit fleet history ${name}`]
-  if (to !== undefined) {
-    // After a failed rollout, this is how an operator decides to stay on the stable revision.
-    if (to === stable?.revision && newest?.state === 'withdrawn') return to
-    if (to === stable?.revision) usage(`revision ${to} is the stable one already`, next)
-    return earlier.some(({ revision }) => revision === to)
-      ? to
-      : usage(`${name} has no revision ${to} that was stable`, next)
+/** False if the command has to publish the revision: to sign it, to show the progress of a long copy, or because the peer is older. */
+async function publishAtPeer(session: Session, order: object): Promise<boolean> {
+  if (keyFileOf(session) !== undefined) return false
+  try {
+    // The peer tries once, which is enough where other sites still have the images.
+    const answer = await unlessOlder(session.get('fleet.rollback', { ...order, copyMs: 0 }))
+    return answer !== undefined
+  } catch (error) {
+    if (isCopyTimeout(failureOf(error))) return false
+    throw error
   }
-  // The operator may not know that the leader was faster.
-  if (newest?.state === 'withdrawn')
-    usage(
-      `revision ${newest.revision} is withdrawn already; to go back further, name a revision with --to`,
-      next,
-    )
-  // A second rollback goes further back, and not to the revision that the first one has left.
-  const originOf = ({ restores, revision }: RevisionView): number => restores ?? revision
-  return (
-    earlier.findLast((each) => stable && each.revision < originOf(stable))?.revision ??
-    usage(`${name} has no earlier revision that was stable`, next)
-  )
 }

@@ -1,10 +1,9 @@
 /** Changes that build on a spec that the command has read. A merge patch replaces a whole list, so it could undo another command's change. */
-import { envelopeOf } from './failures.ts'
+import { specChangesFor } from '../vm/rule-changes.ts'
+import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec-conflicts.ts'
+import type { Protection, RuleChange } from '../vm/spec-protection.ts'
+import { envelopeOf, unlessOlder } from './failures.ts'
 import type { Session } from './session.ts'
-
-/** Of commands that meet, one succeeds in each round. */
-const ATTEMPTS = 20
-const PAUSE_MS = 200
 
 /** The parameters of `vm.set` that make it fail unless the VM still has this spec. */
 export type Bind = (spec: object) => Promise<{ ifDigest?: string }>
@@ -22,11 +21,20 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
     } catch (error) {
       const { code, message } = envelopeOf(error, '')
       const isOlderPeer = bind === boundTo && message.includes('ifDigest')
-      // Older peers have no code for these, and word them alike.
-      const isConflict = code === 'STALE' || /has changed since it was read|another vm set/.test(message)
-      if (attempt === ATTEMPTS || !(isOlderPeer || isConflict)) throw error
+      if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, message))) throw error
       if (isOlderPeer) bind = () => Promise.resolve({})
-      else await session.io.sleep(PAUSE_MS)
+      else await session.io.sleep(CONFLICT_PAUSE_MS)
     }
   }
+}
+
+/** Returns the rule in force afterwards. */
+export async function changeRule(session: Session, name: string, change: RuleChange): Promise<Protection> {
+  const rule = await unlessOlder(session.get('vm.protect', { name, ...change }))
+  if (rule !== undefined) return rule
+  await retryOnConflict(session, async (bind) => {
+    const shown = await session.get('vm.show', { name })
+    await session.get('vm.set', { name, changes: specChangesFor(shown, change), ...(await bind(shown.spec)) })
+  })
+  return (await session.get('vm.show', { name })).protect ?? {}
 }

@@ -90,3 +90,19 @@ export const protection = z.strictObject({
 })
 
 export type Protection = z.infer<typeof protection>
+
+const word = z.string()
+
+/** A change of a VM's rule (rule-changes.ts). Its values are checked as a part of the changed spec. */
+export const ruleChange = z.strictObject({
+  changes: z.record(word.max(64), z.unknown()).optional().describe('merge patch for the rule in force'),
+  reset: z.enum(['off', 'default']).optional().describe("off: an empty rule; default: the site's"),
+  failover: word.optional().describe('as in the spec'),
+  addBackup: z
+    .strictObject({ to: word, via: word, every: word, keep: word, drill: word, check: word })
+    .partial({ keep: true, drill: true, check: true })
+    .optional()
+    .describe('replaces the rule for the same place; `backup.open` answers `via`'),
+  removeBackup: word.optional().describe('the place whose regular backups end'),
+})
+export type RuleChange = z.infer<typeof ruleChange>

@@ -308,10 +308,15 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ['network publish shop sales:80 --port 9080', 'network unpublish shop 9080'],
   ['network route shop', 'network route shop --remove'],
   ['network join shop laptop --host office-1 --endpoint 192.0.2.1', 'network leave shop laptop --yes'],
+  ['backup restore /nas --all --plain --yes'],
   ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off'],
   [`policy apply ${piped({ even: true })}`, `policy apply ${piped({ spare: true })}`, 'policy rollback'],
   [
-    `apply --yes --wait ${piped({ fleet: 'kiosk', sites: [OFFICE], vm: { disks: [{ image: 'base' }] }, update: { bake: '1s' } })}`,
+    ...['1s', '2s'].map(
+      (bake) =>
+        `apply --yes --wait ${piped({ fleet: 'kiosk', sites: [OFFICE], vm: { disks: [{ image: 'base' }] }, update: { bake } })}`,
+    ),
+    'fleet rollback kiosk --yes --wait',
     `fleet release kiosk --site ${OFFICE}`,
     `vm delete ${OFFICE}/kiosk --yes`,
     'fleet delete kiosk --yes',

@@ -121,6 +121,7 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
     steps: [step.setMemory, step.set(['--no-autostart'], { autostart: false }), step.restart],
   },
   'snapshot, set, and restore': { steps: [step.snapshot, step.setMemory, step.restore] },
+  protect: { steps: [step.protect] },
   rebalance: { isAlone: true, steps: [step.rebalance] },
   rename: { steps: [step.rename] },
   'stop and start': { steps: [step.stop, step.start] },

@@ -1,6 +1,7 @@
 /** Checks of requests that name what the mesh's log has: a site, a peer, a network, a fleet, an operator or a token. */
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
+import { revisionOf } from '../../features/fleets/rollback.ts'
 import { termsOf } from '../../features/fleets/rules/render.ts'
 import type { RevisionFile } from '../../features/fleets/rules/revision-file.ts'
 import { showTokens } from '../../features/mesh/show.ts'
@@ -10,6 +11,7 @@ import { fleetNamed, fleetsOf } from '../../state/mesh-fleets.ts'
 import { networksOf } from '../../state/networks.ts'
 import { covers, type Scope } from '../../state/rights.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
+import { askHere } from '../../toolkit/ask.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
 import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
@@ -102,6 +104,16 @@ export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
   for (const name of Object.keys(read.revision.sites))
     checkSpec(request, must(termsOf(read.revision, name)).spec, name)
   lastPassed.set(rights, file.image)
+}
+
+/** As `revision`, for the one that is published again. `ifBase` keeps the handler from choosing another. */
+export function* rollback(request: Request<Params<'fleet.rollback'>>): Routine {
+  const { context, params } = request
+  const { base, restores } = yield* askHere(context, 'fleet.rollback', { ...params, dryRun: true })
+  params.ifBase = base
+  if (restores === null) return
+  const earlier = yield* revisionOf(context, params.name, restores)
+  for (const name of Object.keys(earlier.sites)) checkSpec(request, must(termsOf(earlier, name)).spec, name)
 }
 
 /** An admin gives rights only within its own scope. */

@@ -139,6 +139,7 @@ export const RULES: readonly Rule[] = [
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.forward'], [vm.vm]),
   ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.snapshot', 'vm.export'], [vm.vm]),
   ofVm(['vm.set'], [vm.changedVm]),
+  ofVm(['vm.protect'], [vm.changedRule]),
   ofVm(['vm.move'], [without('assigned'), vm.vm, vm.target]),
   ofVm(['vm.forecast', 'vm.rehearse'], [vm.vm, vm.target]),
   ofVm(['vm.move-batch'], [vm.vms, vm.target]),
@@ -175,6 +176,7 @@ export const RULES: readonly Rule[] = [
   atAllSites(['fleet.base'], [mesh.allSites, mesh.fleetIfAny]),
   atAllSites(['fleet.upload'], [mesh.allSites, mesh.project, mesh.fleetIfAny]),
   atAllSites(['fleet.publish'], [mesh.allSites, mesh.project, mesh.fleetIfAny, mesh.revision]),
+  atAllSites(['fleet.rollback'], [mesh.allSites, mesh.fleet, mesh.rollback]),
   atAllSites(['fleet.revision', 'fleet.steer', 'fleet.delete'], [mesh.allSites, mesh.fleet]),
 
   atSite(['peer.show'], [mesh.peer]),
@@ -210,7 +212,10 @@ export const RULES: readonly Rule[] = [
     ['image.export', 'image.publish', 'image.unpublish', 'image.pin', 'image.prune'],
     [mesh.wholeMesh],
   ),
-  wholeMesh(['backup.open', 'backup.list', 'backup.create', 'backup.restore'], [mesh.wholeMesh]),
+  wholeMesh(
+    ['backup.open', 'backup.list', 'backup.create', 'backup.restore', 'backup.recover'],
+    [mesh.wholeMesh],
+  ),
   wholeMesh(['backup.verify', 'backup.prune', 'backup.drill'], [mesh.wholeMesh]),
   wholeMesh(['network.route', 'site.overdraw'], [mesh.wholeMesh]),
 

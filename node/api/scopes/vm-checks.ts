@@ -17,6 +17,7 @@ import { askHere } from '../../toolkit/ask.ts'
 import { find, findTarget } from '../../toolkit/lookup.ts'
 import { changeSpec } from '../../vm/changed-spec.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
+import { specChangesFor } from '../../vm/rule-changes.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -56,6 +57,12 @@ export function* vms(request: Request<{ names: string[] }>): Routine {
 export function* changedVm(request: Request<Params<'vm.set'>>): Routine {
   const { protect, spec, vm: shown } = yield* vm(request)
   checkSpec(request, must(changeSpec(spec, request.params.changes)), shown.site, { ...spec, protect })
+}
+
+export function* changedRule(request: Request<Params<'vm.protect'>>): Routine {
+  const { protect, spec, vm: shown } = yield* vm(request)
+  const changes = specChangesFor({ protect, spec }, request.params)
+  checkSpec(request, must(changeSpec(spec, changes)), shown.site, { ...spec, protect })
 }
 
 export const newVm: Check<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>> = (request) => {

@@ -170,6 +170,7 @@ export class Border {
 /** Of requests whose own names an operator does not know. */
 const NAMES: Readonly<Record<string, string>> = {
   'vm.create-here': 'vm create',
+  'vm.protect': 'vm set',
   'vm.forecast': 'vm move',
   'vm.rehearse': 'vm move',
   'move.permit': 'vm move',

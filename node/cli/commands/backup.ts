@@ -3,13 +3,15 @@ import { resolve } from 'node:path'
 import { siteIdOfVm } from '../../../protocols/ids.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
+import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
-import { agreed, YES_AT_TERMINAL } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { keyFileOf } from '../credentials/key-file.ts'
+import { agreed, isAtTerminal, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { unlessOlder, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
-import { retryOnConflict } from '../spec-change.ts'
+import { changeRule } from '../spec-change.ts'
 import { readBytes, textOf } from '../input/text-input.ts'
 import { watch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
@@ -241,7 +243,7 @@ async function backUp(session: Session): Promise<number> {
   if ([every !== undefined, session.has('off'), choice !== undefined].filter(Boolean).length > 1)
     usage('--every, --off, and --at or --point exclude each other')
   if (every !== undefined || session.has('off'))
-    return setRule(session, path, every && { every, keep, drill, check })
+    return setRule(session, path, every ? { every, keep, drill, check } : undefined)
   // A mistyped name should not leave a repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
   await open(session, path, true)
@@ -255,22 +257,16 @@ async function withDisks(session: Session, name: string) {
 }
 
 /** A VM has one rule for each place. */
-async function setRule(session: Session, to: string, terms: object | '' | undefined): Promise<number> {
+async function setRule(
+  session: Session,
+  to: string,
+  terms?: Omit<BackupRule, 'to' | 'via'>,
+): Promise<number> {
   const name = session.word('vm')
-  const rules = await retryOnConflict(session, async (bind) => {
-    const { protect, spec, vm } = await withDisks(session, name)
-    const others = (protect?.backups ?? []).filter((each) => each.to !== to)
-    if (!terms && others.length === (protect?.backups ?? []).length)
-      usage(`${vm.name} has no regular backups to ${to}`, `godwit vm show ${name} -o yaml`)
-    const added = terms ? [{ to, via: (await open(session, to, true)).via, ...terms }] : []
-    const backups = [...others, ...added]
-    // A VM's first rule starts from that of its site, which it replaces.
-    const changes = {
-      protect: { ...(spec.protect === undefined && protect), backups: backups.length > 0 ? backups : null },
-    }
-    await session.get('vm.set', { name, changes, ...(await bind(spec)) })
-    return backups.map((rule) => ({ vm: vm.name, ...rule }))
-  })
+  const { vm } = await withDisks(session, name)
+  const addBackup = terms && { to, via: (await open(session, to, true)).via, ...terms }
+  const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
+  const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
   await session.showItem('backup-rule', rules)
   if (terms) session.note(`godwit status says so if one fails; to see them: godwit backup list ${to}`)
   return 0
@@ -307,11 +303,26 @@ async function restoreBackup(session: Session): Promise<number> {
   await open(session, path, false)
   if (isAll) return restoreAll(session, path, terms)
   await checkSiteIsHeeded(session, path)
-  const { job } = await session.get('backup.restore', { path, name: session.word('vm'), ...terms })
+  const order = { path, name: session.word('vm'), ...terms }
+  // A job can neither ask the operator nor sign.
+  const needsCommand = (isAtTerminal(session) && !session.has('yes')) || keyFileOf(session) !== undefined
+  const started = needsCommand ? undefined : await unlessOlder(session.get('backup.recover', order))
+  if (started !== undefined) return finishRecovery(session, started.job)
+  const { job } = await session.get('backup.restore', order)
   const end = await follow(session, job, { needsCommand: false })
   if ('exit' in end) return end.exit
   const { of: vm, point } = end.job.result
   return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
+}
+
+/** Once the VM's host has a job of its own, that one has the progress and the result. */
+async function finishRecovery(session: Session, job: string): Promise<number> {
+  let shown = job
+  const end = await follow(session, job, {
+    see: ({ result }) => void (shown = result['restoreJob'] ?? job),
+    isOver: () => shown !== job,
+  })
+  return 'exit' in end && shown === job ? end.exit : finish(session, shown)
 }
 
 /** An older peer ignores the site in `site/name`, and would restore or prune a namesake of another site. */

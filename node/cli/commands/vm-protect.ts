@@ -7,12 +7,13 @@ import {
   storedRpo,
   storedSpan,
 } from '../../vm/protection.ts'
+import { withImpliedKeys } from '../../vm/rule-changes.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { type Bind, retryOnConflict } from '../spec-change.ts'
+import { changeRule } from '../spec-change.ts'
 import { VMS } from './arguments.ts'
 import { checkKeep } from './keep-flag.ts'
 
@@ -86,35 +87,32 @@ export const PROTECT_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** A merge patch for the rule `before`. */
-function changesOf(session: Session, before: Protection): Record<string, unknown> {
+/** A merge patch for a rule. */
+function changesOf(session: Session): Record<string, unknown> {
   const every = storedSpan(session.text('every'))
-  const given = { every, keep: session.text('keep'), ...replicasOf(session, before) }
+  const given = { every, keep: session.text('keep'), ...replicasOf(session) }
   const changes = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
   const asked = [Object.keys(changes).length > 0, session.has('off'), session.has('default')]
   if (asked.filter(Boolean).length > 1) usage('--off and --default take no other option')
   return changes
 }
 
-function replicasOf(session: Session, before: Protection): Record<string, unknown> {
+function replicasOf(session: Session): Record<string, unknown> {
   const [replicas, remoteRpo] = [session.list('replica'), storedSpan(session.text('remoteRpo'))]
   const written = storedRpo(storedSpan(session.text('rpo')))
   const rpo = written === 'off' ? null : written
-  const staysSynchronous = rpo === undefined ? isSynchronous(before) : rpo === '0'
-  if (session.values['replicas'] === false) {
-    if (replicas.length > 0 || remoteRpo !== undefined || (rpo && !staysSynchronous))
-      usage('--no-replicas takes neither --replica nor --rpo')
-    return { replicas: null, remoteRpo: null, rpo: staysSynchronous ? rpo : null }
-  }
-  const ended = isSynchronous(before) && !staysSynchronous ? null : undefined
-  return { ...(replicas.length > 0 && { replicas }), rpo, remoteRpo: remoteRpo ?? ended }
+  if (session.values['replicas'] !== false)
+    return { ...(replicas.length > 0 && { replicas }), rpo, remoteRpo }
+  if (replicas.length > 0 || remoteRpo !== undefined || (rpo && rpo !== '0'))
+    usage('--no-replicas takes neither --replica nor --rpo')
+  return { replicas: null, rpo }
 }
 
 async function protectSite(session: Session): Promise<number> {
-  changesOf(session, {})
+  const typed = changesOf(session)
   checkKeep(session)
   const before = await session.get('site.protect', { changes: {} })
-  const changes = session.has('off') ? null : changesOf(session, before)
+  const changes = session.has('off') ? null : withImpliedKeys(before, typed)
   const answered = await session.ask('site.protect', { changes })
   await session.show('protection', answered)
   if (isSynchronous(answered.value) && !isSynchronous(before))
@@ -123,28 +121,14 @@ async function protectSite(session: Session): Promise<number> {
   return 0
 }
 
-async function changeRule(session: Session, bind: Bind) {
-  const [name, failover] = [session.word('vm'), session.text('failover')]
-  const before = await session.get('vm.show', { name })
-  const changes = changesOf(session, before.protect ?? {})
-  const own = before.spec.protect
-  const removed = Object.fromEntries(Object.keys(own ?? {}).map((key) => [key, null]))
-  // A VM's first rule starts from that of its site, which it replaces.
-  const changed =
-    Object.keys(changes).length > 0 ? { ...(own === undefined && before.protect), ...changes } : undefined
-  const protect = session.has('default') ? null : session.has('off') ? removed : changed
-  const isChanged = protect !== undefined || failover !== undefined
-  if (isChanged)
-    await session.get('vm.set', { name, changes: { protect, failover }, ...(await bind(before.spec)) })
-  return { before, changes, isChanged }
-}
-
 async function protectVm(session: Session): Promise<number> {
   const [name, failover] = [session.word('vm'), session.text('failover')]
-  // A mistake in the flags needs no peer.
-  changesOf(session, {})
+  const changes = changesOf(session)
+  const reset = (['default', 'off'] as const).find((flag) => session.has(flag))
   checkKeep(session)
-  const { before, changes, isChanged } = await retryOnConflict(session, (bind) => changeRule(session, bind))
+  const before = await session.get('vm.show', { name })
+  const isChanged = Object.keys(changes).length > 0 || (reset ?? failover) !== undefined
+  if (isChanged) await changeRule(session, name, { changes, reset, failover })
   const { protect: rule = {}, spec, vm } = isChanged ? await session.get('vm.show', { name }) : before
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))

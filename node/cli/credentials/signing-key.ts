@@ -8,6 +8,7 @@ import { keyInLine, type Purpose, signedBytes, fingerprintOf } from '../../../pr
 import { usage } from '../failures.ts'
 import type { Io, Values } from '../invocation.ts'
 import { readBytes } from '../input/text-input.ts'
+import { keyFileOf } from './key-file.ts'
 
 type Typed = { readonly io: Pick<Io, 'cwd' | 'env'>; readonly values: Values }
 /** Without `secret`, ssh-agent has to sign. */
@@ -32,8 +33,8 @@ export async function signed(
   purpose: Purpose,
   value: { readonly mesh: string },
 ): Promise<string | undefined> {
-  const file = values['signWith'] ?? io.env['GODWIT_SIGN_WITH']
-  if (typeof file !== 'string' || file === '') return undefined
+  const file = keyFileOf({ io, values })
+  if (file === undefined) return undefined
   // A message about the file would print it.
   if (file.includes('PRIVATE KEY'))
     usage('--sign-with and GODWIT_SIGN_WITH take the name of a file, not the key')

@@ -2,16 +2,19 @@
  * `backup restore`: reads a backup into this peer's store. What follows depends on the VM (restore-plan.ts):
  *
  *   --as NAME               a clone without a network, as with `vm restore --as`
- *   the mesh has the VM     this peer holds the point, and the command goes on with `vm restore`
+ *   the mesh has the VM     this peer holds the point, and `backup.recover` goes on with `vm restore`
  *   it is gone              a peer of its site downloads the point, and creates a VM with its name, NICs and instance id (revival.ts)
  */
 import type { Epoch } from '../../../protocols/epoch.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuseIf } from '../../../protocols/outcome.ts'
 import { type Point, withoutMemory } from '../../../protocols/points.ts'
-import { type Routine, waitFor } from '../../base/routine.ts'
-import type { FoundVm } from '../../rpc/call.ts'
-import type { JobResult } from '../../toolkit/jobs/runner.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Call, FoundVm } from '../../rpc/call.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { fullNameOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
@@ -27,34 +30,55 @@ const POINT_KEEP_MS = 86_400_000
 /** Older than every epoch that a VM gets. */
 const BEFORE_CREATION: Epoch = [0, 0, 0, 0]
 
-export const BACKUP_RESTORE = {
-  *'backup.restore'(context, { params }) {
-    const { as, ifGone, path, start } = params
-    const chosen = yield* findBackup(context, params)
-    const { point } = chosen.backup
-    const subject = { name: point.name, site: chosen.site }
-    refuseIf(whyNotRestored(context, point))
+export const BACKUP_RESTORE = { 'backup.restore': restore, 'backup.recover': restore } satisfies Handlers
 
-    if (as !== undefined) {
-      refuseIf(whyNotNamed(context, as))
-      return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
-        yield* readBackup(context, job, path, chosen.backup)
-        return yield* createFrom(context, job, point, { as, isolated: true, start })
-      })
-    }
+function* restore(
+  context: Context,
+  { method, params }: Call<Params<'backup.restore'>>,
+): Routine<{ job: string }> {
+  const { as, ifGone, path, start } = params
+  const chosen = yield* findBackup(context, params)
+  const { point } = chosen.backup
+  const subject = { name: point.name, site: chosen.site }
+  refuseIf(whyNotRestored(context, point))
 
-    const firstPlan = yield* planRestore(context, params, chosen)
+  if (as !== undefined) {
+    refuseIf(whyNotNamed(context, as))
     return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
-      if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
       yield* readBackup(context, job, path, chosen.backup)
-      // Reading may take hours, so the sites are asked again.
-      const plan = yield* planRestore(context, params, chosen)
-      if (plan.kind === 'new') return yield* reviveAt(context, job, point, plan.site, params)
-      if (ifGone) return leftAlone(context, plan.vm)
-      return yield* hold(context, pointFor(context, point, plan.vm.id))
+      return yield* createFrom(context, job, point, { as, isolated: true, start })
     })
-  },
-} satisfies Handlers
+  }
+
+  const firstPlan = yield* planRestore(context, params, chosen)
+  return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
+    if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
+    yield* readBackup(context, job, path, chosen.backup)
+    // Reading may take hours, so the sites are asked again.
+    const plan = yield* planRestore(context, params, chosen)
+    if (plan.kind === 'new') return yield* reviveAt(context, job, point, plan.site, params)
+    if (ifGone) return leftAlone(context, plan.vm)
+    const held = yield* hold(context, pointFor(context, point, plan.vm.id))
+    if (method === 'backup.restore') return held
+    job.endIfCancelled(`the restore of ${point.name}`)
+    return yield* restoreInPlace(context, job, plan.vm, point.id)
+  })
+}
+
+/** Another site that names signers refuses this. The failed job's result then has what a signed `vm.restore` needs. */
+function* restoreInPlace(context: Context, job: Job, vm: FoundVm, point: string): Routine<JobResult> {
+  const held = { vmSite: vm.site, of: vm.id, point }
+  job.progress({ phase: 'starting', step: null, result: held })
+  const { job: restoreJob } = yield* askHere(context, 'vm.restore', { name: vm.id, point, memory: true })
+  job.progress({ result: { ...held, restoreJob } })
+  const outcome = yield* attempt(awaitJob(context, job, context.config.identity.peer, restoreJob))
+  if (!outcome.ok) {
+    // `awaitJob` keeps only the text of a failure, and programs decide by its code.
+    const { code, error, next, state } = yield* askHere(context, 'job.show', { name: restoreJob })
+    if (code !== '') context.jobs.endAs(job.id, { code, error, next, state })
+  }
+  return { ...must(outcome), restoreJob }
+}
 
 function leftAlone(context: Context, vm: FoundVm): JobResult {
   const warning = `its host ${uniqueNameOf(context, vm.host)} does not answer; see godwit status`

@@ -7,6 +7,7 @@ import { candidateOf, fleetNamed, fleetsOf, newestNumber, stableOf } from '../..
 import { generationOf } from '../../state/recovery.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { deleteFleet } from './deletion.ts'
+import { FLEET_ROLLBACK } from './rollback.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
@@ -18,6 +19,8 @@ const LIST_MS = 2_000
 const NUMBERS_SKIPPED = 100
 
 export const ROLLOUT_HANDLERS = {
+  ...FLEET_ROLLBACK,
+
   *'fleet.list'(context) {
     yield* fetchSiteTables(context)
     return showFleets(context).map(withoutSites)

@@ -1,10 +1,10 @@
 /** Changes the spec of a VM that stays on its host. */
 import type { DiskState } from '../../../protocols/disk-state.ts'
-import type { Failure } from '../../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, poll, type Routine } from '../../base/routine.ts'
+import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -16,7 +16,7 @@ import { whyNoReplicas } from '../../state/replica-targets.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
-import { ask } from '../../toolkit/ask.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { answerOf, atSite, committedAtLeader, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
@@ -27,6 +27,8 @@ import { withDevicesOf } from '../../vm/hardware.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
 import { withMarks } from '../../vm/mountable.ts'
 import { whyMisread } from '../../vm/protection.ts'
+import { specChangesFor } from '../../vm/rule-changes.ts'
+import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../../vm/spec-conflicts.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -74,6 +76,25 @@ export const VM_CHANGES = {
     if (!params.dryRun && hasChanges(forwarded))
       yield* poll(APPLY_MS, () => agreement.site.state.vms[id]?.spec !== spec)
     return forwarded
+  },
+
+  /** It goes through `vm.set`, which an older leader knows too. */
+  *'vm.protect'(context, call) {
+    const { id: name } = yield* atSite(context, call)
+    for (let attempts = 1; ; attempts++) {
+      const shown = yield* askHere(context, 'vm.show', { name })
+      const changes = specChangesFor(shown, call.params)
+      const order = { name, changes, ifDigest: digestOf(shown.spec), dryRun: false }
+      const outcome = yield* attempt(askHere(context, 'vm.set', order))
+      if (outcome.ok) {
+        const spec = writeSpec(must(changeSpec(shown.spec, changes)))
+        return { vm: outcome.value.name, ...context.points.ruleOf({ spec }) }
+      }
+      const { failure } = outcome
+      if (attempts === CONFLICT_ATTEMPTS || !isConflict(failure.code, describeFailure(failure)))
+        refuse(failure)
+      yield* sleep(CONFLICT_PAUSE_MS)
+    }
   },
 
   'vm.disks'({ ports, vms }, { params: { name, spec } }) {

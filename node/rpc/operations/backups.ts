@@ -36,6 +36,14 @@ const endpoint = z
   .max(256)
   .regex(/^https?:\/\/(\[[0-9a-f:]+\]|[\w.-]+)(:\d{1,5})?\/?$/i, 'write https://host or https://host:port')
 
+const restoreOrder = ofVm.extend({
+  as: z.string().max(256).optional(),
+  start: z.boolean().default(true),
+  to: typedName.optional().describe('the site at which a VM that is gone comes back, instead of its own'),
+  force: flag.describe('also while a site that may have the VM is silent'),
+  ifGone: flag.describe('leave a VM alone that the mesh has'),
+})
+
 export const BACKUPS = {
   /** Every command begins with it. */
   'backup.open': {
@@ -78,16 +86,10 @@ export const BACKUPS = {
   },
   /** Of a point, or without one of the VM as it is now. */
   'backup.create': { params: ofVm, ...onFiles },
-  'backup.restore': {
-    params: ofVm.extend({
-      as: z.string().max(256).optional(),
-      start: z.boolean().default(true),
-      to: typedName.optional().describe('the site at which a VM that is gone comes back, instead of its own'),
-      force: flag.describe('also while a site that may have the VM is silent'),
-      ifGone: flag.describe('leave a VM alone that the mesh has'),
-    }),
-    ...onFiles,
-  },
+  /** For a VM that the mesh has, its job ends once this peer holds the point. */
+  'backup.restore': { params: restoreOrder, ...onFiles },
+  /** As `backup.restore`, but its job also takes such a VM back to that point. */
+  'backup.recover': { params: restoreOrder, ...onFiles },
   'backup.verify': { params: ofVms, ...onFiles },
   /** With neither `keep` nor `point` it only frees space. */
   'backup.prune': {

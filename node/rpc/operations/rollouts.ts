@@ -14,6 +14,7 @@ const file = z.strictObject({
   image: z.string().regex(IMAGE_ID),
   bytes: z.int().min(1).max(REVISION_BYTES_MAX),
 })
+const base = z.strictObject({ newest: number, stable: number, candidate: number })
 const inProject = named.extend({ project: typedName })
 
 const fleetView = z.object({
@@ -135,6 +136,22 @@ export const ROLLOUT_OPERATIONS = {
       refusals: z.array(z.object({ id: z.string(), peer: z.string(), why: z.string() })),
     }),
     kind: 'fleet-publication',
+    changes: true,
+  },
+  'fleet.rollback': {
+    params: named.extend({
+      to: number.optional().describe('a revision that was stable; absent: undo the newest'),
+      dryRun: flag,
+      ifBase: base.optional().describe('as a dry run answers it; refused if the fleet has changed since'),
+      copyMs: z.int().min(0).max(86_400_000).default(45_000).describe('time for copying its images'),
+    }),
+    answer: z.object({
+      base,
+      revision: number.describe('the one that the sites go to; 0: none'),
+      restores: number.nullable().describe('the one whose content it has; null: the candidate is withdrawn'),
+      warnings: names,
+    }),
+    kind: 'fleet-rollback',
     changes: true,
   },
   'fleet.delete': { params: named.extend({ dryRun: flag }), answer: fleetView, kind: 'fleet', changes: true },

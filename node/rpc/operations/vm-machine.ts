@@ -1,5 +1,6 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
+import { protection, ruleChange } from '../../vm/spec-protection.ts'
 import { withSite } from '../views.ts'
 import { changesVm, flag, named, nothing, type Rows } from './row.ts'
 
@@ -72,6 +73,13 @@ export const VM_MACHINE = {
       withSite,
     }),
     kind: 'vm-changed',
+    ...changesVm,
+  },
+  /** Changes its rule of protection, which includes regular backups. Simultaneous changes all count. */
+  'vm.protect': {
+    params: named.extend(ruleChange.shape),
+    answer: protection.extend({ vm: z.string() }),
+    kind: 'protection',
     ...changesVm,
   },
   /** Gives a running guest the changes that wait for its next start. */

@@ -171,6 +171,7 @@ test.serial('a signature serves once, for what was typed and the peer where it w
   for (const name of ['web', 'db'])
     t.is(await mesh.both('aa-1', 'vm.create', { spec: specNamed(name), site: 'bb', host: 'bb-2' }), SIGNED)
   mesh.run(5_000)
+  t.is(await mesh.both('aa-1', 'vm.protect', { name: 'bb/web', changes: { keep: '9d' } }), SIGNED)
   const set = { name: 'bb/web', changes: { nics: [{ kind: 'user' }] } }
   t.is(await mesh.type('aa-1', 'vm.set', set, 'other'), 'stranger')
   t.is(await mesh.type('bb-1', 'vm.set', set), 'ok')

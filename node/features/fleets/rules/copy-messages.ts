@@ -1,0 +1,20 @@
+/** What the command and the peer report when the images of a new revision do not reach other peers. */
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { Revision } from './revision.ts'
+
+const COPYING = 'copying the images of revision'
+
+export const keepsNoCopy = (
+  { fleet, number }: Revision,
+  { peer, why }: { peer: string; why: string },
+): string => `${peer} keeps no copy of revision ${number} of ${fleet}: ${why}`
+
+export const copyTimeout = ({ fleet, number }: Revision, afterMs: number): Failure => ({
+  code: 'TIMEOUT',
+  what: `${COPYING} ${number} of ${fleet}`,
+  afterMs,
+  next: 'it is not published; the same command goes on from what was copied',
+})
+
+export const isCopyTimeout = (failure: Failure): boolean =>
+  failure.code === 'TIMEOUT' && failure.what.startsWith(COPYING)

@@ -1,0 +1,37 @@
+/** What a rollback does. The command applies these rules too: for its question, to sign, and with an older peer. */
+import { refuse } from '../../../../protocols/outcome.ts'
+import type { RevisionView } from '../../../rpc/operations/rollouts.ts'
+import type { Revision } from './revision.ts'
+import type { Draft } from './waves.ts'
+
+export const isWithdrawal = (base: { candidate: number; stable: number }, to = base.stable): boolean =>
+  base.candidate !== 0 && to === base.stable
+
+/** The revision whose content is published again. */
+export function targetOf(name: string, history: readonly RevisionView[], to: number | undefined): number {
+  const earlier = history.filter(({ state }) => state === 'stable')
+  const stable = earlier.pop()
+  const newest = history.at(-1)
+  const usage = (why: string): never => refuse({ code: 'USAGE', why, next: `godwit fleet history ${name}` })
+  if (to !== undefined) {
+    // After a failed rollout, this is how an operator decides to stay on the stable revision.
+    if (to === stable?.revision && newest?.state === 'withdrawn') return to
+    if (to === stable?.revision) usage(`revision ${to} is the stable one already`)
+    return earlier.some(({ revision }) => revision === to)
+      ? to
+      : usage(`${name} has no revision ${to} that was stable`)
+  }
+  // The operator may not know that the leader was faster.
+  if (newest?.state === 'withdrawn')
+    usage(`revision ${newest.revision} is withdrawn already; to go back further, name a revision with --to`)
+  // A second rollback goes further back, and not to the revision that the first one has left.
+  const originOf = ({ restores, revision }: RevisionView): number => restores ?? revision
+  return (
+    earlier.findLast((each) => stable && each.revision < originOf(stable))?.revision ??
+    usage(`${name} has no earlier revision that was stable`)
+  )
+}
+
+export function draftFrom(fleet: string, { images, number, project, sites, template }: Revision): Draft {
+  return { fleet, project, template, images, sites, restores: number }
+}
