@@ -3,32 +3,19 @@
  * adapter. A real peer gets real ports (open-ports.ts), a simulated one gets twins of them; everything else is the same code.
  */
 import { type Done, failed } from '../protocols/outcome.ts'
-import { askForBackups } from './features/backups/schedule.ts'
-import { BalanceLoop } from './features/balance/loop.ts'
-import { Revisions } from './features/fleets/revisions.ts'
-import { RolloutLeader } from './features/fleets/rollout-leader.ts'
-import { followEvents } from './features/monitoring/events/follow.ts'
-import { alertConditions, isAlertReporter, VmStarts } from './features/monitoring/alert-facts.ts'
-import { resolveInterrupted } from './features/jobs/interrupted.ts'
-import { PlanLeader } from './features/moves/plans/plans.ts'
-import { QueueRunner } from './features/queue/runner.ts'
+import type { JournalCopying } from './base/events/journal-copying.ts'
+import { fleetReferences } from './features/images/fleet-references.ts'
+import { PEER_LOOPS } from './features/peer-loops.ts'
 import { Jobs } from './toolkit/jobs/jobs.ts'
+import { copyingOf } from './toolkit/journal-copies.ts'
 import { SharedAnswers } from './toolkit/shared-answers.ts'
-import { loadMetrics } from './features/monitoring/load-metrics.ts'
-import { loadOfMesh, ownLoad } from './features/monitoring/load.ts'
-import { metricValues } from './features/monitoring/metric-values.ts'
-import { fleetsOf } from './state/mesh-fleets.ts'
-import { Alerts } from './observation/alerts/alerts.ts'
 import type { NodeConfig } from './base/config/node-config.ts'
 import { FolderBinding } from './cluster/data-folder/binding.ts'
 import { isolatedPorts } from './cluster/data-folder/isolated-ports.ts'
 import { EventHistory } from './base/events/event-history.ts'
 import { LoadHistory } from './observation/history/history.ts'
-import { JournalCopying } from './base/events/journal-copying.ts'
-import type { Follow } from './endpoints/control/peer.ts'
 import { Budgets } from './observation/budgets.ts'
 import { Counters } from './observation/counters.ts'
-import { render } from './observation/metrics.ts'
 import { Observation } from './observation/observation.ts'
 import { SiteTraffic } from './observation/site-traffic.ts'
 import { Groups } from './parts/groups.ts'
@@ -43,19 +30,10 @@ import type { Ports } from './ports.ts'
 import { Routing } from './features/networks/routing/routing.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
-import { farKeepersOf } from './features/monitoring/events/sources.ts'
-import { SleepWatch } from './features/sleep/watch.ts'
-import { isResting } from './state/sleep.ts'
-import { PoolKeeper } from './features/networks/address-pool.ts'
-import { ProjectCopier } from './features/projects/copier.ts'
-import { SiteFleets } from './features/fleets/site-fleets.ts'
 import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { Loops } from './toolkit/loops.ts'
-import { refreshReplicas } from './toolkit/fresh-load.ts'
-import { type Routine, waitFor } from './base/routine.ts'
 import type { Context } from './features/context.ts'
-import { HOST_LOOPS } from './features/host-loops.ts'
 
 export class Node {
   readonly context: Context
@@ -70,19 +48,7 @@ export class Node {
   /** Keeps the other parts in step with agreed state, and with the time. */
   readonly #upkeep: Upkeep
   readonly #loops: Loops<Context>
-  readonly #counts = new Counters()
   readonly #copying: JournalCopying | undefined
-  readonly #alerts: ReturnType<typeof alertsOf>
-  readonly #siteFleets: SiteFleets
-  readonly #balance: BalanceLoop
-  readonly #rollouts: RolloutLeader
-  readonly #projects: ProjectCopier
-  readonly #plans: PlanLeader
-  readonly #queue: QueueRunner
-  readonly #sleep: SleepWatch
-  readonly #pool: PoolKeeper
-  #interrupted: { stop(): void } | undefined
-  #backups: { stop(): void } | undefined
   #state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
 
   /**
@@ -93,7 +59,7 @@ export class Node {
    */
   constructor(config: NodeConfig, given: Ports, left: () => void = () => {}) {
     const { identity } = config
-    const counts = this.#counts
+    const counts = new Counters()
     const binding = new FolderBinding(given)
     const { mismatch } = binding
     // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
@@ -109,15 +75,6 @@ export class Node {
     const history = new EventHistory(ports)
     const changed = (): void => {
       this.#upkeep.changed()
-      this.#siteFleets.update()
-      this.#balance.update()
-      this.#rollouts.update()
-      this.#traceFleets()
-      this.#projects.update()
-      this.#plans.update()
-      this.#queue.update()
-      this.#sleep.update()
-      this.#pool.update()
       this.#loops.update()
     }
     const later = {
@@ -219,6 +176,7 @@ export class Node {
       health: guests.health,
       routing,
       jobs,
+      counts,
       loops: this.#loops,
       memories: new Map(),
       bugs,
@@ -231,7 +189,6 @@ export class Node {
       balance: { fault: '' },
       shared: new SharedAnswers(ports.clock),
       retention: images.retention,
-      revisions: new Revisions(later.context, ports, images.retention),
       publications: images.publications,
       pull: images.pull,
       download: images.downloads.download,
@@ -242,18 +199,10 @@ export class Node {
       startedMs: ports.clock.nowMs(),
       isReady: this.ready,
     }
-    this.#loops.add(HOST_LOOPS)
+    this.#loops.add(PEER_LOOPS)
+    images.retention.register(() => fleetReferences(this.context))
     this.#copying = copyingOf(this.context)
-    this.#queue = new QueueRunner(this.context)
-    this.#sleep = new SleepWatch(this.context)
-    this.#pool = new PoolKeeper(this.context)
     ports.events.watch((entry) => ports.spans?.sawEvent(entry, (job) => jobs.get(job)?.startedAt))
-    this.#alerts = alertsOf(this.context)
-    this.#siteFleets = new SiteFleets(this.context)
-    this.#balance = new BalanceLoop(this.context)
-    this.#rollouts = new RolloutLeader(this.context)
-    this.#projects = new ProjectCopier(this.context)
-    this.#plans = new PlanLeader(this.context)
   }
 
   /** `done` once guests are found and both groups have a leader, or some seconds later. */
@@ -303,48 +252,9 @@ export class Node {
     done(failed({ code: 'STOPPING', peer: this.context.config.identity.peerName }))
   }
 
-  /** In Prometheus' text format. `ofMesh`: with the hosts and VMs of all peers. */
-  readonly metrics = (done: Done<string>, ofMesh = false): void =>
-    this.context.bugs.runner('metrics').run(this.#measure(ofMesh), done);
-
-  *#measure(ofMesh: boolean): Routine<string> {
-    const { context } = this
-    if (ofMesh) yield* refreshReplicas(context)
-    const loads = ofMesh ? yield* loadOfMesh(context) : ownLoad(context)
-    const values = {
-      ...metricValues(context, this.#counts, context.ports.vitals()),
-      ...loadMetrics(context, loads),
-    }
-    return yield* waitFor((done) => render(values, done))
-  }
-
-  readonly follow: Follow = (...args) => followEvents(this.context, ...args)
-
-  /** What a peer reads from its log at a start has been traced before. */
-  #traceFleets(): void {
-    const {
-      agreement: { mesh },
-      ports,
-    } = this.context
-    ports.spans?.sawFleets(
-      fleetsOf(mesh.state),
-      this.#state === 'ready' && mesh.role === 'leader',
-      ports.clock.wallMs(),
-    )
-  }
-
   #becomeReady(): void {
-    this.#traceFleets()
     this.#state = 'ready'
     this.#loops.update()
-    this.#alerts.start()
-    this.#siteFleets.update()
-    this.#queue.update()
-    this.#balance.update()
-    this.#interrupted = resolveInterrupted(this.context)
-    this.#backups = askForBackups(this.context)
-    this.#sleep.update()
-    this.#plans.update()
   }
 
   #end(done: () => void): void {
@@ -352,18 +262,6 @@ export class Node {
     this.#state = 'stopped'
     this.#loops.stop()
     this.#copying?.stop()
-    this.#rollouts.stop()
-    this.context.revisions.stop()
-    this.#queue.stop()
-    this.#sleep.stop()
-    this.#pool.stop()
-    this.#alerts.stop()
-    this.#siteFleets.stop()
-    this.#balance.stop()
-    this.#projects.stop()
-    this.#plans.stop()
-    this.#interrupted?.stop()
-    this.#backups?.stop()
     jobs.stop()
     this.#upkeep.stop()
     loadHistory.stop()
@@ -379,54 +277,5 @@ export class Node {
     this.#groups.stop()
     // The store writes in order: once this is on disk, everything before it is.
     binding.stop(() => ports.store.write([], true, () => done()))
-  }
-}
-
-/** Undefined where no copies of journals are kept, as in the simulator. */
-function copyingOf(context: Context): JournalCopying | undefined {
-  const { agreement, config, history, ports } = context
-  const { peer, site } = config.identity
-  const { copies } = ports
-  if (copies === undefined) return undefined
-  return new JournalCopying(
-    { ...ports, copies },
-    {
-      near: () =>
-        peersOfSite(agreement.mesh.state, site).filter(
-          (each) => each !== peer && !isResting(agreement.site.state, each),
-        ),
-      far: () => farKeepersOf(context, site),
-      chose: (peers) => context.observation.liveness.alsoKeep(peers),
-      learned: (from, entries, position) => history.learn(from, entries, position),
-      replaced(from, why) {
-        history.forget(from)
-        const { peers, sites } = agreement.mesh.state
-        const { name = from.slice(-8), site: at = '' } = peers[from] ?? {}
-        ports.events.record('journal-replaced', { peer: from, name, site: sites[at]?.name ?? at, why })
-      },
-    },
-  )
-}
-
-function alertsOf(context: Context): { start(): void; stop(): void } {
-  const { config, ports } = context
-  const starts = new VmStarts()
-  const alerts = new Alerts(ports, {
-    peerName: config.identity.peerName,
-    siteName: config.identity.siteName,
-    conditions: () => alertConditions(context, starts),
-    isReporter: () => isAlertReporter(context),
-  })
-  let unfollow: (() => void) | undefined
-  return {
-    start() {
-      if (config.alerts === undefined) return
-      unfollow = starts.follow(context)
-      alerts.start()
-    },
-    stop() {
-      unfollow?.()
-      alerts.stop()
-    },
   }
 }

@@ -88,8 +88,15 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       access: (token) =>
         accessWith(token, config.http.tokens, agreement.mesh.state, ports.secrets, ports.clock.wallMs()),
       unready: node.unready,
-      metrics: node.metrics,
-      follow: node.follow,
+      metrics: (done, ofMesh) =>
+        node.context.ports.load(
+          () => import('./features/monitoring/metric-values.ts'),
+          (loaded) => (loaded.ok ? loaded.value.scrape(node.context, done, ofMesh) : done(loaded)),
+        ),
+      async loadFollow() {
+        const { followEvents } = await import('./features/monitoring/events/follow.ts')
+        return (...args) => followEvents(node.context, ...args)
+      },
       shutDownGuests: (limits, done) => node.context.vms.power.shutDownHost(limits, done),
       stop: (done) => {
         node.stop(

@@ -214,4 +214,4 @@ export function* routineOf<A extends unknown[], T>(
 const isRoutine = <T>(value: Routine<T> | T): value is Routine<T> =>
   Object.prototype.toString.call(value) === '[object Generator]'
 
-const ownRunner = (): Routine<Runner> => suspend((resume, runner) => resume(runner))
+export const ownRunner = (): Routine<Runner> => suspend((resume, runner) => resume(runner))

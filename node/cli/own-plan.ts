@@ -5,7 +5,7 @@ import { type Done, failed, must, ok, type Outcome } from '../../protocols/outco
 import { Runner } from '../base/routine.ts'
 import { draftMoves, type Moves } from '../features/moves/plans/move-steps.ts'
 import { PlanRunner } from '../features/moves/plans/plan-runner.ts'
-import { planView } from '../features/moves/plans/plan-view.ts'
+import { planView } from '../toolkit/jobs/plan-view.ts'
 import type { Asker } from '../features/moves/plans/step-kind.ts'
 import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'

@@ -1,5 +1,10 @@
 /** All features. A peer loads one at the first request that it answers, or once its loops may have work (loader.ts). */
 import type { Module } from '../ports.ts'
+import type { JobKind } from '../rpc/job-kinds.ts'
+import { peersOfSite } from '../state/mesh.ts'
+import { projectsOf } from '../state/projects.ts'
+import { openIn } from '../state/queue.ts'
+import { isWitness } from '../state/site.ts'
 import type { Feature } from '../toolkit/feature.ts'
 import type { Context } from './context.ts'
 
@@ -9,21 +14,43 @@ export type FeatureRow = {
   readonly answers: readonly string[]
   /** Whether its loops may have work. It is asked after each change, and must not import the feature. */
   readonly isUsed?: (context: Context) => boolean
+  /** The kinds of its `interruptedJobs`. */
+  readonly resumes?: readonly JobKind[]
 }
 
+const leads = ({ role }: { readonly role: string }): boolean => role === 'leader'
+
 export const FEATURES = {
-  backups: { load: () => import('./backups/feature.ts'), answers: ['backup'] },
-  balance: { load: () => import('./balance/feature.ts'), answers: ['balance', 'policy'] },
+  backups: {
+    load: () => import('./backups/feature.ts'),
+    answers: ['backup'],
+    isUsed: ({ points, vms }) => vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
+    resumes: ['drill', 'site-drill'],
+  },
+  balance: {
+    load: () => import('./balance/feature.ts'),
+    answers: ['balance', 'policy'],
+    isUsed: ({ agreement: { site } }) =>
+      leads(site) &&
+      (site.state.advice !== undefined ||
+        Object.values(site.state.hosts).filter((host) => !isWitness(host)).length > 1),
+  },
+  events: { load: () => import('./monitoring/events/feature.ts'), answers: ['audit', 'events'] },
   failover: {
     load: () => import('./failover/feature.ts'),
     answers: ['failover', 'pair', 'recovery', 'site.recover', 'vm.failover'],
   },
-  fleets: { load: () => import('./fleets/feature.ts'), answers: ['fleet'] },
+  fleets: {
+    load: () => import('./fleets/feature.ts'),
+    answers: ['fleet'],
+    isUsed: ({ agreement: { mesh, site } }) =>
+      [mesh, site].some(leads) && Object.keys({ ...mesh.state.fleets, ...site.state.fleets }).length > 0,
+  },
   hosts: {
     load: () => import('./hosts/feature.ts'),
     answers: ['peer.drain', 'peer.lives', 'peer.remove', 'peer.stores', 'peer.votes', 'site.remove'],
   },
-  images: { load: () => import('./images/feature.ts'), answers: ['image', 'kept'] },
+  images: { load: () => import('./images/feature.ts'), answers: ['image', 'kept'], resumes: ['image-pull'] },
   jobs: { load: () => import('./jobs/feature.ts'), answers: ['job'] },
   mesh: {
     load: () => import('./mesh/feature.ts'),
@@ -44,7 +71,8 @@ export const FEATURES = {
   },
   monitoring: {
     load: () => import('./monitoring/feature.ts'),
-    answers: ['alert', 'audit', 'capacity', 'events', 'history', 'load', 'problems', 'status', 'top'],
+    answers: ['alert', 'capacity', 'history', 'load', 'problems', 'status', 'top'],
+    isUsed: ({ config }) => config.alerts !== undefined,
   },
   moves: {
     load: () => import('./moves/feature.ts'),
@@ -60,8 +88,15 @@ export const FEATURES = {
       'vm.move-batch',
       'vm.rehearse',
     ],
+    isUsed: ({ agreement: { site } }) =>
+      leads(site) && Object.values(site.state.plans ?? {}).some(({ endedMs }) => endedMs === undefined),
+    resumes: ['move'],
   },
-  networks: { load: () => import('./networks/feature.ts'), answers: ['network', 'tunnel'] },
+  networks: {
+    load: () => import('./networks/feature.ts'),
+    answers: ['network', 'tunnel'],
+    isUsed: ({ agreement: { mesh, site } }) => leads(site) && mesh.state.networks !== undefined,
+  },
   placement: {
     load: () => import('./placement/feature.ts'),
     answers: ['device', 'host', 'image.room', 'peer.drained', 'peer.label', 'site.offer'],
@@ -80,9 +115,24 @@ export const FEATURES = {
       'vm.snapshot',
     ],
   },
-  projects: { load: () => import('./projects/feature.ts'), answers: ['project', 'usage'] },
-  queue: { load: () => import('./queue/feature.ts'), answers: ['queue'] },
-  sleep: { load: () => import('./sleep/feature.ts'), answers: ['peer.sleep', 'peer.wake', 'sleep'] },
+  projects: {
+    load: () => import('./projects/feature.ts'),
+    answers: ['project', 'usage'],
+    isUsed: ({ agreement: { mesh, site } }) =>
+      leads(site) && [mesh, site].some(({ state }) => projectsOf(state).length > 0),
+  },
+  queue: {
+    load: () => import('./queue/feature.ts'),
+    answers: ['queue'],
+    isUsed: ({ agreement: { mesh, site } }) => [mesh, site].some(leads) && openIn(mesh.state).length > 0,
+  },
+  sleep: {
+    load: () => import('./sleep/feature.ts'),
+    answers: ['peer.sleep', 'peer.wake', 'sleep'],
+    isUsed: ({ agreement: { mesh, site }, config }) =>
+      Object.values(site.state.sleep ?? {}).some(({ state }) => state !== 'awake') ||
+      peersOfSite(mesh.state, config.identity.site).some((peer) => mesh.state.peers[peer]?.sleep),
+  },
   vms: { load: () => import('./vms/feature.ts'), answers: ['guest', 'secrets', 'spec', 'user-data', 'vm'] },
   volumes: { load: () => import('./volumes/feature.ts'), answers: ['volume'] },
 } satisfies Record<string, FeatureRow>

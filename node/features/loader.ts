@@ -20,16 +20,16 @@ export function* loadFeature(context: Context, row: FeatureRow): Routine<Feature
   return FEATURE
 }
 
-const missing = (context: Context): FeatureRow[] =>
-  Object.values<FeatureRow>(FEATURES).filter((row) => !loadedAt(context).has(row) && row.isUsed?.(context))
+const ROWS = Object.entries<FeatureRow>(FEATURES)
 
 export const FEATURE_LOADING: Loop<Context> = {
   name: 'feature-loading',
   on: 'every-peer',
-  due: (context) => missing(context).length > 0,
+  due: (context) =>
+    ROWS.filter(([, row]) => !loadedAt(context).has(row) && row.isUsed?.(context)).map(([name]) => name),
   delayMs: 0,
   retryMs: 5_000,
-  *run(context) {
-    for (const row of missing(context)) yield* loadFeature(context, row)
+  *run(context, name) {
+    yield* loadFeature(context, FEATURES[name as keyof typeof FEATURES])
   },
 }

@@ -145,6 +145,16 @@ const rows = {
   godwit_host_memory_capacity_bytes: gauge('bytes', [], 'Memory of this host that VMs may use.'),
   godwit_host_memory_committed_bytes: gauge('bytes', [], 'Memory of this host that is assigned to VMs.'),
   godwit_jobs: gauge('', ['state'], 'Jobs of this peer, running and recent, by state.'),
+  godwit_loop_failing: gauge(
+    '',
+    ['loop'],
+    '1 while a background loop of this peer has work at which it last failed. `godwit doctor` shows why.',
+  ),
+  godwit_loop_failures_total: counter(
+    '',
+    ['loop'],
+    'Failures of each background loop that this peer has loaded.',
+  ),
   godwit_raft_term: gauge('', ['group'], 'Current Raft term of each group.'),
   godwit_raft_commit_index: gauge('', ['group'], 'Last committed entry of each group.'),
   godwit_raft_applied_index: gauge('', ['group'], 'Last applied entry of each group.'),

@@ -7,20 +7,18 @@
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../base/config/bandwidth-limits.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
+import { updateJoinListener } from '../features/mesh/join-listener.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import { Changes } from '../observation/changes.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { Observation } from '../observation/observation.ts'
-import { updateJoinListener } from '../features/mesh/join-tokens.ts'
 import { Tasks } from '../base/tasks.ts'
-import { SingleFlight } from '../base/single-flight.ts'
 import { publishCapacity, publishPeer } from '../cluster/peers/self-report.ts'
 import type { Ports } from '../ports.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import type { Groups } from './groups.ts'
 import type { Guests } from './guests.ts'
 import type { Network } from './network.ts'
-import { isRemoved } from '../state/mesh.ts'
 
 type Parts = {
   readonly budgets: Pick<Budgets, 'own'>
@@ -47,9 +45,8 @@ export class Upkeep {
   readonly #parts: Parts
   readonly #changes: Changes
   readonly #limits: Limiting
-  readonly #proposals = new SingleFlight()
   /** What of the mesh's state has changed since the last update; all of it at the start. */
-  readonly #changed = { mesh: true, peers: true, tokens: true }
+  readonly #changed = { peers: true, tokens: true }
   #isClockOff = false
   readonly #tasks: Tasks
 
@@ -73,7 +70,6 @@ export class Upkeep {
   /** A command of the mesh was applied; undefined: any number of them, by a snapshot. */
   meshChanged(command: MeshCommand | undefined): void {
     const { peer } = this.#config.identity
-    this.#changed.mesh = true
     if (command === undefined || CHANGES_PEERS.has(command.kind)) this.#changed.peers = true
     if (command === undefined || (command.kind === 'token-create' && command.issuer === peer))
       this.#changed.tokens = true
@@ -82,7 +78,7 @@ export class Upkeep {
   /** Agreed state has changed. Entries come in batches, so the update waits for the end of the turn. */
   changed(): void {
     this.#tasks.soon('update', 0, () => {
-      if (this.#changed.mesh) this.#followMesh()
+      this.#followMesh()
       this.#parts.guests.update()
       this.#parts.routing.update()
       this.#parts.groups.updateGenerations()
@@ -113,24 +109,14 @@ export class Upkeep {
   #followMesh(): void {
     const { network, observation } = this.#parts
     const { peers, tokens } = this.#changed
-    Object.assign(this.#changed, { mesh: false, peers: false, tokens: false })
+    Object.assign(this.#changed, { peers: false, tokens: false })
     if (peers) {
       network.knownPeers.update()
       this.#updateLimits()
       network.removal.update()
+      observation.updateMembers()
     }
-    this.#dropRemovedHosts()
-    if (peers) observation.updateMembers()
     if (tokens) this.#updateJoinListener()
-  }
-
-  /** The site's leader takes removed peers off its hosts. A removed peer keeps its own VMs, so it does not take itself off. */
-  #dropRemovedHosts(): void {
-    const { agreement } = this.#parts.groups
-    if (agreement.site.role !== 'leader') return
-    for (const host of Object.keys(agreement.site.state.hosts))
-      if (isRemoved(agreement.mesh.state, host) && host !== this.#config.identity.peer)
-        this.#proposals.run(host, (done) => agreement.proposeSite({ kind: 'host-leave', host }, done))
   }
 
   /** The join listener is open until the last token of this peer expires, for which there is no entry. */

@@ -1,4 +1,69 @@
-/** The kinds of jobs. */
-import type { JobView } from './views.ts'
+/** The kinds of jobs, one row each. */
 
-export type JobKind = JobView['kind']
+type Row = {
+  /** What the CLI prints before the subject of a job that has succeeded. */
+  readonly done: string
+  /** It continues after a restart of its peer, so a command keeps waiting for it. */
+  readonly isLasting?: true
+  /** What to type after a restart has ended it. It may have taken effect before. */
+  readonly advice?: (subject: string) => string
+}
+
+const again =
+  (command: string) =>
+  (subject: string): string =>
+    `godwit ${command} ${subject} again, with the same arguments`
+
+const rows = {
+  move: { done: 'moved', isLasting: true },
+  rebalance: { done: 'rebalanced', isLasting: true },
+  'move-batch': { done: 'moved', isLasting: true },
+  drain: { done: 'drained', isLasting: true },
+  'image-import': { done: 'imported', advice: again('image import') },
+  'image-export': { done: 'exported', advice: again('image export') },
+  'image-verify': { done: 'verified', advice: again('image verify') },
+  'image-pull': { done: 'pulled', isLasting: true, advice: again('image pull') },
+  'image-publish': { done: 'published', advice: again('image publish') },
+  backup: {
+    done: 'backed up',
+    advice: (vm) => `godwit vm backup ${vm} again: it goes on from what was written`,
+  },
+  'backup-restore': {
+    done: 'restored',
+    advice: (vm) =>
+      `godwit vm list; if ${vm} is not there, godwit backup restore again: it goes on from what was read`,
+  },
+  'backup-verify': { done: 'verified', advice: (place) => `godwit backup verify ${place}` },
+  'backup-prune': { done: 'went through', advice: (place) => `godwit backup prune ${place} again` },
+  drill: { done: 'tried the backup of', advice: (vm) => `godwit backup drill PLACE ${vm}` },
+  snapshot: {
+    done: 'made a snapshot of',
+    advice: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,
+  },
+  failover: {
+    done: 'brought back',
+    advice: () => 'godwit vm list: a failover that was committed goes on, and the VM has its new host there',
+  },
+  'site-recover': {
+    done: 'recovered',
+    advice: (site) => `godwit site recover ${site} again, with the same options: it goes on with the rest`,
+  },
+  'site-drill': {
+    done: 'tried the recovery of',
+    advice: (site) => `godwit site recover ${site} --to SITE --drill`,
+  },
+  sleep: { done: 'put to sleep' },
+  wake: { done: 'woke', advice: (peer) => `godwit peer wake ${peer} again` },
+  'wake-test': { done: 'put to sleep and woke' },
+  queued: { done: 'carried out the command for' },
+  restore: {
+    done: 'restored',
+    advice: (vm) => `godwit vm points ${vm}: a restore that was committed goes on, and is listed there`,
+  },
+  copy: { done: 'copied', advice: () => 'godwit vm list: the copy is whole if it is there' },
+  export: { done: 'exported', advice: again('vm export') },
+} satisfies Record<string, Row>
+
+export type JobKind = keyof typeof rows
+
+export const JOB_KINDS: Readonly<Record<JobKind, Row>> = rows

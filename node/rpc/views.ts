@@ -12,6 +12,7 @@ import { HEALTH_STATES } from '../../protocols/health.ts'
 import { ROLES } from '../state/rights.ts'
 import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
+import { JOB_KINDS, type JobKind } from './job-kinds.ts'
 
 /** With the type of `exactOptional`, which the OpenAPI document would list as required. */
 const exactly = <T extends z.ZodType>(schema: T) => schema.optional() as unknown as z.ZodExactOptional<T>
@@ -508,33 +509,7 @@ const planStep = z.object({
 
 export const jobView = z.object({
   id: z.string(),
-  kind: z.enum([
-    'move',
-    'rebalance',
-    'move-batch',
-    'drain',
-    'image-import',
-    'image-export',
-    'image-verify',
-    'image-pull',
-    'image-publish',
-    'backup',
-    'backup-restore',
-    'backup-verify',
-    'backup-prune',
-    'drill',
-    'snapshot',
-    'failover',
-    'site-recover',
-    'site-drill',
-    'sleep',
-    'wake',
-    'wake-test',
-    'queued',
-    'restore',
-    'copy',
-    'export',
-  ]),
+  kind: z.enum(Object.keys(JOB_KINDS) as [JobKind, ...JobKind[]]),
   subject: z.string().describe('name of the VM, image or drained peer'),
   peer: z
     .string()
@@ -901,6 +876,19 @@ export const statusView = z.object({
     .array(z.object({ name: z.string(), why: z.string() }))
     .optional()
     .describe('VMs of this host whose QEMU runs as root; missing if there are none'),
+  loopFailures: z
+    .array(
+      z.object({
+        loop: z.string(),
+        code: z.string(),
+        why: z.string(),
+        at: z.string(),
+        count: z.number().describe('since the peer started'),
+        failing: z.boolean().describe('the work is still undone'),
+      }),
+    )
+    .optional()
+    .describe('the last failure of each background loop of this peer; missing from older peers'),
   problems: z.array(problemView).describe('what an operator should look at, the worst first'),
   survival: survivalView
     .optional()

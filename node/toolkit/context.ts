@@ -47,7 +47,7 @@ export type Context = {
   readonly vms: Vms
   readonly secrets: HostSecrets
   readonly jobs: Jobs
-  readonly loops: Pick<Loops<never>, 'failures' | 'update'>
+  readonly loops: Pick<Loops<never>, 'failures' | 'update' | 'wake'>
   /** What features remember on this peer (`memory` in feature.ts). */
   readonly memories: Map<unknown, unknown>
   readonly bugs: Bugs

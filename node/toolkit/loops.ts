@@ -23,11 +23,11 @@ export type Loop<C> = {
   readonly level?: number
   /**
    * Whether there is work, or the keys that each need passes of their own. It is asked after each change of agreed state or of a guest,
-   * and after each pass, so it must be cheap. A loop that watches the time stays due.
+   * after each pass and every LOOK_MS, so it must be cheap. A loop that watches the time stays due.
    */
   readonly due: (context: C) => boolean | readonly string[]
   /** The pause before each pass. */
-  readonly delayMs: number | ((context: C) => number)
+  readonly delayMs: number | ((context: C, key: string) => number)
   /** The additional pause after a pass that has failed. */
   readonly retryMs?: number
   readonly run: (context: C, key: string) => Routine<Rest | void> | Rest | void
@@ -36,10 +36,15 @@ export type Loop<C> = {
 }
 
 /** There is nothing to do until the next change, or for this long. */
-export type Rest = { readonly restMs: number }
+export type Rest = {
+  readonly restMs: number
+  /** Why work fails that the passes have spawned, and repeat by themselves. It is recorded like the failure of a pass. */
+  readonly failure?: Failure | undefined
+}
 
 /** The last failure of a loop. `atMs` is by the wall clock. */
 export type LoopFailure = {
+  readonly code: Failure['code']
   readonly why: string
   readonly atMs: number
   /** Failed passes since this peer started. */
@@ -74,6 +79,19 @@ export class Loops<C extends Peer> {
   /** Something has changed. Entries come in batches, so the loops look at the end of the turn. */
   update(): void {
     this.#tasks.soon('update', 0, () => this.#loops.forEach((loop) => loop.changed()))
+    this.#keepLooking()
+  }
+
+  /** Something has changed that concerns only this loop. */
+  wake(name: string): void {
+    this.#loops.find(({ row }) => row.name === name)?.changed()
+  }
+
+  #keepLooking(): void {
+    this.#tasks.soon('look', LOOK_MS, () => {
+      for (const loop of this.#loops) loop.look()
+      this.#keepLooking()
+    })
   }
 
   stop(): void {
@@ -93,7 +111,7 @@ class RunningLoop<C extends Peer> {
   readonly #runner: Runner
   readonly #busy = new Set<string>()
   readonly #resting = new Map<string, Timer | undefined>()
-  readonly #failing = new Set<string>()
+  readonly #failing = new Map<string, Failure>()
   #last: Omit<LoopFailure, 'isFailing'> | undefined
   #changes = 0
   #wasActive = false
@@ -108,7 +126,7 @@ class RunningLoop<C extends Peer> {
     this.#changes++
     for (const timer of this.#resting.values()) timer?.cancel()
     this.#resting.clear()
-    this.#look()
+    this.look()
   }
 
   stop(): void {
@@ -120,7 +138,7 @@ class RunningLoop<C extends Peer> {
     return this.#last && { ...this.#last, isFailing: this.#failing.size > 0 }
   }
 
-  #look(): void {
+  look(): void {
     this.#runner.run(this.#startDue(), (outcome) => {
       if (!outcome.ok) this.#noteFailure('', outcome.failure)
     })
@@ -128,38 +146,50 @@ class RunningLoop<C extends Peer> {
 
   *#startDue(): Routine {
     const due = this.#dueKeys()
-    for (const key of this.#failing) if (!due.includes(key)) this.#failing.delete(key)
+    for (const key of this.#failing.keys()) if (!due.includes(key)) this.#failing.delete(key)
     for (const key of due) if (!this.#busy.has(key) && !this.#resting.has(key)) yield* spawn(this.#turn(key))
   }
 
   *#turn(key: string): Routine {
     const { delayMs, retryMs = 0 } = this.row
-    const pauseMs = typeof delayMs === 'number' ? delayMs : delayMs(this.#context)
+    const pauseMs = typeof delayMs === 'number' ? delayMs : delayMs(this.#context, key)
     this.#busy.add(key)
     yield* sleep(pauseMs)
+    const changes = this.#changes
     // In a branch of its own a bug becomes a failure.
     const pass = yield* spawn(this.#pass(key))
     const outcome = yield* attempt(pass.join())
-    if (outcome.ok) this.#failing.delete(key)
-    else {
+    const spinMs = pauseMs === 0 ? SPIN_MS : 0
+    if (outcome.ok) {
+      const { failure, restMs } = outcome.value ?? { restMs: spinMs }
+      if (failure === undefined) this.#failing.delete(key)
+      else if (failure !== this.#failing.get(key)) this.#noteFailure(key, failure)
+      // The pass may not have seen a change that came while it ran.
+      if (restMs > 0 && changes === this.#changes) this.#rest(key, restMs)
+    } else {
       this.#noteFailure(key, outcome.failure)
-      yield* sleep(Math.max(retryMs, outcome.failure.code === 'INTERNAL' ? AFTER_BUG_MS : 0))
+      yield* sleep(Math.max(retryMs, outcome.failure.code === 'INTERNAL' ? AFTER_BUG_MS : spinMs))
     }
     this.#busy.delete(key)
-    this.#look()
+    this.look()
   }
 
-  *#pass(key: string): Routine {
+  *#pass(key: string): Routine<Rest | void> {
     if (!this.#dueKeys().includes(key)) return
-    const changes = this.#changes
-    const rest = yield* routineOf(this.row.run, this.#context, key)
-    // The pass may not have seen a change that came while it ran.
-    if (rest === undefined || changes !== this.#changes) return
+    try {
+      return yield* routineOf(this.row.run, this.#context, key)
+    } finally {
+      // A pass that outlasts the leadership may have remembered more.
+      if (!this.#wasActive) this.row.end?.(this.#context)
+    }
+  }
+
+  #rest(key: string, restMs: number): void {
     const wake = (): void => {
       this.#resting.delete(key)
-      this.#look()
+      this.look()
     }
-    this.#resting.set(key, rest.restMs === Infinity ? undefined : this.#runner.after(rest.restMs, wake))
+    this.#resting.set(key, restMs === Infinity ? undefined : this.#runner.after(restMs, wake))
   }
 
   #dueKeys(): readonly string[] {
@@ -175,10 +205,19 @@ class RunningLoop<C extends Peer> {
 
   #noteFailure(key: string, failure: Failure): void {
     const why = withoutSecrets(describeFailure(failure))
-    this.#failing.add(key)
-    this.#last = { why, atMs: this.#context.ports.clock.wallMs(), count: (this.#last?.count ?? 0) + 1 }
+    this.#failing.set(key, failure)
+    this.#last = {
+      code: failure.code,
+      why,
+      atMs: this.#context.ports.clock.wallMs(),
+      count: (this.#last?.count ?? 0) + 1,
+    }
   }
 }
 
 /** A bug that repeats writes a stack to the journal at each pass. */
 const AFTER_BUG_MS = 30_000
+/** For work that becomes due without a reported change. */
+const LOOK_MS = 5_000
+/** Between two passes of a loop without a delay while nothing changes. It would otherwise take a whole CPU. */
+const SPIN_MS = 100

@@ -1,5 +1,6 @@
 /** What whole peers show of their site's traffic. */
 import test from 'ava'
+import { scrape } from '../../node/features/monitoring/metric-values.ts'
 import type { StatusView } from '../../node/rpc/views.ts'
 import { Mesh } from '../node/mesh.ts'
 
@@ -31,6 +32,6 @@ test('moves and replicas count as such at both sites, also while a host is down'
   const { links } = mesh.cluster.network
   const before = links.exchangedBySite('aa')
   t.is(mesh.ask('aa-1', 'status', {}).length, 1)
-  mesh.host('aa-1').node?.metrics(() => {})
+  scrape(mesh.context('aa-1'), () => {})
   t.deepEqual(links.exchangedBySite('aa'), before)
 })

@@ -13,7 +13,13 @@ const vmIds = (request: Request): Set<unknown> => new Set(vmsOf(request).map(({ 
 
 /** Problems name VMs of all projects and sites. An empty list of them would say that all is well. */
 export function status(request: Request, whole: Answer<'status'>): object {
-  const { problems: _problems, rootGuests: _guests, survival: _survival, ...rest } = whole
+  const {
+    loopFailures: _loops,
+    problems: _problems,
+    rootGuests: _guests,
+    survival: _survival,
+    ...rest
+  } = whole
   const own = vmsOf(request)
   return { ...rest, vms: own.length, vmsRunning: own.filter(({ state }) => state === 'running').length }
 }

@@ -1,9 +1,9 @@
 /** Checks of requests that name what the mesh's log has: a site, a peer, a network, a fleet, an operator or a token. */
 import { must, type Outcome } from '../../../protocols/outcome.ts'
-import { type Routine, waitFor } from '../../base/routine.ts'
 import { revisionOf } from '../../features/fleets/rollback.ts'
+import type { Routine } from '../../base/routine.ts'
+import { revisionsOf } from '../../features/fleets/revisions.ts'
 import { termsOf } from '../../features/fleets/rules/render.ts'
-import type { RevisionFile } from '../../features/fleets/rules/revision-file.ts'
 import { showTokens } from '../../features/mesh/show.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { TokenView } from '../../rpc/views.ts'
@@ -100,7 +100,7 @@ export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
   const { context, rights } = request
   const { file } = request.params
   if (lastPassed.get(rights) === file.image) return
-  const read = yield* waitFor<RevisionFile>((done) => context.revisions.read({ file, keepers: [] }, done))
+  const read = yield* revisionsOf(context).load({ file, keepers: [] })
   for (const name of Object.keys(read.revision.sites))
     checkSpec(request, must(termsOf(read.revision, name)).spec, name)
   lastPassed.set(rights, file.image)

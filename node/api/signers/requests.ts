@@ -4,12 +4,12 @@
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { digestOf } from '../../../protocols/signatures.ts'
-import { jobsNamed } from '../../features/jobs/show-and-cancel.ts'
 import { isMethod, type Method, type Params, type RequestName } from '../../rpc/operations.ts'
 import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
 import { mayAsk } from '../../rpc/roles.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
+import { jobsNamed } from '../../toolkit/jobs/names.ts'
 import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
 import type { Context } from '../../features/context.ts'
 

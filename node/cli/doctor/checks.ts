@@ -424,6 +424,28 @@ export const CHECKS: readonly Check[] = [
       )
     },
   },
+  {
+    name: 'loops',
+    looksAt: 'the last failure of each background loop of the peer',
+    judge({ peer }) {
+      if (typeof peer !== 'object') return [skipped('no peer runs here')]
+      const { cutOffFrom, loopFailures, stale } = peer.status
+      if (loopFailures === undefined) return [skipped('this peer does not report its loops')]
+      if (loopFailures.length === 0) return [ok('no background loop has failed')]
+      return loopFailures.map(({ at, code, failing, loop, why }) => {
+        const found = `${loop} failed at ${at}: ${why}`
+        if (!failing) return ok(`${found}; that is over`)
+        if (code === 'INTERNAL')
+          return problem(found, 'report this bug, with its stack from journalctl -u godwit')
+        if (stale || cutOffFrom.length > 0)
+          return warning(found, 'godwit status shows which peers are unreachable; the loop retries by itself')
+        return warning(
+          found,
+          'remove that cause, which godwit events may explain; the loop retries by itself',
+        )
+      })
+    },
+  },
 ]
 
 export const findingsOf = (facts: Facts): Finding[] =>

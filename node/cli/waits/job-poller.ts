@@ -12,6 +12,7 @@
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
+import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Session } from '../session.ts'
 
@@ -21,15 +22,6 @@ export const ANSWER_MS = 5_000
 export const AWAY_MS = 90_000
 /** A peer that has restarted reads its logs, connects to the others, and resumes its moves. */
 const FORGOTTEN_MS = 10_000
-
-/** Kinds of jobs that go on after a restart of their peer. */
-const LASTING: ReadonlySet<JobView['kind']> = new Set([
-  'move',
-  'move-batch',
-  'rebalance',
-  'drain',
-  'image-pull',
-])
 
 /** With these the peer of the command does not answer. The last one is that of an operator's machine. */
 export const isPeerAway = ({ code }: Failure): boolean =>
@@ -107,7 +99,7 @@ export class JobPoller {
     if (failure.code === 'STOPPING') this.#session.close()
     const isElsewhere = this.#last !== undefined && this.#last.peer !== this.#session.peer
     const meanwhile =
-      this.#kind !== undefined && LASTING.has(this.#kind)
+      this.#kind !== undefined && JOB_KINDS[this.#kind]?.isLasting === true
         ? `the ${this.#kind.replace(/^\w+-/, '')} goes on, at the latest when this peer is back`
         : isElsewhere
           ? `job ${this.#id} goes on at its own peer`

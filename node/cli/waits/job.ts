@@ -4,6 +4,7 @@
  */
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { clean } from '../../base/text.ts'
+import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { failureOfJob, INTERRUPTED } from '../failures.ts'
 import { humanBytes, humanSeconds } from '../output/human.ts'
@@ -123,7 +124,7 @@ export function summary(job: JobView): string {
   if (leftAlone !== undefined)
     return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
-  const lines = [`${DONE[kind]} ${subject} in ${humanSeconds(Math.max(0, tookMs))}`]
+  const lines = [`${JOB_KINDS[kind].done} ${subject} in ${humanSeconds(Math.max(0, tookMs))}`]
   const figure = (name: string, text: string): void =>
     void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)
   if (kind === 'move' || kind === 'image-pull') {
@@ -143,31 +144,3 @@ export function summary(job: JobView): string {
 }
 
 const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }
-
-const DONE: Readonly<Record<JobView['kind'], string>> = {
-  move: 'moved',
-  rebalance: 'rebalanced',
-  'move-batch': 'moved',
-  drain: 'drained',
-  'image-import': 'imported',
-  'image-export': 'exported',
-  'image-verify': 'verified',
-  'image-pull': 'pulled',
-  'image-publish': 'published',
-  backup: 'backed up',
-  'backup-restore': 'restored',
-  'backup-verify': 'verified',
-  'backup-prune': 'went through',
-  drill: 'tried the backup of',
-  snapshot: 'made a snapshot of',
-  failover: 'brought back',
-  'site-recover': 'recovered',
-  sleep: 'put to sleep',
-  wake: 'woke',
-  queued: 'carried out the command for',
-  'wake-test': 'put to sleep and woke',
-  'site-drill': 'tried the recovery of',
-  restore: 'restored',
-  copy: 'copied',
-  export: 'exported',
-}

@@ -11,7 +11,7 @@ import type { Access } from '../../features/mesh/viewer-tokens.ts'
  * learns of them. The returned function ends that. So does a failure, which calls `onFailure`.
  * @throws GodwitError for a peer, site or VM that is not known.
  */
-export type Follow = (
+type Follow = (
   query: Params<'events'>,
   follower: (event: EventView, position: string) => void,
   onFailure?: () => void,
@@ -30,7 +30,8 @@ export type Peer = {
   unready?(): string | undefined
   /** Resolves with the reason when the peer decides to stop. */
   readonly gone?: Promise<string>
-  readonly follow: Follow
+  /** The code for streams of events is loaded for the first one. */
+  loadFollow(): Promise<Follow>
   /** In the text format of Prometheus. `ofMesh`: with the hosts and VMs of all peers. */
   metrics(done: Done<string>, ofMesh?: boolean): void
   /** The host goes down. Calls `done` with the names of the guests that still run when the time is over. */

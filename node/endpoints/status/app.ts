@@ -110,13 +110,14 @@ function app({ log, peer }: Serving): OpenAPIHono {
     })
   }
 
-  function streamEvents(c: Context, query: object): Response {
+  async function streamEvents(c: Context, query: object): Promise<Response> {
+    const follow = await peer.loadFollow()
     if (streams.isFull) return fail(c, { code: 'PEER_BUSY', peer: 'this peer', what: 'followers of events' })
     const last = c.req.header('last-event-id')
     const checked = checkParams('events', { whole: true, ...query, ...(last && { after: last }) })
     if (!checked.ok) return fail(c, checked.failure)
     try {
-      const body = streams.stream((...to) => peer.follow(checked.value as Params<'events'>, ...to))
+      const body = streams.stream((...to) => follow(checked.value as Params<'events'>, ...to))
       return c.body(body, 200, { 'content-type': EVENT_STREAM })
     } catch (error) {
       return fail(c, failureOf(error))

@@ -3,7 +3,7 @@
  * was answered; as the peer of a place, when it looks next and what runs. All of it is in memory, and is learnt again after a restart.
  */
 import type { Clock } from '../../../protocols/clock.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
@@ -17,7 +17,7 @@ import type { VmMarks } from '../../vm/vm-marks.ts'
 type Whys = { readonly backup: string; readonly drill: string }
 type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
 
-type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number }
+type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; failure?: Failure | undefined }
 
 export type Turn = {
   why: string
@@ -43,6 +43,11 @@ const SWEEP_MS = 6 * 3_600_000
 const TURNS_MAX = 10_000
 /** Backups that a schedule runs at once; each has three packs in memory. */
 const AT_ONCE = 2
+/** A question may come this late, as over a slow link, and its turn still keeps its place in the queue. */
+const LATE_MS = 10_000
+
+const everyMsOf = ({ every }: BackupRule): number => parseSpan(every)?.ms ?? Infinity
+const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, everyMsOf(rule) / 5)
 
 export class BackupTurns {
   readonly #clock: Clock
@@ -50,6 +55,8 @@ export class BackupTurns {
   readonly #asking = new Map<string, Asking>()
   readonly #turns = new Map<string, Turn>()
   readonly #running = new Set<Turn>()
+  /** Turns that are due, the longest waiting first. One expires when its host stops asking. */
+  readonly #queue = new Map<Turn, { sinceMs: number; expiresMs: number }>()
   readonly #sweeps = new Map<string, { sweptMs: number; hasWaste: boolean }>()
   #isDrilling = false
 
@@ -68,6 +75,14 @@ export class BackupTurns {
       return { backupFault: { kind, why: failing.whys[kind].slice(0, UNPROTECTED_WHY_MAX), to, via } }
     }
     return {}
+  }
+
+  get isAsking(): boolean {
+    return this.#asking.size > 0
+  }
+
+  get whyUnanswered(): Failure | undefined {
+    return this.#asking.values().find(({ failure }) => failure)?.failure
   }
 
   /** Those of all rules of this host's VMs for which it is time to ask. */
@@ -92,9 +107,10 @@ export class BackupTurns {
   #answered(asking: Asking, outcome: Outcome<Whys>): void {
     const { name, rule, vm } = asking.wanted
     const nowMs = this.#clock.nowMs()
-    const everyMs = parseSpan(rule.every)?.ms ?? Infinity
+    const everyMs = everyMsOf(rule)
     const before = asking.whys
-    asking.nextMs = nowMs + Math.min(ASK_MS, everyMs / 5)
+    asking.nextMs = nowMs + askMsOf(rule)
+    asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok) Object.assign(asking, { whys: outcome.value, heardMs: nowMs })
     else if (nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = { ...before, backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}` }
@@ -126,11 +142,12 @@ export class BackupTurns {
   begin(turn: Turn, rule: BackupRule): Done<number> | undefined {
     const text = JSON.stringify(rule)
     const isDue = text !== turn.rule || this.#clock.nowMs() >= turn.notBeforeMs
-    if (!isDue || this.#running.has(turn) || this.#running.size >= AT_ONCE) return undefined
+    if (!isDue || this.#running.has(turn) || !this.#queueUp(turn, rule)) return undefined
+    this.#queue.delete(turn)
     this.#running.add(turn)
     return (outcome) => {
       this.#running.delete(turn)
-      const everyMs = parseSpan(rule.every)?.ms ?? Infinity
+      const everyMs = everyMsOf(rule)
       const waitMs = outcome.ok
         ? outcome.value
         : Math.min(everyMs, backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++))
@@ -141,10 +158,21 @@ export class BackupTurns {
     }
   }
 
+  /** Returns whether there is room for this turn, and for all that have waited longer. */
+  #queueUp(turn: Turn, rule: BackupRule): boolean {
+    const nowMs = this.#clock.nowMs()
+    const sinceMs = this.#queue.get(turn)?.sinceMs ?? nowMs
+    this.#queue.set(turn, { sinceMs, expiresMs: nowMs + askMsOf(rule) + LATE_MS })
+    for (const [other, { expiresMs }] of this.#queue) if (expiresMs < nowMs) this.#queue.delete(other)
+    return this.#running.size + [...this.#queue.keys()].indexOf(turn) < AT_ONCE
+  }
+
   /** Also for one that never ends, as on a network disk that hangs, or never gets its turn. */
-  whyNoBackup(turn: Turn, { every, to }: BackupRule): string {
-    const isLate =
-      this.#clock.nowMs() - turn.notBeforeMs > Math.max(LOOK_MS, parseSpan(every)?.ms ?? Infinity)
+  whyNoBackup(turn: Turn, rule: BackupRule): string {
+    const { every, to } = rule
+    const nowMs = this.#clock.nowMs()
+    const waitedMs = nowMs - (this.#queue.get(turn)?.sinceMs ?? nowMs)
+    const isLate = waitedMs > everyMsOf(rule) || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, everyMsOf(rule))
     return (
       turn.why || (isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : '')
     )

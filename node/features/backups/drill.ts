@@ -3,7 +3,7 @@
  *
  *   read all of it from the place ─▶ start it as a VM without a network ─▶ run its check ─▶ delete that VM ─▶ note the result in the place
  *
- * The VM's name comes from the job, so that it is also deleted after a restart of this peer (node/features/jobs/interrupted.ts).
+ * The VM's name comes from the job, so that it is also deleted after a restart of this peer (`endInterruptedDrill`).
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -11,7 +11,8 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine, sleep, spawn } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
+import { endInterrupted, type Job, type JobResult } from '../../toolkit/jobs/runner.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { createFrom } from '../points/copy.ts'
 import { describePoint } from '../points/point-jobs.ts'
@@ -103,7 +104,7 @@ function* keepDeleting(context: Context, id: string, endMs: number): Routine {
 }
 
 /** Deletes all VMs of the drill with this job id. */
-export function* deleteDrillVms(context: Context, id: string): Routine {
+function* deleteDrillVms(context: Context, id: string): Routine {
   const { agreement, config } = context
   yield* catchUp(context, 'site')
   const names = Object.values(agreement.site.state.vms)
@@ -149,4 +150,9 @@ export function* watchDrillVm(
     } else if (tookMs >= RUN_MS) return
     yield* sleep(AGAIN_MS)
   }
+}
+
+export function* endInterruptedDrill(context: Context, job: Interrupted): Routine {
+  yield* deleteDrillVms(context, job.view.id)
+  endInterrupted(context, job)
 }

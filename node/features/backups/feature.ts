@@ -4,10 +4,10 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { BACKUP_CREATION } from './create.ts'
-import { BACKUP_DRILL } from './drill.ts'
+import { BACKUP_DRILL, endInterruptedDrill } from './drill.ts'
 import { BACKUP_RESTORE } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
-import { BACKUP_SCHEDULE } from './schedule.ts'
+import { BACKUP_REQUESTS, BACKUP_SCHEDULE } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 import type { Context } from './context.ts'
 
@@ -20,4 +20,6 @@ export const FEATURE = {
     ...BACKUP_SCHEDULE,
     ...BACKUP_UPKEEP,
   },
+  loops: [BACKUP_REQUESTS],
+  interruptedJobs: { drill: endInterruptedDrill, 'site-drill': endInterruptedDrill },
 } satisfies Feature<Context>

@@ -8,11 +8,12 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { attempt, type Routine, spawn, suspend } from '../../base/routine.ts'
+import { attempt, ownRunner, type Routine, spawn, suspend } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
 import { DEFAULT_BACKUP_KEEP, parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
@@ -29,23 +30,28 @@ const TICK_MS = 1_000
 /** Between two looks at the place while a drill runs, or waits for another. */
 const DRILL_LOOK_MS = 60_000
 
-/** Runs on each host, for the rules of its VMs. */
-export function askForBackups(context: Context): { stop(): void } {
-  const { bugs, points, vms } = context
-  const runner = bugs.runner('scheduled backups')
-  runner.every(TICK_MS, () => {
-    const wanted = vms
-      .grants()
-      .flatMap((grant) =>
-        grant.deleting
-          ? []
-          : (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
-      )
-    for (const { answered, rule, vm } of context.backupTurns.toAsk(wanted))
+/** Runs on each host, for the rules of its VMs. A writer that does not answer holds up no other. */
+export const BACKUP_REQUESTS: Loop<Context> = {
+  name: 'backup-requests',
+  on: 'every-peer',
+  // One more pass forgets the faults of the last rule.
+  due: (context) => context.backupTurns.isAsking || rulesHere(context).length > 0,
+  delayMs: TICK_MS,
+  *run(context) {
+    const runner = yield* ownRunner()
+    for (const { answered, rule, vm } of context.backupTurns.toAsk(rulesHere(context)))
       runner.run(askWriter(context, vm, rule), answered)
-  })
-  return runner
+    return { restMs: 0, failure: context.backupTurns.whyUnanswered }
+  },
 }
+
+const rulesHere = ({ points, vms }: Context) =>
+  vms
+    .grants()
+    .filter(({ deleting }) => !deleting)
+    .flatMap((grant) =>
+      (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
+    )
 
 function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answer<'backup.tend'>> {
   const { id } = must(findPeer(context, rule.via))

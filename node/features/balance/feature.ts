@@ -3,6 +3,7 @@
  * loop.ts does that regularly on the site's leader, and rebalance.ts when an operator asks.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { BALANCING } from './loop.ts'
 import { POLICY } from './policy.ts'
 import { REBALANCE } from './rebalance.ts'
 import { POLICY_TEST } from './replay.ts'
@@ -14,4 +15,5 @@ export const FEATURE = {
     ...REBALANCE,
     ...POLICY_TEST,
   },
+  loops: [BALANCING],
 } satisfies Feature<Context>

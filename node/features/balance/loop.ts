@@ -6,17 +6,18 @@
  *
  * Invariant: a round that finds the causes of the standing advice again writes nothing, neither to the log nor to the journal.
  */
-import type { Timer } from '../../../protocols/clock.ts'
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
-import type { Routine, Runner } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { reasonText } from '../../placement/planner/steps.ts'
 import { causeOf, causesOf, clip, idOf, movesIn, recommendationOf } from '../../placement/policy/advice.ts'
 import { movesLeft, pausedBy } from '../../placement/policy/past-moves.ts'
 import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Advice } from '../../state/policies.ts'
+import { memory } from '../../toolkit/feature.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context } from './context.ts'
@@ -31,54 +32,37 @@ const HYSTERESIS = 0.9
 export const adviceOf = ({ agreement: { site }, balance }: Context): Advice | undefined =>
   site.level < PLACEMENT ? balance.advice : site.state.advice
 
-export class BalanceLoop {
-  readonly #context: Context
-  readonly #runner: Runner
-  #next: Timer | undefined
-  #isPlanning = false
-  #tookMs = 0
+/** Undefined before the first round of a leader. */
+const lastRound = memory((): { tookMs: number | undefined } => ({ tookMs: undefined }))
 
-  constructor(context: Context) {
-    this.#context = context
-    this.#runner = context.bugs.runner('balance')
-  }
-
-  /** Agreed state, or the leader, has changed. */
-  update(): void {
-    if (this.#isNeeded())
-      return this.#runner.soon('round', Math.max(SETTLE_MS, IDLE_TIMES * this.#tookMs), () => this.#round())
-    Object.assign(this.#context.balance, { load: undefined, advice: undefined })
-  }
-
-  stop(): void {
-    this.#runner.stop()
-  }
-
-  /** The last round of a site that has lost its VMs or hosts withdraws its advice. */
-  #isNeeded(): boolean {
-    const { role, state } = this.#context.agreement.site
-    return role === 'leader' && (state.advice !== undefined || hostsOfSite(this.#context).length > 1)
-  }
-
-  #round(): void {
-    const context = this.#context
+export const BALANCING: Loop<Context> = {
+  name: 'balancing',
+  on: 'site-leader',
+  // The last round of a site that has lost its VMs or hosts withdraws its advice.
+  due: (context) => adviceOf(context) !== undefined || hostsOfSite(context).length > 1,
+  delayMs(context) {
+    const { tookMs } = lastRound(context)
+    if (tookMs === undefined) return SETTLE_MS
+    return Math.min(Math.max(SETTLE_MS, IDLE_TIMES * tookMs), nextStepInMs(context))
+  },
+  *run(context) {
     const { clock } = context.ports
-    this.#next?.cancel()
-    if (!this.#isNeeded()) return
-    const { stepMs } = policyOf(context.agreement.site.state)
-    // A timer may be a little early.
-    this.#next = this.#runner.after(stepMs - ((clock.wallMs() - RECORDED_MS) % stepMs) + 100, () =>
-      this.#round(),
-    )
-    if (this.#isPlanning) return this.update()
-    if (!context.isReady() || planInProgress(context) !== undefined) return
     const startedMs = clock.nowMs()
-    this.#isPlanning = true
-    this.#runner.run(round(context), () => {
-      this.#isPlanning = false
-      this.#tookMs = Math.min(clock.nowMs() - startedMs, stepMs / IDLE_TIMES)
-    })
-  }
+    if (planInProgress(context) === undefined) yield* round(context)
+    lastRound(context).tookMs = clock.nowMs() - startedMs
+    // The delay covers the remaining time.
+    return { restMs: nextStepInMs(context) - SETTLE_MS }
+  },
+  end(context) {
+    lastRound(context).tookMs = undefined
+    Object.assign(context.balance, { load: undefined, advice: undefined })
+  },
+}
+
+function nextStepInMs({ agreement, ports }: Context): number {
+  const { stepMs } = policyOf(agreement.site.state)
+  // A timer may be a little early.
+  return stepMs - ((ports.clock.wallMs() - RECORDED_MS) % stepMs) + 100
 }
 
 function* round(context: Context): Routine {

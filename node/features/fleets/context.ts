@@ -4,12 +4,6 @@ import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfPlacement } from '../placement/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 import type { Context as OfVms } from '../vms/context.ts'
-import type { Revisions } from './revisions.ts'
 
-export type Context = OfImages &
-  OfPlacement &
-  OfPoints &
-  OfVms & {
-    readonly revisions: Revisions
-  }
+export type Context = OfImages & OfPlacement & OfPoints & OfVms
 export type Handlers = HandlersOf<Context>

@@ -5,7 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { FLEET_HOST_WORK } from './host-work.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
+import { REVISION_LEASES } from './revisions.ts'
+import { ROLLOUTS } from './rollout-leader.ts'
 import { ROLLOUT_HANDLERS } from './rollouts.ts'
+import { DELETED_FLEETS } from './site-deletion.ts'
+import { FLEET_STEPS } from './site-fleet.ts'
 import { FLEET_ORDERS } from './site-orders.ts'
 import type { Context } from './context.ts'
 
@@ -16,4 +20,5 @@ export const FEATURE = {
     ...FLEET_HOST_WORK,
     ...FLEET_ORDERS,
   },
+  loops: [ROLLOUTS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
 } satisfies Feature<Context>

@@ -22,6 +22,7 @@ import { checkConverted } from '../images/converted.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
+import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import { heardOf } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
@@ -35,7 +36,8 @@ const KEEP_MS = 10_000
 const BUSY: Failure = { code: 'RATE_LIMITED', what: 'new revisions', retryAfterMs: 300_000 }
 
 export const FLEET_PUBLISHING = {
-  *'fleet.upload'({ ports, revisions }, { params: { after, part } }) {
+  *'fleet.upload'(context, { params: { after, part } }) {
+    const revisions = revisionsOf(context)
     const last = Buffer.from(part, 'base64')
     if (after.reduce((sum, { bytes }) => sum + bytes, last.length) > REVISION_BYTES_MAX)
       refuse({
@@ -48,14 +50,14 @@ export const FLEET_PUBLISHING = {
       refuse({ code: 'USAGE', why: 'an earlier part of the upload has expired', next: 'repeat the command' })
     const parts: Uint8Array[] = []
     for (const file of after) parts.push(yield* revisions.bytes({ file, keepers: [] }))
-    const stored = yield* storeBytes(ports, Buffer.concat([...parts, last]))
+    const stored = yield* storeBytes(context.ports, Buffer.concat([...parts, last]))
     return stored && revisions.lease(stored) ? stored : refuse(BUSY)
   },
 
   *'fleet.publish'(context, { params }) {
-    const { config, revisions } = context
+    const { config } = context
     const { file, name, project } = params
-    const { revision } = yield* revisions.load({ file, keepers: [] })
+    const { revision } = yield* revisionsOf(context).load({ file, keepers: [] })
     if (revision.fleet !== name || revision.project !== project || revision.mesh !== config.identity.mesh)
       refuse({
         code: 'USAGE',
@@ -74,7 +76,7 @@ function* checkImages(context: Context, { fleet, images }: Revision): Routine {
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   for (const [name, claim] of Object.entries(images)) {
     const listed = claim.container && earlier.findLast((each) => each.images.includes(claim.image))
-    const read = listed && (yield* attempt(context.revisions.load(listed)))
+    const read = listed && (yield* attempt(revisionsOf(context).load(listed)))
     const before = read?.ok ? Object.values(read.value.revision.images) : []
     if (!before.some(({ container, image }) => container && image === claim.image))
       yield* checkConverted(context, [{ ...claim, name }])
@@ -147,7 +149,7 @@ function keepersFor(context: Context, { fleet, sites }: Revision, without: reado
 
 /** The images come from the sites whose catalogs name them, or from the peers that keep earlier revisions. */
 function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
-  if (context.revisions.lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
+  if (revisionsOf(context).lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   const holders = yield* parallel(Object.entries(images), function* ([name, { image }]) {
     const { keepers = [] } = earlier.findLast((each) => each.images.includes(image)) ?? {}
@@ -175,7 +177,8 @@ function* keepAt(context: Context, file: DiskImage, peers: readonly PeerId[]) {
   }
 }
 
-function* keep({ revisions }: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {
+function* keep(context: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {
+  const revisions = revisionsOf(context)
   const lease = revisions.lease(file) ?? refuse(BUSY)
   revisions.keep(lease, { file, keepers: from }, isOwn)
   const end = yield* poll(PROGRESS_MS, () => lease.end)

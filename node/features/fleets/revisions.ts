@@ -6,32 +6,19 @@
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
-import { type Done, must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { NodeConfig } from '../../base/config/node-config.ts'
-import type { Bugs } from '../../base/events/bugs.ts'
-import { attempt, Branch, type Routine, Runner, waitFor } from '../../base/routine.ts'
-import type { Agreement } from '../../cluster/agreement/agreement.ts'
-import type { Observation } from '../../observation/observation.ts'
+import { attempt, Branch, type Routine, type Runner, waitFor } from '../../base/routine.ts'
 import type { Ports } from '../../ports.ts'
 import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
-import type { Pull } from '../images/store/downloads.ts'
-import type { Reference } from '../images/store/references.ts'
-import type { Retention } from '../images/store/retention.ts'
+import { memory } from '../../toolkit/feature.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { readBytes } from '../points/host/attachments.ts'
+import type { Context } from './context.ts'
 import { readRevision, type RevisionFile } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
 import { refusesRevision } from './rules/signed.ts'
 
-type Parts = {
-  readonly agreement: Agreement
-  readonly bugs: Bugs
-  readonly config: NodeConfig
-  readonly observation: Observation
-  readonly ports: Ports
-  readonly pull: Pull
-  readonly retention: Retention
-}
 type Located = Pick<ListedRevision, 'file'> & { readonly keepers: readonly PeerId[] }
 type Lease = {
   untilMs: number
@@ -45,33 +32,43 @@ type Lease = {
 const LEASE_MS = 300_000
 /** A revision is uploaded in up to 16 parts, and `apply` publishes one fleet after the other. */
 const LEASES_MAX = 16 * FLEETS_MAX
-/** The stable revisions whose images stay for a rollback, with the present one. */
-const STABLE_IMAGES_KEPT = 3
 /** A download that has failed is not repeated sooner. */
 const RETRY_MS = 3_000
 
-export class Revisions {
-  readonly #parts: () => Parts
+export const revisionsOf = memory((context: Context) => new Revisions(context))
+
+export const REVISION_LEASES: Loop<Context> = {
+  name: 'revision-leases',
+  on: 'every-peer',
+  due: (context) => revisionsOf(context).hasLeases,
+  delayMs: LEASE_MS,
+  run: (context) => revisionsOf(context).endLeases(),
+}
+
+class Revisions {
+  readonly #context: Context
   readonly #runner: Runner
   readonly #cache = new Map<ImageId, Outcome<RevisionFile>>()
   readonly #loading = new Map<ImageId, Branch<RevisionFile>>()
   readonly #leases = new Map<ImageId, Lease>()
 
-  constructor(parts: () => Parts, { clock }: Ports, retention: Retention) {
-    this.#parts = parts
-    this.#runner = new Runner(clock, (error) => parts().bugs.report('the download of a revision', error))
-    retention.register(() => this.#references())
+  constructor(context: Context) {
+    this.#context = context
+    this.#runner = context.bugs.runner('the download of a revision')
+    context.retention.register(() => [
+      { kind: 'use', images: [...this.#leases.values()].flatMap(({ images }) => images) },
+    ])
   }
 
-  stop(): void {
-    this.#runner.stop()
+  get hasLeases(): boolean {
+    return this.#leases.size > 0
   }
 
   /** For a site that is to run it: it is the revision that the log says, and has the signature that this host requires. */
   *get(listed: ListedRevision): Routine<Revision> {
     const read = yield* this.load(listed)
     const { fleet, number, project } = read.revision
-    const owners = fleetsOf(this.#parts().agreement.mesh.state).filter(({ revisions }) =>
+    const owners = fleetsOf(this.#context.agreement.mesh.state).filter(({ revisions }) =>
       revisions.some(({ file }) => file.image === listed.file.image),
     )
     const isSame =
@@ -97,13 +94,8 @@ export class Revisions {
     return yield* loading.join()
   }
 
-  /** `load` for a caller that is not a routine. */
-  read(located: Located, done: Done<RevisionFile>): void {
-    this.#runner.run(this.load(located), done)
-  }
-
   *bytes(located: Located): Routine<Uint8Array> {
-    const { agreement, ports, pull } = this.#parts()
+    const { agreement, ports, pull } = this.#context
     const { file } = located
     let stored = yield* attempt(readStored(ports, file))
     if (!stored.ok) {
@@ -123,7 +115,7 @@ export class Revisions {
 
   /** Other peers that have its images. A download also asks those that are connected. */
   holders({ keepers }: Located): PeerId[] {
-    const { config, observation } = this.#parts()
+    const { config, observation } = this.#context
     return keepers.filter((peer) => peer !== config.identity.peer && observation.liveness.reaches(peer))
   }
 
@@ -135,9 +127,8 @@ export class Revisions {
   lease({ image }: DiskImage): Lease | undefined {
     if (!this.#leases.has(image) && this.#leases.size >= LEASES_MAX) return undefined
     const lease = this.#leases.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
-    lease.untilMs = this.#parts().ports.clock.nowMs() + LEASE_MS
+    lease.untilMs = this.#context.ports.clock.nowMs() + LEASE_MS
     this.#leases.set(image, lease)
-    this.#runner.soon('leases', LEASE_MS, () => this.#endLeases())
     return lease
   }
 
@@ -155,12 +146,12 @@ export class Revisions {
     lease.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
     yield* waitFor((done) => {
-      lease.download = this.#parts().pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
+      lease.download = this.#context.pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
     })
   }
 
   #trusted({ revision, signature }: RevisionFile): Revision {
-    const { config } = this.#parts()
+    const { config } = this.#context
     refuseIf(refusesRevision(config, revision, signature))
     return revision.mesh === config.identity.mesh ? revision : refuseInvalid('one of this mesh')
   }
@@ -178,7 +169,7 @@ export class Revisions {
 
   /** In memory stay the newest and the stable revision of each fleet, and the one that was read last. */
   #remember(image: ImageId, read: Outcome<RevisionFile>): void {
-    const used = fleetsOf(this.#parts().agreement.mesh.state).flatMap((fleet) => [
+    const used = fleetsOf(this.#context.agreement.mesh.state).flatMap((fleet) => [
       stableOf(fleet),
       fleet.revisions.at(-1),
     ])
@@ -188,8 +179,8 @@ export class Revisions {
     if (!read.ok) this.#runner.after(RETRY_MS, () => this.#cache.delete(image))
   }
 
-  #endLeases(): void {
-    const { ports, retention } = this.#parts()
+  endLeases(): void {
+    const { ports, retention } = this.#context
     for (const [image, { download, end, untilMs }] of this.#leases) {
       if (untilMs > ports.clock.nowMs()) continue
       this.#leases.delete(image)
@@ -197,24 +188,6 @@ export class Revisions {
       // Only a part of an upload is discarded. The log may list a whole revision before this peer learns of it.
       if (download === undefined) retention.discard([image])
     }
-    if (this.#leases.size > 0) this.#runner.soon('leases', LEASE_MS, () => this.#endLeases())
-  }
-
-  #references(): Reference[] {
-    const { agreement, config } = this.#parts()
-    const listed = fleetsOf(agreement.mesh.state).map(({ name, revisions }): Reference => {
-      const stable = revisions.filter(({ end }) => end === 'stable').slice(-STABLE_IMAGES_KEPT)
-      const kept = revisions.filter(
-        (each) =>
-          (each.end === undefined || stable.includes(each)) && each.keepers.includes(config.identity.peer),
-      )
-      return {
-        kind: 'fleet',
-        name,
-        images: [...revisions.map(({ file }) => file.image), ...kept.flatMap(({ images }) => images)],
-      }
-    })
-    return [...listed, { kind: 'use', images: [...this.#leases.values()].flatMap(({ images }) => images) }]
   }
 }
 

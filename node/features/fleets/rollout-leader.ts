@@ -1,11 +1,11 @@
 /** At the mesh's leader: judges each candidate, and commits the next step. It remembers nothing, so the next leader goes on at once. */
 import { STOPPED_BY_MAX } from '../../../protocols/limits.ts'
-import type { Routine, Runner } from '../../base/routine.ts'
-import { SingleFlight } from '../../base/single-flight.ts'
+import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
-import { candidateOf, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import { candidateOf, fleetNamed, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { survey } from './survey.ts'
 import type { Context } from './context.ts'
 
@@ -17,41 +17,19 @@ type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'
 /** Between two looks at the digests, while there is a candidate. */
 const LOOK_MS = 500
 
-export class RolloutLeader {
-  readonly #context: Context
-  readonly #runner: Runner
-  readonly #proposals = new SingleFlight()
-
-  constructor(context: Context) {
-    this.#context = context
-    this.#runner = context.bugs.runner('the rollout of a fleet')
-  }
-
-  stop(): void {
-    this.#runner.stop()
-  }
-
-  update(): void {
-    if (this.#rolling().length > 0) this.#runner.soon('look', LOOK_MS, () => this.#look())
-  }
-
-  #rolling(): MeshFleet[] {
-    const { role, state } = this.#context.agreement.mesh
-    return role === 'leader' ? fleetsOf(state).filter(candidateOf) : []
-  }
-
-  #look(): void {
-    for (const fleet of this.#rolling()) {
-      const found = survey(this.#context, fleet)
-      const { sites = [], step = 'wait' } = found.verdict ?? {}
-      const why = found.sites.find(({ name }) => name === sites[0])?.report?.why ?? ''
-      if (step !== 'wait' && step !== 'stall')
-        this.#proposals.run(fleet.name, (done) =>
-          this.#runner.run(takeStep(this.#context, fleet, { step, sites, why }), done),
-        )
-    }
-    this.update()
-  }
+export const ROLLOUTS: Loop<Context> = {
+  name: 'fleet-rollouts',
+  on: 'mesh-leader',
+  due: ({ agreement }) =>
+    fleetsOf(agreement.mesh.state).flatMap((fleet) => (candidateOf(fleet) ? fleet.name : [])),
+  delayMs: LOOK_MS,
+  *run(context, name) {
+    const fleet = fleetNamed(context.agreement.mesh.state, name) as MeshFleet
+    const found = survey(context, fleet)
+    const { sites = [], step = 'wait' } = found.verdict ?? {}
+    const why = found.sites.find((each) => each.name === sites[0])?.report?.why ?? ''
+    if (step !== 'wait' && step !== 'stall') yield* takeStep(context, fleet, { step, sites, why })
+  },
 }
 
 /** Fails with FLEET_CHANGED if another step came first. */

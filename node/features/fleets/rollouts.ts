@@ -8,6 +8,7 @@ import { generationOf } from '../../state/recovery.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { deleteFleet } from './deletion.ts'
 import { FLEET_ROLLBACK } from './rollback.ts'
+import { revisionsOf } from './revisions.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
@@ -54,7 +55,7 @@ export const ROLLOUT_HANDLERS = {
         name: `${number}`,
         check: `godwit fleet history ${name}`,
       })
-    return { text: Buffer.from(yield* context.revisions.bytes(listed)).toString() }
+    return { text: Buffer.from(yield* revisionsOf(context).bytes(listed)).toString() }
   },
 
   *'fleet.steer'(context, { params: { dryRun, name, step } }) {
@@ -82,11 +83,11 @@ function withoutSites(status: Answer<'fleet.status'>): Answer<'fleet.steer'> {
   return fleet
 }
 
-function* fetchSiteTables({ agreement, revisions }: Context): Routine {
+function* fetchSiteTables(context: Context): Routine {
   const areHere = (): boolean =>
-    fleetsOf(agreement.mesh.state)
+    fleetsOf(context.agreement.mesh.state)
       .flatMap((fleet) => leadingOf(fleet) ?? [])
-      .map((each) => revisions.peek(each))
+      .map((each) => revisionsOf(context).peek(each))
       .every(Boolean)
   yield* poll(LIST_MS, areHere)
 }

@@ -4,6 +4,7 @@ import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { candidateOf, type ListedRevision, type MeshFleet } from '../../state/mesh-fleets.ts'
 import type { Head } from '../../state/site-fleets.ts'
+import { revisionsOf } from './revisions.ts'
 import { offered, rowOf } from './rules/offer.ts'
 import { termsOf } from './rules/render.ts'
 import type { Terms } from './rules/revision.ts'
@@ -44,12 +45,12 @@ function* readTarget(context: Context, listed: ListedRevision, head: Head): Rout
 type Row = { readonly wave: number | undefined; readonly terms: Outcome<Terms | undefined> }
 
 /** Fails while the revision cannot be fetched. Undefined if it does not name this site. */
-function* readRow({ config, revisions }: Context, listed: ListedRevision): Routine<Row | undefined> {
-  const { siteName } = config.identity
-  const { revision } = yield* revisions.load(listed)
+function* readRow(context: Context, listed: ListedRevision): Routine<Row | undefined> {
+  const { siteName } = context.config.identity
+  const { revision } = yield* revisionsOf(context).load(listed)
   const row = rowOf(revision, siteName)
   if (row === undefined) return undefined
-  const trusted = yield* attempt(revisions.get(listed))
+  const trusted = yield* attempt(revisionsOf(context).get(listed))
   if (!trusted.ok) return { wave: row.wave, terms: trusted }
   return { wave: row.wave, terms: row.isPruned ? ok(undefined) : termsOf(trusted.value, siteName) }
 }

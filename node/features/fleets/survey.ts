@@ -12,6 +12,7 @@ import {
 } from '../../state/mesh-fleets.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from './context.ts'
+import { revisionsOf } from './revisions.ts'
 
 type Heard = { readonly contact: Contact; readonly report: FleetReport | undefined }
 
@@ -35,7 +36,7 @@ export const leadingOf = (fleet: MeshFleet): ListedRevision | undefined =>
 /** While the revision is not here, it has only the sites that report the fleet. */
 export function survey(context: Context, fleet: MeshFleet): Survey {
   const [listed, candidate] = [leadingOf(fleet), candidateOf(fleet)]
-  const revision = listed && context.revisions.peek(listed)
+  const revision = listed && revisionsOf(context).peek(listed)
   const heard = heardOf(context, fleet.name)
   const [rows, pruned] = [
     new Map(Object.entries(revision?.sites ?? {})),

@@ -13,7 +13,7 @@ import { IMAGE_PINS } from './pin.ts'
 import { IMAGE_PRUNING } from './prune.ts'
 import { IMAGE_PUBLISHING } from './publish.ts'
 import { PULL_PLAN } from './pull-plan.ts'
-import { IMAGE_PULL } from './pull.ts'
+import { IMAGE_PULL, resumePull } from './pull.ts'
 import type { Context } from './context.ts'
 
 export const FEATURE = {
@@ -30,4 +30,5 @@ export const FEATURE = {
     ...PULL_PLAN,
     ...IMAGE_PULL,
   },
+  interruptedJobs: { 'image-pull': resumePull },
 } satisfies Feature<Context>

@@ -17,7 +17,8 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import { attempt, cancellable, type Routine, suspend } from '../../base/routine.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import { type Job, type JobResult, resumeJob, startJob } from '../../toolkit/jobs/runner.ts'
+import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
+import { endInterrupted, type Job, type JobResult, resumeJob, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
 import { checkName } from './names.ts'
@@ -64,15 +65,17 @@ export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerI
 }
 
 /** What the record of its job keeps of a pull. */
-export type PullOrder = Pick<FoundImage, 'container' | 'image' | 'site'> & {
+type PullOrder = Pick<FoundImage, 'container' | 'image' | 'site'> & {
   readonly newName: string
   readonly sources: readonly PeerId[]
   readonly bytesPerSecond: number | undefined
 }
 
 /** Continues a pull that a restart has interrupted. */
-export function runPull(context: Context, id: string, order: PullOrder): void {
-  resumeJob(context, id, termsOf(order), (job) => pull(context, job, order))
+export function resumePull(context: Context, interrupted: Interrupted): void {
+  const order = interrupted.order as PullOrder | undefined
+  if (order === undefined || interrupted.phase === 'cancelling') endInterrupted(context, interrupted)
+  else resumeJob(context, interrupted.view.id, termsOf(order), (job) => pull(context, job, order))
 }
 
 const subjectOf = ({ image, newName }: PullOrder): string => newName || image.slice(0, 12)

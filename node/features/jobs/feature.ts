@@ -1,5 +1,5 @@
 /**
- * Lists, shows and cancels the jobs of the whole mesh; start at show-and-cancel.ts. interrupted.ts settles jobs after a restart.
+ * Lists, shows and cancels the jobs of the whole mesh; start at show-and-cancel.ts.
  * The runner of jobs and their records are in node/toolkit/jobs/.
  */
 import type { Feature } from '../../toolkit/feature.ts'

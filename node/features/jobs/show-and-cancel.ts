@@ -10,14 +10,15 @@ import type { Call } from '../../rpc/call.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { answerWith, passTo } from '../../toolkit/forwarding.ts'
+import { isOfSite, jobsNamed } from '../../toolkit/jobs/names.ts'
 import { withReason } from '../moves/planned-steps.ts'
-import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
+import { showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { gatherJobs } from './list.ts'
-import { cancelPlan, showPlans } from '../moves/plans/plans.ts'
+import { cancelPlan } from '../moves/plans/plans.ts'
 import { listed } from '../../base/text.ts'
 import { findVm, reportedVms, splitName, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
+import { cancelSleepJob } from '../sleep/records.ts'
 import { dropQueued, queuedNamed } from '../queue/jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -56,22 +57,6 @@ export const ONE_JOB = {
     return job
   },
 } satisfies Handlers
-
-/** The jobs of this peer that a name means. */
-export function jobsNamed(context: Context, name: string): JobView[] {
-  const all = [...context.jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
-  const { name: typed, site } = splitName(name)
-  const named = all.filter(({ id }) => namesJob(name, id))
-  return named.length > 0
-    ? named
-    : all.filter((job) => job.state === 'running' && job.subject === typed && isOfSite(context, job, site))
-}
-
-/** Whether the job's VM is of this site, if one is named. The site in the name of an image tells only where that comes from. */
-function isOfSite({ config }: Context, job: JobView, site: string | undefined): boolean {
-  if (site === undefined || job.kind.startsWith('image-')) return true
-  return site === job.toSite || site === (job.result['vmSite'] ?? job.site ?? config.identity.siteName)
-}
 
 /** The site in a name, or that of the VM which the name means where several have it. @throws GodwitError AMBIGUOUS */
 function siteMeant(context: Context, typed: string): string | undefined {

@@ -1,36 +1,15 @@
-/**
- * Join tokens, and the admission of peers that bring one. A token's secret is shown once and stored nowhere: the mesh's group has its
- * hash, and admits one peer for it. The issuer's join listener stays open until its last token expires, also for tokens that were used or revoked: the
- * peer learns why it is refused, and one whose answer was lost gets it again.
- */
-import type { Failure } from '../../../protocols/errors.ts'
-import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
-import { newSiteId, type PeerId } from '../../../protocols/ids.ts'
-import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
+/** Join tokens. A token's secret is shown once and stored nowhere: the mesh's group has its hash, and admits one peer for it. */
+import { ENDED_TOKENS } from '../../../protocols/features.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { type Done, must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import type { NodeConfig } from '../../base/config/node-config.ts'
-import { attempt, type Routine, Runner, waitFor } from '../../base/routine.ts'
-import type { Agreement } from '../../cluster/agreement/agreement.ts'
-import { ADDRESSES_MAX } from '../../cluster/peers/self-report.ts'
-import type { Ports } from '../../ports.ts'
+import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { attempt, waitFor } from '../../base/routine.ts'
 import type { TokenView } from '../../rpc/views.ts'
-import type { Admission } from '../../state/mesh-commands/admissions.ts'
-import { type MeshState, siteNamed } from '../../state/mesh.ts'
-import { namesSigners } from '../../state/signers.ts'
-import { invite } from '../../toolkit/invitations.ts'
 import { catchUp, proposeMesh } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
+import { listenForJoins } from './join-listener.ts'
 import { showTokens } from './show.ts'
 import { newToken } from './viewer-tokens.ts'
 import type { Handlers } from './context.ts'
-
-/** The part of a peer that issues tokens and admits peers. */
-type Issuer = {
-  readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh' | 'proposeSite' | 'site'>
-  readonly config: Pick<NodeConfig, 'identity' | 'signers'>
-  readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
-}
 
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
@@ -57,7 +36,7 @@ export const JOIN_TOKENS = {
       ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
     })
     // The token contains the join listener's addresses, which are known once it is open.
-    const opened = yield* attempt(waitFor((done) => openJoinListener(context, done)))
+    const opened = yield* attempt(waitFor((done) => listenForJoins(context, done)))
     if (!opened.ok) {
       // Its secret was never shown. Unless revoked it would be listed as usable.
       yield* attempt(proposeMesh(context, { kind: 'token-revoke', id }))
@@ -76,98 +55,3 @@ export const JOIN_TOKENS = {
     return { token, id, expiresAt: new Date(expiresMs).toISOString() }
   },
 } satisfies Handlers
-
-/** Called when tokens are created, and every few seconds, because they expire. */
-export function updateJoinListener(issuer: Issuer): void {
-  const { agreement, config, ports } = issuer
-  const { peers, tokens } = agreement.mesh.state
-  // A removed peer cannot admit others.
-  const isMember = peers[config.identity.peer] !== undefined
-  const open =
-    isMember &&
-    Object.values(tokens).some(
-      ({ expiresMs, issuer: by, operator }) =>
-        by === config.identity.peer && operator !== true && expiresMs > ports.clock.wallMs(),
-    )
-  if (open) openJoinListener(issuer, () => {})
-  else ports.joinListener.close()
-}
-
-function openJoinListener(issuer: Issuer, done: Done<unknown>): void {
-  const { clock, joinListener } = issuer.ports
-  joinListener.open((from, hello, reply) => new Runner(clock).run(admit(issuer, from, hello), reply), done)
-}
-
-function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWelcome> {
-  const { agreement, config, ports } = issuer
-  const { level } = agreement.mesh
-  const known = hello.level ?? FIRST_RELEASE_LEVEL
-  // It could not apply the mesh's log.
-  if (level > known) refuse({ code: 'FEATURE_UNKNOWN', level, known })
-  const { state } = agreement.mesh
-  // The newest: the peer may have been removed since an older one.
-  const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
-  const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
-  if (isRepeated) refuseIf(otherNames(state, from, hello))
-  const secretHash = ports.secrets.hash(hello.secret)
-  refuseIf(refusesNewSite(state, hello, secretHash))
-  const admission = (yield* proposeMesh(issuer, {
-    kind: 'admit',
-    tokenId: hello.tokenId,
-    secretHash,
-    nowMs: ports.clock.wallMs(),
-    peer: from,
-    peerName: hello.name,
-    siteName: hello.site,
-    newSite: newSiteId(ports.dice),
-    addresses: hello.addresses,
-    ...(repeats !== undefined && level >= REPEATED_JOINS && { repeats }),
-  })) as Admission
-  const { peers, sites } = agreement.mesh.state
-  // The log gets a new address of this peer some seconds late, and the new peer may have no other way into the mesh.
-  const own = ports.transport.addresses().slice(0, ADDRESSES_MAX)
-  const welcome = {
-    meshId: admission.mesh,
-    siteId: admission.site,
-    founder: admission.founder,
-    peers: Object.values(peers).map(({ id, name, site, addresses }) => ({
-      id,
-      name,
-      site: sites[site]?.name ?? site,
-      addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
-    })),
-  }
-  const isClosed = Boolean(config.signers?.length) || namesSigners(state, admission.site)
-  if (isClosed && admission.site === config.identity.site && agreement.site.level >= FLEETS)
-    yield* invite(issuer, from)
-  return welcome
-}
-
-/** A repeated join gets the first admission. With other names the data folder would contradict the mesh. */
-function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello): Failure | undefined {
-  const known = peers[from]
-  const site = sites[known?.site ?? '']?.name
-  if (known === undefined || (known.name === hello.name && site === hello.site)) return undefined
-  return {
-    code: 'USAGE',
-    why: `an earlier join has admitted this peer as ${site}/${known.name}`,
-    next: `godwit join --site ${site} --name ${known.name}; or first, on another peer: godwit peer remove ${site}/${known.name} --force`,
-  }
-}
-
-/** Sites that SITE_NEW names. */
-const SITES_NAMED_MAX = 32
-
-/** A new site may be a typing mistake, so its operator is asked first. Only a valid token reveals the names of sites. */
-export function refusesNewSite(
-  state: Pick<MeshState, 'sites' | 'tokens'>,
-  hello: JoinHello,
-  secretHash: string,
-): Failure | undefined {
-  const token = state.tokens[hello.tokenId]
-  if (hello.asksAboutSite !== true || token?.state !== 'open' || token.secretHash !== secretHash)
-    return undefined
-  if (token.siteName !== '' || siteNamed(state, hello.site) !== undefined) return undefined
-  const sites = Object.values(state.sites).map(({ name }) => name)
-  return { code: 'SITE_NEW', site: hello.site, sites: sites.toSorted().slice(0, SITES_NAMED_MAX) }
-}

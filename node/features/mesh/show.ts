@@ -426,6 +426,11 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     httpReaders: readersOf(context),
     httpProblem: config.http.problem(),
     ...(rootGuests.length > 0 && { rootGuests }),
+    loopFailures: [...context.loops.failures()].flatMap(([loop, last]) => {
+      if (last === undefined) return []
+      const { atMs, code, count, isFailing, why } = last
+      return { loop, code, why, at: new Date(atMs).toISOString(), count, failing: isFailing }
+    }),
   }
 }
 

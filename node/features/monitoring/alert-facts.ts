@@ -16,9 +16,8 @@ const HOUR_MS = 3_600_000
 export class VmStarts {
   readonly #starts = new Map<string, { name: string; peer: string; times: readonly number[] }>()
 
-  /** Until the returned function is called. */
-  follow(context: Context): () => void {
-    return context.history.follow(({ entry: { atMs, code, params, subject }, peer }) => {
+  follow(context: Context): void {
+    context.history.follow(({ entry: { atMs, code, params, subject }, peer }) => {
       if (code !== 'vm-started') return
       const times = [...(this.#starts.get(subject)?.times ?? []), atMs].slice(-100)
       this.#starts.set(subject, { name: String(params?.['name'] ?? subject), peer, times })

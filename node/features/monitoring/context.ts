@@ -1,4 +1,5 @@
 /** What this feature sees of its peer. It may import only the features that it names here. */
+import type { Counters } from '../../observation/counters.ts'
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfBalance } from '../balance/context.ts'
 import type { Context as OfFailover } from '../failover/context.ts'
@@ -18,5 +19,5 @@ export type Context = OfBalance &
   OfPlacement &
   OfPoints &
   OfVms &
-  OfVolumes
+  OfVolumes & { readonly counts: Counters }
 export type Handlers = HandlersOf<Context>

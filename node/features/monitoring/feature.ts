@@ -1,12 +1,10 @@
 /**
  * What operators watch: the problems of `godwit status`, events, load and its history, capacity, metrics and alerts.
- * Start with show-problems.ts, which collects the facts for the rules in problems/, and with events/list.ts.
+ * Start with show-problems.ts, which collects the facts for the rules in problems/.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { ALERT_DELIVERY, ALERT_WATCH } from './alert-loops.ts'
 import { CAPACITY } from './capacity.ts'
-import { JOURNALS } from './events/journal-checks.ts'
-import { EVENT_LIST } from './events/list.ts'
-import { EVENT_NEWS } from './events/since.ts'
 import { HISTORY } from './history.ts'
 import { LOAD } from './load.ts'
 import { STATUS } from './show-problems.ts'
@@ -15,13 +13,11 @@ import type { Context } from './context.ts'
 
 export const FEATURE = {
   handlers: {
-    ...JOURNALS,
-    ...EVENT_LIST,
-    ...EVENT_NEWS,
     ...HISTORY,
     ...LOAD,
     ...STATUS,
     ...CAPACITY,
     ...ALERT_TEST,
   },
+  loops: [ALERT_WATCH, ALERT_DELIVERY],
 } satisfies Feature<Context>

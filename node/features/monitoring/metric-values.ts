@@ -1,15 +1,33 @@
 /** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
+import type { Done } from '../../../protocols/outcome.ts'
 import { PURPOSES } from '../../../protocols/traffic.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Counters, Vitals } from '../../observation/counters.ts'
-import type { MetricValues } from '../../observation/metrics.ts'
+import { type MetricValues, render } from '../../observation/metrics.ts'
 import { countBy } from '../../observation/vm-facts.ts'
 import { hostLoads } from '../../state/capacity.ts'
-import type { LoadMetric } from './load-metrics.ts'
+import { refreshReplicas } from '../../toolkit/fresh-load.ts'
+import type { Context } from './context.ts'
+import { type LoadMetric, loadMetrics } from './load-metrics.ts'
 import { fleetMetrics } from '../fleets/views.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { tunnelMetrics } from '../networks/tunnels.ts'
 import { showGroups, showPeers, showStatus } from '../mesh/show.ts'
-import type { Context } from './context.ts'
+import { loadOfMesh, ownLoad } from './load.ts'
+
+/** In Prometheus' text format. `ofMesh`: with the hosts and VMs of all peers. */
+export const scrape = (context: Context, done: Done<string>, ofMesh = false): void =>
+  context.bugs.runner('metrics').run(measure(context, ofMesh), done)
+
+function* measure(context: Context, ofMesh: boolean): Routine<string> {
+  if (ofMesh) yield* refreshReplicas(context)
+  const loads = ofMesh ? yield* loadOfMesh(context) : ownLoad(context)
+  const values = {
+    ...metricValues(context, context.counts, context.ports.vitals()),
+    ...loadMetrics(context, loads),
+  }
+  return yield* waitFor((done) => render(values, done))
+}
 
 export function metricValues(
   context: Context,
@@ -24,6 +42,7 @@ export function metricValues(
     groups.map((group) => ({ group: group.group, value: value(group) }))
   const host = hostLoads(agreement.site.state).find(({ id }) => id === config.identity.peer)
   const { mean, p99, max } = vitals.loopDelaySeconds
+  const loops = [...context.loops.failures()]
   const traffic = context.traffic.thisMonth()
   return {
     ...counts.values(),
@@ -59,6 +78,8 @@ export function metricValues(
     godwit_host_memory_capacity_bytes: config.capacity.memoryMiB * 1024 ** 2,
     godwit_host_memory_committed_bytes: (host?.committed.memoryMiB ?? 0) * 1024 ** 2,
     godwit_jobs: tally(jobs.list().map(({ state }) => state)),
+    godwit_loop_failing: loops.map(([loop, last]) => ({ loop, value: last?.isFailing ? 1 : 0 })),
+    godwit_loop_failures_total: loops.map(([loop, last]) => ({ loop, value: last?.count ?? 0 })),
     godwit_raft_term: byGroup(({ term }) => term),
     godwit_raft_commit_index: byGroup(({ commit }) => commit),
     godwit_raft_applied_index: byGroup(({ applied }) => applied),

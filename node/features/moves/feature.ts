@@ -4,7 +4,8 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { MOVE_COSTS } from './costs.ts'
-import { JOB_PLANS } from './plans/plans.ts'
+import { lookAtMove } from './interrupted.ts'
+import { JOB_PLANS, OBSOLETE_PLANS, PLAN_STEPS } from './plans/plans.ts'
 import { DESTINATION_CHECKS } from './destination-checks.ts'
 import { DESTINATION_FORECAST } from './forecast.ts'
 import { GUEST_CHECKS } from './guest-checks.ts'
@@ -24,4 +25,6 @@ export const FEATURE = {
     ...RECORDED_MOVES,
     ...PRICES,
   },
+  loops: [PLAN_STEPS, OBSOLETE_PLANS],
+  interruptedJobs: { move: lookAtMove },
 } satisfies Feature<Context>

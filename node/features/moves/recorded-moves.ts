@@ -15,6 +15,7 @@ import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { newJob } from '../../toolkit/jobs/jobs.ts'
+import { namesJob } from '../../toolkit/jobs/names.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
 import { compare } from '../../base/collections.ts'
@@ -37,10 +38,6 @@ export const RECORDED_MOVES = {
     return { job: yield* showRecordedMove(context, params.name) }
   },
 } satisfies Handlers
-
-/** Whether what an operator typed is the id of this job, or its beginning or end. */
-export const namesJob = (typed: string, id: string): boolean =>
-  id === typed || (typed.length >= 4 && (id.startsWith(typed) || id.endsWith(typed)))
 
 /** `typed`: the id of the job, or the VM. */
 export function* showRecordedMove(context: Context, typed: string): Routine<JobView | undefined> {

@@ -2,7 +2,7 @@
 import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { NETWORKS_MAX } from '../../../protocols/limits.ts'
-import type { Routine, Runner } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import {
   blockOf,
@@ -17,7 +17,9 @@ import {
   unreported,
 } from '../../state/networks.ts'
 import { generationOf } from '../../state/recovery.ts'
+import { memory } from '../../toolkit/feature.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
 import type { Context } from './context.ts'
 
@@ -26,48 +28,29 @@ const RETRY_MS = 5_000
 /** Entries come in batches, and this peer's copy of the mesh's log gets one a little after its answer. */
 const SETTLE_MS = 100
 
-export class PoolKeeper {
-  readonly #context: Context
-  readonly #runner: Runner
-  /** How far the logs were applied at the last look. */
-  #seen = ''
-  #isBusy = false
+/** How far the logs were applied before the last pass that has succeeded. */
+const lastPass = memory(() => ({ position: '' }))
 
-  constructor(context: Context) {
-    this.#context = context
-    this.#runner = context.bugs.runner('the pool of addresses')
-  }
+const positionOf = ({ agreement: { mesh, site } }: Context): string =>
+  `${mesh.generation} ${mesh.appliedIndex} ${site.generation} ${site.appliedIndex}`
 
-  stop(): void {
-    this.#runner.stop()
-  }
-
-  update(): void {
-    const { mesh, site } = this.#context.agreement
-    if (mesh.state.networks !== undefined && site.role === 'leader' && site.level >= NETWORKS)
-      this.#runner.soon('look', SETTLE_MS, () => this.#look())
-  }
-
-  #look(): void {
-    const { mesh, site } = this.#context.agreement
-    const at = `${mesh.generation} ${mesh.appliedIndex} ${site.generation} ${site.appliedIndex}`
-    if (this.#isBusy || at === this.#seen) return
-    this.#seen = at
-    this.#isBusy = true
-    this.#runner.run(doNextChore(this.#context), (outcome) => {
-      const isIdle = outcome.ok && !outcome.value
-      if (isIdle) return void (this.#isBusy = false)
-      this.#runner.after(outcome.ok ? 0 : RETRY_MS, () => {
-        this.#isBusy = false
-        if (!outcome.ok) this.#seen = ''
-        this.update()
-      })
-    })
-  }
+export const ADDRESS_POOL: Loop<Context> = {
+  name: 'address-pool',
+  on: 'site-leader',
+  level: NETWORKS,
+  due: (context) =>
+    context.agreement.mesh.state.networks !== undefined && positionOf(context) !== lastPass(context).position,
+  delayMs: SETTLE_MS,
+  retryMs: RETRY_MS,
+  *run(context) {
+    const position = positionOf(context)
+    yield* doNextChore(context)
+    lastPass(context).position = position
+  },
 }
 
-/** Returns whether there was one. What needs the mesh's group comes last, so that it holds up nothing at a site that is cut off. */
-function* doNextChore(context: Context): Routine<boolean> {
+/** What needs the mesh's group comes last, so that it holds up nothing at a site that is cut off. */
+function* doNextChore(context: Context): Routine<unknown> {
   const { agreement, config, ports } = context
   const mesh = agreement.mesh.state
   const site = agreement.site.state
@@ -76,9 +59,12 @@ function* doNextChore(context: Context): Routine<boolean> {
     const next = { generation: generationOf(site), meshGeneration: generationOf(mesh) }
     const isBehind =
       site.pool?.generation === next.generation && site.pool.meshGeneration > next.meshGeneration
-    if (isBehind) return false
-    yield* proposeSite(context, { kind: 'pool-open', id: newUlid(ports.clock.wallMs(), ports.dice), ...next })
-    return true
+    if (isBehind) return undefined
+    return yield* proposeSite(context, {
+      kind: 'pool-open',
+      id: newUlid(ports.clock.wallMs(), ports.dice),
+      ...next,
+    })
   }
   const vm = Object.values(site.vms).find(
     (each) =>
@@ -87,30 +73,23 @@ function* doNextChore(context: Context): Routine<boolean> {
       unaddressed(mesh, site, each).length > 0 &&
       !whyNoAddresses(context, each),
   )
-  if (vm !== undefined) {
-    yield* completeAddresses(context, vm)
-    return true
-  }
+  if (vm !== undefined) return yield* completeAddresses(context, vm)
   for (const network of networksOf(mesh)) {
     const command = blockCommand(context, network, pool)
-    if (command === undefined) continue
-    yield* proposeMesh(context, command)
-    return true
+    if (command !== undefined) return yield* proposeMesh(context, command)
   }
   const [held] = pool.returns
   if (held !== undefined) {
     yield* proposeMesh(context, { kind: 'address-return', site: config.identity.site, held })
-    yield* proposeSite(context, { kind: 'pool-forget', networks: [], returns: [held] })
-    return true
+    return yield* proposeSite(context, { kind: 'pool-forget', networks: [], returns: [held] })
   }
   const isDeleted = (id: string): boolean => agreement.mesh.state.networks?.[id] === undefined
   const deleted = Object.keys(pool.issued).filter(isDeleted)
   // A recovery of the mesh's group can bring a deleted network back, so its addresses are forgotten only to make room.
-  if (deleted.length < NETWORKS_MAX / 2) return false
+  if (deleted.length < NETWORKS_MAX / 2) return undefined
   yield* catchUp(context, 'mesh')
   const networks = deleted.sort().slice(0, 1).filter(isDeleted)
-  yield* proposeSite(context, { kind: 'pool-forget', networks, returns: [] })
-  return true
+  return yield* proposeSite(context, { kind: 'pool-forget', networks, returns: [] })
 }
 
 function blockCommand(

@@ -3,6 +3,7 @@
  * the firewall, and ways.ts opens ingress. On each host, routing/ plans the routers and tunnels/ connects them.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { ADDRESS_POOL } from './address-pool.ts'
 import { NETWORK_CHANGES } from './changes.ts'
 import { NETWORK_CHECK } from './check.ts'
 import { ENTRY_HOSTS } from './entry-hosts.ts'
@@ -26,4 +27,5 @@ export const FEATURE = {
     ...NETWORK_WAYS,
     ...NETWORK_HANDLERS,
   },
+  loops: [ADDRESS_POOL],
 } satisfies Feature<Context>

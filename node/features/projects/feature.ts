@@ -3,6 +3,7 @@
  * site's log, so that a site enforces them while it is cut off. usage.ts reports what the VMs have used.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { PROJECT_COPYING } from './copier.ts'
 import { PROJECT_HANDLERS } from './projects.ts'
 import { USAGE } from './usage.ts'
 import type { Context } from './context.ts'
@@ -12,4 +13,5 @@ export const FEATURE = {
     ...PROJECT_HANDLERS,
     ...USAGE,
   },
+  loops: [PROJECT_COPYING],
 } satisfies Feature<Context>

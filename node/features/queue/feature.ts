@@ -6,10 +6,12 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { LAST_SEEN } from './last-seen.ts'
 import { QUEUE_ORDERS } from './orders.ts'
 import type { Context } from './context.ts'
+import { QUEUE_EXPIRY, QUEUED_COMMANDS } from './runner.ts'
 
 export const FEATURE = {
   handlers: {
     ...QUEUE_ORDERS,
     ...LAST_SEEN,
   },
+  loops: [QUEUED_COMMANDS, QUEUE_EXPIRY],
 } satisfies Feature<Context>

@@ -7,9 +7,9 @@ import { timeOfUlid } from '../../base/ulid.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Fault, Queued } from '../../state/queue.ts'
 import { newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { namesJob } from '../../toolkit/jobs/names.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { namesJob } from '../moves/recorded-moves.ts'
 import type { Context } from './context.ts'
 
 export const showQueued = (context: Context): JobView[] =>

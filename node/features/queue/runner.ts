@@ -6,13 +6,14 @@ import { RULES } from '../../../protocols/error-rules.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, type Runner, routineOf } from '../../base/routine.ts'
-import { SingleFlight } from '../../base/single-flight.ts'
+import { attempt, type Routine, routineOf } from '../../base/routine.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
+import { memory } from '../../toolkit/feature.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
+import type { Loop } from '../../toolkit/loops.ts'
 import { showVm } from '../vms/list.ts'
 import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
@@ -23,96 +24,83 @@ const LOOK_MS = 500
 /** After a failure: the mesh's log may be out of reach again. */
 const RETRY_MS = 5_000
 
-export class QueueRunner {
-  readonly #context: Context
-  readonly #runner: Runner
-  readonly #steps = new SingleFlight()
-  /** The step that this peer is at, and since when. */
-  #current = { step: '', sinceMs: 0 }
+/** The step that this peer is at, and since when. */
+const currentStep = memory(() => ({ step: '', sinceMs: 0 }))
 
-  constructor(context: Context) {
-    this.#context = context
-    this.#runner = context.bugs.runner('queue')
-  }
+export const QUEUED_COMMANDS: Loop<Context> = {
+  name: 'queued-commands',
+  on: 'site-leader',
+  level: FLEETS,
+  due: (context) => nextOfSite(context) !== undefined,
+  delayMs: LOOK_MS,
+  retryMs: RETRY_MS,
+  *run(context) {
+    yield* advance(context, nextOfSite(context) as Queued)
+  },
+  end: (context) => void (currentStep(context).step = ''),
+}
 
-  stop(): void {
-    this.#runner.stop()
-  }
+export const QUEUE_EXPIRY: Loop<Context> = {
+  name: 'queue-expiry',
+  on: 'mesh-leader',
+  due: ({ agreement }) => openIn(agreement.mesh.state).length > 0,
+  delayMs: LOOK_MS,
+  retryMs: RETRY_MS,
+  *run(context) {
+    const { state } = context.agreement.mesh
+    const nowMs = context.ports.clock.wallMs()
+    const late = openIn(state).find((each) => each.expiresMs <= nowMs && mayDrop(state, each))
+    if (late === undefined) return
+    yield* dropQueued(context, late.id, { code: 'EXPIRED', site: state.sites[late.site]?.name ?? late.site })
+  },
+}
 
-  update(): void {
-    if (this.#context.agreement.mesh.state.queue !== undefined)
-      this.#runner.soon('look', LOOK_MS, () => this.#look())
-  }
+const nextOfSite = ({ agreement, config }: Context): Queued | undefined =>
+  openIn(agreement.mesh.state).find(({ site }) => site === config.identity.site)
 
-  #look(): void {
-    const {
-      agreement: { mesh, site },
-      config,
-      isReady,
-      ports,
-    } = this.#context
-    const open = openIn(mesh.state)
-    const watched = mesh.role === 'leader' ? open : []
-    const next = site.role === 'leader' ? open.find((each) => each.site === config.identity.site) : undefined
-    if (next !== undefined || watched.length > 0) this.update()
-    if (!isReady()) return
-    const late = watched.find((each) => each.expiresMs <= ports.clock.wallMs() && mayDrop(mesh.state, each))
-    if (late !== undefined) {
-      const why = { code: 'EXPIRED', site: mesh.state.sites[late.site]?.name ?? late.site } as const
-      this.#run('expiry', dropQueued(this.#context, late.id, why))
-    }
-    if (next !== undefined && site.level >= FLEETS) this.#advance(next)
-  }
+function* advance(context: Context, queued: Queued): Routine<unknown> {
+  const { agreement } = context
+  const { id } = queued
+  if (!queued.isTaken) return yield* proposeMesh(context, { kind: 'queue-take', id })
+  const verdict = verdictOn(agreement.site.state, id)
+  if (verdict === undefined) return yield* decide(context, queued)
+  // The next command waits for the guest: a stop and a start are a restart.
+  const unmet = verdict.fault === undefined ? whyUnmet(context, queued) : undefined
+  if (unmet !== undefined && hasTime(context, `effect ${id}`)) return undefined
+  return yield* end(context, queued, unmet === undefined ? verdict.fault : faultOf(unmet))
+}
 
-  #advance(queued: Queued): void {
-    const { agreement } = this.#context
-    const { id } = queued
-    if (!queued.isTaken) return this.#run('next', proposeMesh(this.#context, { kind: 'queue-take', id }))
-    const verdict = verdictOn(agreement.site.state, id)
-    if (verdict === undefined) return this.#run('next', this.#decide(queued))
-    // The next command waits for the guest: a stop and a start are a restart.
-    const unmet = verdict.fault === undefined ? whyUnmet(this.#context, queued) : undefined
-    if (unmet !== undefined && this.#hasTime(`effect ${id}`)) return
-    this.#run('next', this.#end(queued, unmet === undefined ? verdict.fault : faultOf(unmet)))
-  }
+/** Carries the command out, or records why it has failed. */
+function* decide(context: Context, queued: Queued): Routine<unknown> {
+  const { agreement } = context
+  const { id } = queued
+  const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
+  // A new leader may not have applied the entries of the last one yet.
+  yield* catchUp(context, 'site')
+  const order = yield* attempt(routineOf(readOrder, context, queued))
+  // A command that no signer has signed leaves nothing in the site's log.
+  if (!order.ok && !hasVerdict()) return yield* end(context, queued, faultOf(order.failure))
+  const outcome = yield* attempt(carryOut(context, must(order)))
+  if (hasVerdict() || agreement.site.role !== 'leader') return must(outcome)
+  // After a power cut the hosts of a site return one by one.
+  if (!outcome.ok && mayPass(outcome.failure) && hasTime(context, `verdict ${id}`)) refuse(outcome.failure)
+  const fault = !outcome.ok && { fault: faultOf(outcome.failure) }
+  return yield* proposeSite(context, { kind: 'queue-settle', id, ...fault })
+}
 
-  /** Carries the command out, or records why it has failed. */
-  *#decide(queued: Queued): Routine<unknown> {
-    const context = this.#context
-    const { agreement } = context
-    const { id } = queued
-    const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
-    // A new leader may not have applied the entries of the last one yet.
-    yield* catchUp(context, 'site')
-    const order = yield* attempt(routineOf(readOrder, context, queued))
-    // A command that no signer has signed leaves nothing in the site's log.
-    if (!order.ok && !hasVerdict()) return yield* this.#end(queued, faultOf(order.failure))
-    const outcome = yield* attempt(carryOut(context, must(order)))
-    if (hasVerdict() || agreement.site.role !== 'leader') return must(outcome)
-    // After a power cut the hosts of a site return one by one.
-    if (!outcome.ok && mayPass(outcome.failure) && this.#hasTime(`verdict ${id}`)) refuse(outcome.failure)
-    const fault = !outcome.ok && { fault: faultOf(outcome.failure) }
-    return yield* proposeSite(context, { kind: 'queue-settle', id, ...fault })
-  }
+function* end(context: Context, queued: Queued, fault: Fault | undefined): Routine {
+  const { clock, events } = context.ports
+  const end = { atMs: Math.round(clock.wallMs()), ...(fault && { fault }) }
+  yield* proposeMesh(context, { kind: 'queue-end', id: queued.id, ...end })
+  recordEnd(events, jobOf(context, { ...queued, end }))
+  yield* catchUp(context, 'mesh')
+}
 
-  *#end(queued: Queued, fault: Fault | undefined): Routine {
-    const { clock, events } = this.#context.ports
-    const end = { atMs: Math.round(clock.wallMs()), ...(fault && { fault }) }
-    yield* proposeMesh(this.#context, { kind: 'queue-end', id: queued.id, ...end })
-    recordEnd(events, jobOf(this.#context, { ...queued, end }))
-    yield* catchUp(this.#context, 'mesh')
-  }
-
-  #run(name: string, step: Routine<unknown>): void {
-    const runner = this.#runner
-    this.#steps.run(name, (ended) => runner.run(step, ({ ok }) => runner.after(ok ? 0 : RETRY_MS, ended)))
-  }
-
-  #hasTime(step: string): boolean {
-    const nowMs = this.#context.ports.clock.nowMs()
-    if (this.#current.step !== step) this.#current = { step, sinceMs: nowMs }
-    return nowMs - this.#current.sinceMs < SETTLE_MS
-  }
+function hasTime(context: Context, step: string): boolean {
+  const nowMs = context.ports.clock.nowMs()
+  const current = currentStep(context)
+  if (current.step !== step) Object.assign(current, { step, sinceMs: nowMs })
+  return nowMs - current.sinceMs < SETTLE_MS
 }
 
 /** A project that was created during the cut is copied into the site's log a moment after the return. */

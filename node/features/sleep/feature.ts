@@ -5,9 +5,11 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { SLEEP_ORDERS } from './orders.ts'
 import type { Context } from './context.ts'
+import { SLEEP_LOOPS } from './watch.ts'
 
 export const FEATURE = {
   handlers: {
     ...SLEEP_ORDERS,
   },
+  loops: SLEEP_LOOPS,
 } satisfies Feature<Context>

@@ -1,13 +1,11 @@
-/** Changes the record of a host that sleeps, and shows its jobs. */
-import type { Failure } from '../../../protocols/errors.ts'
+/** Changes the record of a host that sleeps. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { STEP_TEXT_MAX } from '../../../protocols/limits.ts'
 import type { Routine } from '../../base/routine.ts'
-import { timeOfUlid } from '../../base/ulid.ts'
-import type { JobView } from '../../rpc/views.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
-import { openJobs, type SleepJob, type SleepRecord } from '../../state/sleep.ts'
-import { endOf, isExpired, newJob, recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { openJobs, type SleepRecord } from '../../state/sleep.ts'
+import { recordEnd } from '../../toolkit/jobs/jobs.ts'
+import { sleepView } from '../../toolkit/jobs/sleep-view.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import type { Context } from './context.ts'
@@ -44,15 +42,10 @@ export function* commit(context: Context, command: Command): Routine {
     ports.events.record('peer-waking', { ...peer, why: openJobs(record)[0]?.why || ASKED })
   if (state === 'awake' && before !== 'leaving') ports.events.record('peer-awake', peer)
   for (const job of record.jobs)
-    if (job.end?.atMs === atMs) recordEnd(ports.events, viewOf(context, host, record, job))
+    if (job.end?.atMs === atMs) recordEnd(ports.events, sleepView(context, host, record, job))
 }
 
 const ASKED = 'an operator has asked for it'
-
-export const showSleepJobs = (context: Context): JobView[] =>
-  Object.entries(context.agreement.site.state.sleep ?? {})
-    .flatMap(([host, record]) => record.jobs.map((job) => viewOf(context, host, record, job)))
-    .filter((view) => !isExpired(view, context.ports.clock.wallMs()))
 
 /** False if it is no open job of this kind. */
 export function* cancelSleepJob(context: Context, id: string): Routine<boolean> {
@@ -60,29 +53,4 @@ export function* cancelSleepJob(context: Context, id: string): Routine<boolean> 
   const [host] = records.find(([, record]) => openJobs(record).some((job) => job.id === id)) ?? []
   if (host !== undefined) yield* commit(context, { kind: 'sleep-cancel', host, id })
   return host !== undefined
-}
-
-function viewOf(
-  context: Context,
-  host: PeerId,
-  record: SleepRecord,
-  { does, end, id, why }: SleepJob,
-): JobView {
-  const peer = nameOfPeer(context, host)
-  const kind = does === 'wake' ? 'wake' : does === 'test' ? 'wake-test' : 'sleep'
-  const phase = record.phase ?? (record.state === 'missing' ? 'waking' : record.state)
-  const view = {
-    ...newJob({ id, kind, subject: peer, peer, phase, startedAt: timeOfUlid(id) }),
-    site: context.config.identity.siteName,
-    result: { ...(why !== '' && { why }) },
-  }
-  if (end === undefined) return view
-  const failures: Record<typeof end.how, Failure | undefined> = {
-    done: undefined,
-    refused: { code: 'SLEEP_REFUSED', peer, why: end.why || 'an operator has asked to wake it' },
-    unwoken: { code: 'NOT_WOKEN', peer, why: end.why },
-    cancelled: { code: 'CANCELLED', what: `job ${id}` },
-  }
-  const ended = endOf(failures[end.how])
-  return { ...view, ...ended, phase: ended.state, endedAt: new Date(end.atMs).toISOString() }
 }

@@ -1,8 +1,9 @@
 /** Watches the conditions, and delivers what schedule.ts decides. A target that does not answer is tried again for a day. */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
+import { must } from '../../../protocols/outcome.ts'
 import type { Events } from '../../base/events/event-log.ts'
-import { Tasks } from '../../base/tasks.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Condition } from './conditions.ts'
 import { type Fired, firedOf, newSchedule, type Notice, resume, step } from './schedule.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
@@ -25,9 +26,6 @@ type Dependencies = {
   isReporter(): boolean
 }
 
-const LOOK_MS = 10_000
-/** Until this peer knows which others are alive. */
-const START_MS = 60_000
 /** Between the tries of one message. */
 const AGAIN_MS = [10_000, 60_000, 300_000, 900_000, ...Array.from({ length: 24 }, () => 3_600_000)]
 /** Messages that wait for a target; the oldest is dropped for a new one. */
@@ -42,22 +40,20 @@ const stored = codec('alerts', list(record({ condition, sinceMs: time }), SAVED_
 const namesOf = (fired: ReturnType<typeof stored.decode>): string =>
   fired.map((each) => `${each.condition.rule} ${each.condition.subject}`).join()
 
-type Delivery = { readonly target: AlertTarget; readonly waiting: AlertMessage[]; isBusy: boolean }
+export type Delivery = { readonly target: AlertTarget; readonly waiting: AlertMessage[]; failures: number }
 
 export class Alerts {
   readonly #ports: Ports
   readonly #deps: Dependencies
-  readonly #tasks: Tasks
   readonly #schedule = newSchedule()
   /** Which alerts are on disk. */
   #saved = ''
-  readonly #deliveries: readonly Delivery[]
+  readonly deliveries: readonly Delivery[]
 
   constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#tasks = new Tasks(ports.clock)
-    this.#deliveries = (ports.alertTargets ?? []).map((target) => ({ target, waiting: [], isBusy: false }))
+    this.deliveries = (ports.alertTargets ?? []).map((target) => ({ target, waiting: [], failures: 0 }))
     const { clock, store } = ports
     const [found] = store.recovered(key('alerts'))
     // A damaged record must not keep a peer from starting.
@@ -66,24 +62,15 @@ export class Alerts {
     resume(this.#schedule, fired as Fired[], clock.nowMs(), clock.wallMs() - clock.nowMs())
   }
 
-  start(): void {
-    if (this.#deliveries.length > 0) this.#tasks.every(LOOK_MS, () => this.#look(), START_MS)
-  }
-
-  stop(): void {
-    this.#tasks.stop()
-  }
-
-  #look(): void {
+  look(): void {
     const { clock } = this.#ports
     const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.isReporter())
     this.#save()
     if (notices.length === 0) return
     const message = this.#messageOf(notices)
-    for (const delivery of this.#deliveries) {
+    for (const delivery of this.deliveries) {
       delivery.waiting.push(message)
       if (delivery.waiting.length > WAITING_MAX) delivery.waiting.splice(1, 1)
-      this.#deliver(delivery)
     }
   }
 
@@ -115,24 +102,21 @@ export class Alerts {
     }
   }
 
-  #deliver(delivery: Delivery, tries = 0): void {
+  /** One try to send the oldest message that waits for a target. */
+  *deliver(delivery: Delivery): Routine {
+    const { events } = this.#ports
     const [message] = delivery.waiting
-    if (message === undefined || (delivery.isBusy && tries === 0)) return
-    delivery.isBusy = true
-    delivery.target.send(message, (outcome) => {
-      if (this.#tasks.isStopped) return
-      const { events } = this.#ports
-      const { peerName: peer } = this.#deps
-      const { name: target } = delivery.target
-      const againMs = AGAIN_MS[tries]
-      if (!outcome.ok && tries === 0)
-        events.record('alert-undelivered', { peer, target, why: describeFailure(outcome.failure) })
-      if (!outcome.ok && againMs !== undefined)
-        return void this.#tasks.after(againMs, () => this.#deliver(delivery, tries + 1))
-      if (outcome.ok) events.record('alert-sent', { peer, target, text: message.text })
-      delivery.waiting.shift()
-      delivery.isBusy = false
-      this.#deliver(delivery)
-    })
+    if (message === undefined) return
+    const about = { peer: this.#deps.peerName, target: delivery.target.name }
+    const outcome = yield* attempt(waitFor((done) => delivery.target.send(message, done)))
+    if (outcome.ok) events.record('alert-sent', { ...about, text: message.text })
+    else if (delivery.failures === 0)
+      events.record('alert-undelivered', { ...about, why: describeFailure(outcome.failure) })
+    const isOver = outcome.ok || delivery.failures === AGAIN_MS.length
+    delivery.failures = isOver ? 0 : delivery.failures + 1
+    if (isOver) delivery.waiting.shift()
+    must(outcome)
   }
 }
+
+export const pauseMsOf = ({ failures }: Delivery): number => AGAIN_MS[failures - 1] ?? 0

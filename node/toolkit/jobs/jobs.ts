@@ -4,7 +4,7 @@
  *   begin ─▶ running ─▶ done, failed or cancelled ─▶ forgotten after a week
  *             │   ▲ begin                ▲ end
  *     restart ▼   │                      │
- *           interrupted ─────────────────┘       node/features/jobs/interrupted.ts decides which
+ *           interrupted ─────────────────┘       node/features/peer-loops.ts decides which
  *
  * A record is synced before the job's id is answered and at its end, and written when its phase changes. A job does not depend on its
  * record: on a full disk it runs on, and the write is repeated.

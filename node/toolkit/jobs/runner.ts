@@ -2,10 +2,10 @@
 import { newUlid } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, routineOf, Runner, suspend } from '../../base/routine.ts'
-import type { JobKind } from '../../rpc/job-kinds.ts'
+import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../context.ts'
-import { endOf, type Figures } from './jobs.ts'
+import { endOf, type Figures, type Interrupted } from './jobs.ts'
 
 export type JobResult = JobView['result']
 
@@ -43,6 +43,14 @@ export function startJob(peer: Peer, terms: Terms, work: Work): Routine<{ job: s
 /** Continues an interrupted job under its id. */
 export const resumeJob = (peer: Peer, id: string, terms: Terms, work: Work): void =>
   begin(peer, id, terms)(work)
+
+/** Ends an interrupted job that cannot continue: a file, a pipe or a URL that it has used may have changed. */
+export function endInterrupted({ jobs }: Peer, { view: { id, kind, peer, subject } }: Interrupted): void {
+  const what = `the ${kind.replace('image-', '')} of ${subject}`
+  const next = JOB_KINDS[kind].advice?.(subject) ?? 'repeat the command'
+  if (jobs.interrupted(id)?.phase === 'cancelling') jobs.end(id, { code: 'CANCELLED', what })
+  else jobs.end(id, { code: 'JOB_INTERRUPTED', what, peer, next })
+}
 
 function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms): (work: Work) => void {
   const cancellation = new AbortController()

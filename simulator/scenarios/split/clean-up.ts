@@ -1,5 +1,5 @@
 /** The end of the `split` scenario: operators clean up, as the manual tells them to. */
-import { showPlans } from '../../../node/features/moves/plans/plans.ts'
+import { showPlans } from '../../../node/toolkit/jobs/plan-view.ts'
 import { MESH_GROUP, siteGroupOf } from '../../../node/state/genesis.ts'
 import type { SimHost } from '../../host.ts'
 import { isAdmitted, recordsOf } from './checks.ts'

@@ -2,7 +2,7 @@
  * The commands that operators type at running peers, at any moment, on any host and about any VM: mostly
  * moves, and what can meet one. The only care they take is to leave enough peers for a mesh.
  */
-import { showPlans } from '../../../node/features/moves/plans/plans.ts'
+import { showPlans } from '../../../node/toolkit/jobs/plan-view.ts'
 import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'

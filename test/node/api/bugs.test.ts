@@ -1,5 +1,6 @@
 /** Bugs that are planted in a running peer: which end only their request, job or stream, and which end the peer. */
 import test from 'ava'
+import { followEvents } from '../../../node/features/monitoring/events/follow.ts'
 import { proposeSpec } from '../../../node/features/vms/changes.ts'
 import type { Node } from '../../../node/compose.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -53,7 +54,8 @@ test('a stream stays with its VM when a namesake appears, and a bug ends only th
   const node = office.node as Node
   const seen: string[] = []
   const query = { vm: 'till', whole: true, level: 'info', limit: 100 } as const
-  node.follow(
+  followEvents(
+    node.context,
     query,
     ({ site }) => seen.push(site),
     () => seen.push('the end'),

@@ -636,7 +636,7 @@ export function fakePeer(replies: Replies = {}): FakePeer {
     operators: { isWanted: () => false, nameOf: () => undefined, login: () => {}, ask: () => {} },
     httpProblem: (text) => void peer.problems.push(text),
     unready: () => peer.why,
-    follow: (query, follower) => {
+    loadFollow: async () => (query, follower) => {
       peer.followers.set(follower, query)
       return () => void peer.followers.delete(follower)
     },

@@ -20,3 +20,8 @@ test('a feature with loops says when it is used', (t) => {
   for (const [name, { isUsed, load }] of rows)
     t.is(isUsed !== undefined, preloaded(load).FEATURE.loops !== undefined, name)
 })
+
+test('a feature names the kinds of jobs that it resumes', (t) => {
+  for (const [name, { load, resumes = [] }] of rows)
+    t.deepEqual(Object.keys(preloaded(load).FEATURE.interruptedJobs ?? {}), resumes, name)
+})

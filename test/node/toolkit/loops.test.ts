@@ -82,3 +82,36 @@ test('a bug fails its pass, and the loop continues after a pause', (t) => {
   t.deepEqual([passes, bugs.length], [['1', '32'], 2])
   t.regex(loops.failures().get('tidy')?.why ?? '', /^a bug in godwit/)
 })
+
+test('a loop without a delay does not spin, whether it succeeds or fails', (t) => {
+  for (const run of [() => {}, () => refuse({ code: 'USAGE', why: 'no' })]) {
+    const { changeAndRunTo, passes } = peerWith({ delayMs: 0, run })
+    changeAndRunTo(0.85)
+    t.is(passes.length, 10)
+  }
+})
+
+test('work that becomes due without a change is found', (t) => {
+  let looks = 0
+  const { changeAndRunTo, passes } = peerWith({ due: () => looks++ > 0 })
+  changeAndRunTo(6)
+  t.deepEqual(passes, ['6'])
+})
+
+test('what a pass remembers after the leadership is lost is forgotten too', (t) => {
+  const { changeAndRunTo, passes, site } = peerWith({
+    run: () => sleep(3_000),
+    end: () => void passes.push('end'),
+  })
+  changeAndRunTo(2)
+  site.role = 'follower'
+  changeAndRunTo(9)
+  t.deepEqual(passes, ['1', 'end', 'end'])
+})
+
+test('a failure of spawned work counts once', (t) => {
+  const failure = { code: 'USAGE', why: 'no' } as const
+  const { changeAndRunTo, loops } = peerWith({ run: () => ({ restMs: 0, failure }) })
+  changeAndRunTo(5)
+  t.like(loops.failures().get('tidy'), { why: 'no', count: 1, isFailing: true })
+})

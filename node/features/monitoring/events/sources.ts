@@ -9,8 +9,8 @@ import { byWeight } from '../../../base/events/journal-copying.ts'
 import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { type EventView, eventView } from '../../../rpc/views.ts'
-import { allAdmitted } from '../../../state/mesh-index.ts'
 import { ask } from '../../../toolkit/ask.ts'
+import { farKeepersOf } from '../../../toolkit/journal-copies.ts'
 import type { Context } from '../context.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
@@ -58,19 +58,4 @@ export function sourcesOf(
         add(peer, id)
   }
   return asked
-}
-
-/** The reachable peers of which one keeps each journal of a site outside it: metered ones only if there are no others. */
-export function farKeepersOf(
-  { agreement, observation }: Pick<Context, 'agreement' | 'observation'>,
-  site: string,
-): PeerId[] {
-  const far = allAdmitted(agreement.mesh.state.peers).filter(
-    (each) =>
-      each.site !== site &&
-      observation.liveness.reaches(each.peer) &&
-      agreement.mesh.state.peers[each.peer]?.sleep === undefined,
-  )
-  const free = far.filter(({ metered }) => !metered)
-  return (free.length > 0 ? free : far).map(({ peer }) => peer)
 }

@@ -6,28 +6,28 @@
  */
 import { parseJson } from '../../../../protocols/ask/answers.ts'
 import { namesSigners } from '../../../state/signers.ts'
-import type { Timer } from '../../../../protocols/clock.ts'
 import { type Failure, failureOf } from '../../../../protocols/errors.ts'
 import { PLANS } from '../../../../protocols/features.ts'
-import { newUlid, type PeerId } from '../../../../protocols/ids.ts'
+import { newUlid } from '../../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../../protocols/limits.ts'
 import { failed, refuse } from '../../../../protocols/outcome.ts'
-import { attempt, type Routine, type Runner } from '../../../base/routine.ts'
-import { SingleFlight } from '../../../base/single-flight.ts'
+import { attempt, ownRunner, type Routine, type Runner } from '../../../base/routine.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import { isExpired, recordEnd } from '../../../toolkit/jobs/jobs.ts'
+import { memory } from '../../../toolkit/feature.ts'
+import { recordEnd } from '../../../toolkit/jobs/jobs.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
 import { draftMoves, type Moves } from './move-steps.ts'
 import { PlanRunner } from './plan-runner.ts'
-import { planView } from './plan-view.ts'
+import { showPlans } from '../../../toolkit/jobs/plan-view.ts'
 import type { Asker } from './step-kind.ts'
 import type { JobView } from '../../../rpc/views.ts'
 import { siteNamed } from '../../../state/mesh.ts'
-import { isOver, type Plan, type PlanDraft, planDraft } from '../../../state/plans.ts'
+import { type Plan, type PlanDraft, planDraft } from '../../../state/plans.ts'
 import { generationOf } from '../../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../../state/site-machine.ts'
 import { reportStart, whyDropped, withDestinations } from '../planned-steps.ts'
 import { refusesEntry } from '../../../toolkit/closed-guests.ts'
-import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { connectedOf, findTarget } from '../../../toolkit/lookup.ts'
 import { catchUp, proposeSite, tryToCatchUp } from '../../../toolkit/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -40,70 +40,62 @@ const AWAY_MS = 30 * 60_000
 /** The command then carries the plan out itself. */
 const NOT_KEPT: Failure = { code: 'UNSUPPORTED', what: 'a plan of this size, or with an older peer,' }
 
-export class PlanLeader {
-  readonly #context: Context
-  readonly #runner: Runner
-  readonly #plans: PlanRunner
-  readonly #cancels = new SingleFlight()
-  #timer: Timer | undefined
+const leading = memory((): { plans?: PlanRunner } => ({}))
 
-  constructor(context: Context) {
-    const { clock } = context.ports
-    this.#context = context
-    this.#runner = context.bugs.runner('plans')
-    this.#plans = new PlanRunner({
-      runner: this.#runner,
-      newId: () => newUlid(clock.wallMs(), context.ports.dice),
-      rpcFor: ({ isForeign }) => (isForeign ? passingOn(context) : context.rpc),
-      *commit(change) {
-        yield* commit(context, change.id, { kind: 'plan-step', ...change, atMs: wallMs(context) })
-        if (change.to.state === 'running') reportStart(context, change.id, change.step)
-      },
-      whyDropped: (plan, at) => whyDropped(context, plan, at),
-      timeoutMs: AWAY_MS,
-    })
-  }
+/** A step that fails shows in the job of its plan. */
+export const PLAN_STEPS: Loop<Context> = {
+  name: 'plan-steps',
+  on: 'site-leader',
+  due: (context) => openPlans(context).length > 0,
+  delayMs: 0,
+  *run(context) {
+    const plans = (leading(context).plans ??= newPlanRunner(context, yield* ownRunner()))
+    plans.advance(openPlans(context).filter((plan) => plan.isCancelled || !isObsolete(context, plan)))
+    return { restMs: LOOK_MS }
+  },
+  end: (context) => leading(context).plans?.advance([]),
+}
 
-  /** Agreed state, or the leader, has changed. */
-  update(delayMs = 0): void {
-    this.#timer?.cancel()
-    if (this.#open().length === 0) return this.#plans.advance([])
-    this.#timer = this.#runner.after(delayMs, () => {
-      this.update(LOOK_MS)
-      const open = this.#context.isReady() ? this.#open() : []
-      for (const plan of open)
-        this.#cancels.run(plan.id, (done) => this.#runner.run(this.#cancelIfObsolete(plan), done))
-      this.#plans.advance(open.filter((plan) => plan.isCancelled || !this.#isObsolete(plan)))
-    })
-  }
-
-  stop(): void {
-    this.#runner.stop()
-  }
-
-  #open(): Plan[] {
-    const { role, state } = this.#context.agreement.site
-    return role === 'leader'
-      ? Object.values(state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
-      : []
-  }
-
-  /** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain, and so does a sleep that is undone. */
-  #isObsolete({ drains, generation }: Plan): boolean {
-    const { mesh, site } = this.#context.agreement
-    return (
-      generation !== generationOf(site.state) ||
-      (drains !== undefined && !mesh.state.peers[drains]?.draining && !isResting(site.state, drains))
-    )
-  }
-
-  *#cancelIfObsolete(plan: Plan): Routine {
-    const context = this.#context
-    if (plan.isCancelled || !this.#isObsolete(plan)) return
+export const OBSOLETE_PLANS: Loop<Context> = {
+  name: 'obsolete-plans',
+  on: 'site-leader',
+  due: (context) =>
+    openPlans(context).flatMap((plan) => (!plan.isCancelled && isObsolete(context, plan) ? plan.id : [])),
+  delayMs: 0,
+  retryMs: LOOK_MS,
+  *run(context, id) {
+    const { state } = context.agreement.site
+    const plan = state.plans?.[id] as Plan
     // This peer's copy of the mesh's log may not have the drain yet.
-    if (plan.generation === generationOf(context.agreement.site.state)) yield* catchUp(context, 'mesh')
-    if (this.#isObsolete(plan)) yield* cancelPlan(context, plan.id)
-  }
+    if (plan.generation === generationOf(state)) yield* catchUp(context, 'mesh')
+    if (isObsolete(context, plan)) yield* cancelPlan(context, id)
+  },
+}
+
+const openPlans = ({ agreement }: Context): Plan[] =>
+  Object.values(agreement.site.state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
+
+/** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain, and so does a sleep that is undone. */
+function isObsolete(context: Context, { drains, generation }: Plan): boolean {
+  const { mesh, site } = context.agreement
+  return (
+    generation !== generationOf(site.state) ||
+    (drains !== undefined && !mesh.state.peers[drains]?.draining && !isResting(site.state, drains))
+  )
+}
+
+function newPlanRunner(context: Context, runner: Runner): PlanRunner {
+  return new PlanRunner({
+    runner,
+    newId: () => newUlid(context.ports.clock.wallMs(), context.ports.dice),
+    rpcFor: ({ isForeign }) => (isForeign ? passingOn(context) : context.rpc),
+    *commit(change) {
+      yield* commit(context, change.id, { kind: 'plan-step', ...change, atMs: wallMs(context) })
+      if (change.to.state === 'running') reportStart(context, change.id, change.step)
+    },
+    whyDropped: (plan, at) => whyDropped(context, plan, at),
+    timeoutMs: AWAY_MS,
+  })
 }
 
 export function* planMoves(context: Context, moves: Moves): Routine<{ job: string }> {
@@ -134,24 +126,6 @@ export const JOB_PLANS = {
 
 export const cancelPlan = (context: Context, id: string): Routine =>
   commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) })
-
-/** The plans of this peer's site, as its copy of the log has them. */
-export function showPlans(context: Context): JobView[] {
-  const { agreement, config, ports } = context
-  const { leader, state } = agreement.site
-  const isAway = (peer: PeerId): boolean => !canAsk(context, peer)
-  return Object.values(state.plans ?? {})
-    .map((plan): JobView => {
-      const open = plan.steps.filter((step) => !isOver(step))
-      const peers = open.flatMap(({ peer, subject }) => peer ?? state.vms[subject]?.host ?? [])
-      const awaited = peers.every(isAway) ? peers[0] : undefined
-      const site = config.identity.siteName
-      const view = planView(plan, leader === '' || open.length === 0 ? '' : nameOfPeer(context, leader))
-      if (open.length > 0 && leader === '') return { ...view, site, waitsFor: site }
-      return { ...view, site, waitsFor: awaited ? uniqueNameOf(context, awaited) : '' }
-    })
-    .filter((view) => !isExpired(view, ports.clock.wallMs()))
-}
 
 export function* store(context: Context, draft: PlanDraft): Routine<{ job: string }> {
   // The same drain may have been typed at another peer a moment ago.

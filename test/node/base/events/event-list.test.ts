@@ -1,5 +1,6 @@
 /** What an operator finds with `godwit events`. */
 import test from 'ava'
+import { followEvents } from '../../../../node/features/monitoring/events/follow.ts'
 import type { EventView } from '../../../../node/rpc/views.ts'
 import { Mesh } from '../../mesh.ts'
 
@@ -31,9 +32,11 @@ test('events are found by VM, peer, site, level and time, and continue after an 
   t.deepEqual(events({ limit: 2 }), all.slice(-2))
   t.deepEqual(events({ since: all.at(-2)?.at }).at(-1), all.at(-1))
   const heard: string[] = []
-  const end = mesh
-    .host('aa-1')
-    .node?.follow({ level: 'info', limit: 100, vm: 'web', whole: false }, (event) => heard.push(event.code))
+  const end = followEvents(
+    mesh.context('aa-1'),
+    { level: 'info', limit: 100, vm: 'web', whole: false },
+    (event) => heard.push(event.code),
+  )
   mesh.value('aa-1', 'vm.stop', { name: 'web', kill: false })
   mesh.run(10)
   t.deepEqual(
@@ -41,7 +44,7 @@ test('events are found by VM, peer, site, level and time, and continue after an 
     heard,
   )
   t.true(heard.includes('vm-ended'))
-  end?.()
+  end()
   t.deepEqual(events({ site: 'bb' }), [])
   t.deepEqual([...new Set(events({ site: 'bb', whole: true }).map(({ peer }) => peer))], ['bb-1'])
   const everywhere = events({ whole: true })
@@ -68,8 +71,10 @@ test('a follower gets what happened at a site that was cut off, late and once, a
   const follow = (after?: string): { heard: Heard[]; end: () => void } => {
     const heard: Heard[] = []
     const query = { level: 'debug', limit: 100, whole: true, ...(after && { after }) } as const
-    const end = mesh.host('aa-1').node?.follow(query, (event, position) => heard.push({ event, position }))
-    return { heard, end: end ?? (() => {}) }
+    const end = followEvents(mesh.context('aa-1'), query, (event, position) =>
+      heard.push({ event, position }),
+    )
+    return { heard, end }
   }
   note('bb-1', 'before')
   mesh.run(5_000)

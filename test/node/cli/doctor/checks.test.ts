@@ -2,6 +2,10 @@
 import test from 'ava'
 import { CHECKS, type Facts, findingsOf, type State } from '../../../../node/cli/doctor/checks.ts'
 import { whyTooOld } from '../../../../node/drivers/qemu/probe.ts'
+import { metricValues } from '../../../../node/features/monitoring/metric-values.ts'
+import type { StatusView } from '../../../../node/rpc/views.ts'
+import { must } from '../../../../protocols/outcome.ts'
+import { formed } from '../../features/monitoring/shops.ts'
 import { statusView } from '../support.ts'
 
 const GIB = 1024 ** 3
@@ -176,3 +180,44 @@ for (const [check, state, found, facts, next = /./] of rows)
     )
     if (state === 'warning' || state === 'problem') t.regex(said[0]?.next ?? '', next)
   })
+
+const loopsOf = (shown: StatusView) =>
+  findingsOf({ ...fresh, peer: { ...running, status: shown } }).filter(({ check }) => check === 'loops')
+
+test('an older peer reports no loops', (t) => {
+  t.like(loopsOf(status), [{ state: 'skipped' }])
+})
+
+test('a loop that fails is a warning while its site is cut off, and a problem if it meets a bug', (t) => {
+  const { ask, cluster, host, node, pass } = formed()
+  const { context } = node
+  const findings = () => loopsOf(must(ask('status')) as StatusView)
+  const failing = (): string[] =>
+    metricValues(context, context.counts, context.ports.vitals()).godwit_loop_failing.flatMap(
+      ({ loop, value }) => (value === 1 ? loop : []),
+    )
+  must(ask('project.create', { name: 'retail' }))
+  pass(10_000)
+  t.like(findings(), [{ found: 'no background loop has failed' }])
+
+  cluster.network.cutSite('shop')
+  pass(30_000)
+  context.agreement.proposeSite({ kind: 'projects-copy', projects: [] }, () => {})
+  pass(60_000)
+  t.like(findings(), [{ state: 'warning' }])
+  t.regex(findings()[0]?.next ?? '', /unreachable/)
+  t.deepEqual(failing(), ['project-copying'])
+
+  cluster.network.heal('shop')
+  pass(120_000)
+  t.like(findings(), [{ state: 'ok' }])
+  t.regex(findings()[0]?.found ?? '', /^project-copying failed at /)
+  t.deepEqual(failing(), [])
+
+  host.failsOnBug = false
+  context.loops.add([
+    { name: 'broken', on: 'every-peer', due: () => true, delayMs: 0, run: () => void JSON.parse('{') },
+  ])
+  pass(1_000)
+  t.like(findings().at(-1), { state: 'problem' })
+})

@@ -1,5 +1,6 @@
 /** What a site does with its fleet, in a simulated mesh. A simulated guest counts on its first disk, so that is the data disk. */
 import test from 'ava'
+import { revisionsOf } from '../../../../node/features/fleets/revisions.ts'
 import { fleetAt } from '../../../../node/state/site-fleets.ts'
 import { merged } from '../../../../node/features/fleets/rules/local-changes.ts'
 import { ORDERS } from '../../../../node/features/fleets/rules/orders.ts'
@@ -303,7 +304,7 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
 test('a site that cannot fetch a revision says so, and takes it later', (t) => {
   const shop = new Shop()
   shop.rollOut('base')
-  const { revisions } = shop.context('bb-1')
+  const revisions = revisionsOf(shop.context('bb-1'))
   const bytes = revisions.bytes.bind(revisions)
   revisions.bytes = () => waitFor((done) => done(failed({ code: 'USAGE', why: 'no room' })))
   shop.offer('next')

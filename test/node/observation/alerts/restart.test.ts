@@ -1,4 +1,5 @@
 import test from 'ava'
+import { Runner } from '../../../../node/base/routine.ts'
 import { Alerts } from '../../../../node/observation/alerts/alerts.ts'
 import type { Condition } from '../../../../node/observation/alerts/conditions.ts'
 import type { AlertTarget } from '../../../../node/observation/alerts/target.ts'
@@ -28,9 +29,13 @@ test('an alert whose cause ends with a restart of its peer is resolved, once', (
       conditions: () => conditions,
       isReporter: () => true,
     })
-    alerts.start()
+    const runner = new Runner(ports.clock)
+    runner.every(10_000, () => {
+      alerts.look()
+      for (const delivery of alerts.deliveries) runner.run(alerts.deliver(delivery))
+    })
     world.run(world.nowMs + 600_000)
-    alerts.stop()
+    runner.stop()
     return sent
   }
   const spent: Condition = { rule: 'budget-spent', subject: 'hill', text: 'spent', holdMs: 30_000 }

@@ -1,9 +1,30 @@
 /** A plan as the job that operators list, follow and cancel. */
-import type { Failure } from '../../../../protocols/errors.ts'
-import { timeOfUlid } from '../../../base/ulid.ts'
-import type { JobView, PlanStepView } from '../../../rpc/views.ts'
-import type { Plan, Step } from '../../../state/plans.ts'
-import { type End, endOf, newJob } from '../../../toolkit/jobs/jobs.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
+import type { JobView, PlanStepView } from '../../rpc/views.ts'
+import { isOver, type Plan, type Step } from '../../state/plans.ts'
+import type { Context } from '../context.ts'
+import { type End, endOf, isExpired, newJob } from './jobs.ts'
+import { canAsk, nameOfPeer, uniqueNameOf } from '../lookup.ts'
+
+/** The plans of this peer's site, as its copy of the log has them. */
+export function showPlans(context: Context): JobView[] {
+  const { agreement, config, ports } = context
+  const { leader, state } = agreement.site
+  const isAway = (peer: PeerId): boolean => !canAsk(context, peer)
+  return Object.values(state.plans ?? {})
+    .map((plan): JobView => {
+      const open = plan.steps.filter((step) => !isOver(step))
+      const peers = open.flatMap(({ peer, subject }) => peer ?? state.vms[subject]?.host ?? [])
+      const awaited = peers.every(isAway) ? peers[0] : undefined
+      const site = config.identity.siteName
+      const view = planView(plan, leader === '' || open.length === 0 ? '' : nameOfPeer(context, leader))
+      if (open.length > 0 && leader === '') return { ...view, site, waitsFor: site }
+      return { ...view, site, waitsFor: awaited ? uniqueNameOf(context, awaited) : '' }
+    })
+    .filter((view) => !isExpired(view, ports.clock.wallMs()))
+}
 
 /** `peer`: the name of the one that carries it out. */
 export function planView(plan: Plan, peer: string): JobView & { steps: PlanStepView[] } {

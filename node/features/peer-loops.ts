@@ -1,0 +1,71 @@
+/** The loops that belong to no single feature, or that must not load theirs. */
+import { routineOf, sleep } from '../base/routine.ts'
+import { fleetsOf } from '../state/mesh-fleets.ts'
+import { isRemoved } from '../state/mesh.ts'
+import { memory } from '../toolkit/feature.ts'
+import type { Interrupted } from '../toolkit/jobs/jobs.ts'
+import { endInterrupted } from '../toolkit/jobs/runner.ts'
+import { proposeSite } from '../toolkit/logs.ts'
+import type { Loop } from '../toolkit/loops.ts'
+import type { Context } from './context.ts'
+import { type FeatureRow, FEATURES } from './features.ts'
+import { HOST_LOOPS } from './host-loops.ts'
+import { loadFeature } from './loader.ts'
+
+/** Between two looks at an interrupted job. */
+const LOOK_MS = 1_000
+
+/** Only a start of the peer finds interrupted jobs. */
+const interruptedAtStart = memory(({ jobs }) =>
+  jobs.list().flatMap(({ id }) => (jobs.interrupted(id) ? id : [])),
+)
+
+const INTERRUPTED_JOBS: Loop<Context> = {
+  name: 'interrupted-jobs',
+  on: 'every-peer',
+  due: (context) => interruptedAtStart(context).filter((id) => context.jobs.interrupted(id)),
+  delayMs: 0,
+  retryMs: LOOK_MS,
+  *run(context, id) {
+    const { kind } = (context.jobs.interrupted(id) as Interrupted).view
+    const row = Object.values<FeatureRow>(FEATURES).find(({ resumes }) => resumes?.includes(kind))
+    const resume = row && (yield* loadFeature(context, row)).interruptedJobs?.[kind]
+    const job = context.jobs.interrupted(id)
+    if (job !== undefined) yield* routineOf(resume ?? endInterrupted, context, job)
+    yield* sleep(LOOK_MS)
+  },
+}
+
+/** Takes removed peers off the site's hosts. A removed peer keeps its own VMs, so it does not take itself off. */
+const REMOVED_HOSTS: Loop<Context> = {
+  name: 'removed-hosts',
+  on: 'site-leader',
+  due: ({ agreement: { mesh, site }, config }) =>
+    Object.keys(site.state.hosts).filter(
+      (host) => isRemoved(mesh.state, host) && host !== config.identity.peer,
+    ),
+  delayMs: 0,
+  retryMs: 5_000,
+  *run(context, host) {
+    yield* proposeSite(context, { kind: 'host-leave', host })
+  },
+}
+
+const tracing = memory(() => ({ hasBegun: false }))
+
+const FLEET_TRACING: Loop<Context> = {
+  name: 'fleet-tracing',
+  on: 'every-peer',
+  due: ({ ports }) => ports.spans !== undefined,
+  delayMs: 0,
+  run(context) {
+    const { role, state } = context.agreement.mesh
+    const { clock, spans } = context.ports
+    // What a peer reads from its log at a start has been traced before.
+    spans?.sawFleets(fleetsOf(state), tracing(context).hasBegun && role === 'leader', clock.wallMs())
+    tracing(context).hasBegun = true
+    return { restMs: Infinity }
+  },
+}
+
+export const PEER_LOOPS = [...HOST_LOOPS, INTERRUPTED_JOBS, REMOVED_HOSTS, FLEET_TRACING]
