@@ -2,6 +2,8 @@
 import { describeFailure } from '../protocols/errors.ts'
 import { keyInLine } from '../protocols/signatures.ts'
 import { must } from '../protocols/outcome.ts'
+import { completionNames } from './api/completion-names.ts'
+import { routineOf } from './base/routine.ts'
 import { openPorts } from './open-ports.ts'
 import { wallTimeIn } from './base/config/wall-time.ts'
 import { Node } from './compose.ts'
@@ -61,7 +63,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
     { ...ports, crash: crashBefore(config.dataDir, ports.boot, Date.now()) },
     () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
-  const { agreement, binding } = node.context
+  const { agreement, binding, bugs } = node.context
   if (binding.mismatch !== undefined)
     log.error({ folder: config.dataDir }, describeFailure({ code: 'DATA_MISMATCH', why: binding.mismatch }))
   const started = new Promise<void>((resolve) => node.start(resolve)).then(() => {
@@ -81,6 +83,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       ask: node.ask,
       gone: gone.promise,
       ready: node.ready,
+      names: (done) => bugs.runner('completion').run(routineOf(completionNames, node.context), done),
       operators: { ...operatorsOf(node.context), refusesEntry: refusesOperator(node.context) },
       httpProblem: (text) => {
         httpProblem = text

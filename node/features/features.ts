@@ -1,4 +1,5 @@
 /** All features. A peer loads one at the first request that it answers, or once its loops may have work (loader.ts). */
+import { isDeepStrictEqual } from 'node:util'
 import type { Module } from '../ports.ts'
 import type { JobKind } from '../rpc/job-kinds.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -119,7 +120,7 @@ export const FEATURES = {
     load: () => import('./projects/feature.ts'),
     answers: ['project', 'usage'],
     isUsed: ({ agreement: { mesh, site } }) =>
-      leads(site) && [mesh, site].some(({ state }) => projectsOf(state).length > 0),
+      leads(site) && !isDeepStrictEqual(projectsOf(mesh.state), projectsOf(site.state)),
   },
   queue: {
     load: () => import('./queue/feature.ts'),

@@ -5,24 +5,25 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join, matchesGlob } from 'node:path'
 import test from 'ava'
-import { Mesh, must, type Peer } from './support.ts'
+import { readNames } from '../../node/endpoints/control/names-file.ts'
+import { Mesh, must, type Peer, until } from './support.ts'
 
 /** Patterns of packages that Godwit imports itself, of its folders without those below them, and of files; and what they are needed for. */
 type Uses = Readonly<Record<string, string>>
 
 const VM_LIST: Uses = {
   commander: 'parses the command line',
-  'node{,/base,/config,/control}': 'finds the peer, and asks it',
-  'node/cli{,/columns,/commands,/completion}': 'the table of all commands',
-  'node/{vm,status/page,rpc/budget-text.ts,network/rule-text.ts}':
+  'node/{main.ts,base,base/config,endpoints/control}': 'finds the peer, and asks it',
+  'node/cli{,/columns,/commands,/completion,/input,/output,/waits}': 'the table of all commands',
+  'node/{vm,endpoints/status/page,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'storage/{pipe-path,images/image-reader,files/{byte-stream,durable,holes,pipe-frames}}.ts':
     'commands that name files',
   '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
-  'node/reconcile': 'the row of vm failover',
-  'migration/move/not-begun.ts': 'commands that wait for a job',
+  'node/reconcile/stop-order.ts': 'the row of vm failover',
+  '{migration/move/not-begun,node/rpc/job-kinds}.ts': 'commands that wait for a job',
 }
 
 const IDLE_PEER: Uses = {
@@ -41,28 +42,35 @@ const IDLE_PEER: Uses = {
     'what idle peers say to each other',
   'protocols/{ask,bulk,guest,join,migration-stream,move,rate,removal,speed,swarm,tunnel}':
     'another peer may begin these at any time',
-  'node/{tunnels,network/linux/tunnels-on-demand.ts}':
+  'node/{features/networks/{setup.ts,tunnels},drivers/network/linux/tunnels-on-demand.ts}':
     'any peer may be asked to relay; the adapter is loaded then',
   '{node/features/networks/routing,protocols/cards}':
     'any peer passes on where the addresses of networks are',
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
-  'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',
-  'node/features/volumes': 'any host may be handed the volumes of one that drains',
-  'node/placement/*': 'any peer may lead its site, and its status tries the loss of each host',
-  'node/drivers/power/{host-switch,needs}.ts':
-    'any peer may have to wake another; Wake-on-LAN is loaded then',
-  'node/{events,history,observation,problems}': 'what it measures and reports',
-  'node/{api,api/*,rpc,rpc/operations,status}': 'any peer accepts any command',
-  'node/observation/alerts/{alerts,conditions,schedule,services,target,targets}.ts':
-    'the rules of alerts, without their adapters',
-  'node/{drivers,drivers/common,drivers/qemu,drivers/qemu/*,guest-access,health,network}':
+  'node{,/parts,/toolkit,/toolkit/jobs,/features}': 'the peer itself, its runners, and the list of features',
+  'node/{cluster/*,state,state/*,placement}': 'its part in the groups',
+  'node/placement/{planner,policy,sites}': 'the schemas of policies, prices and plans',
+  'node/drivers/power/host-switch.ts': 'any peer may have to wake another; Wake-on-LAN is loaded then',
+  'node/{base/events,observation,observation/history}': 'what it measures and reports',
+  'node/{api,api/signers,rpc,rpc/operations,endpoints/status}': 'any peer checks any request',
+  'node/observation/alerts/{services,targets}.ts': 'checks the configuration of alerts',
+  'node/{reconcile,features/vms/health,drivers,drivers/{common,guest-access,network,qemu,qemu/*}}':
     'finds its guests at the start, and watches them',
   'node/drivers/container/{driver,needs}.ts': 'what it has for containers, and the port without its adapter',
   'node/drivers/network/linux/{needs,programs,routers-on-demand}.ts':
     'what it has for networks, and the port without its adapter',
-  'node/{fleets,images,jobs,moving,pairing,points}':
-    'resume their work at the start; as cores they cannot await a module',
+  'node/features/moves/host': 'resumes its moves at the start, and another peer may begin one at any time',
+  'node/features/points/host': 'another peer may send a replica at any time',
+  'node/features/failover/{setup.ts,pairing}': 'the leases of guests must not wait for a module',
+  'node/features/images/{fleet-references.ts,store}': 'serves chunks, and keeps images from being pruned',
+  'node/features/volumes/{host-volumes,shelf}.ts': 'any host may be handed the volumes of one that drains',
+  'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
+  'node/features/backups/backup-turns.ts': "each report of a VM reads its backup's fault",
+  'node/features/mesh/{join-listener,operators,viewer-tokens}.ts': 'admits peers, operators and viewers',
+  'node/features/{mesh/{metering,show,signers},vms/{automatic-failover,copy-view,list}}.ts':
+    'the names for shell completion',
+  'node/features/monitoring/events': 'this test asks for events',
   'migration/{availability,block-dedup,move,swarm,torrent}':
     'the rules of node/features/images/store and node/features/moves/host',
   '{migration/{gateway,live,ram},storage/nbd}':
@@ -83,16 +91,18 @@ let crane: Peer
 test.before('a peer runs', async () => {
   crane = await mesh.peer('crane', 'harbour')
   must(await mesh.godwit(crane, ['init', '--site', 'harbour']))
-  await mesh.up({ ...crane, ...logged('peer') })
+  // A request for its status would load the features that report problems.
+  mesh.launch({ ...crane, ...logged('peer') })
+  await until('the peer to be ready', () => readNames(crane.folder)?.peer.length === 1)
 })
 test.after.always(() => mesh.close())
 
-test('an idle peer loads only what it uses, also once its journal is written', async (t) => {
+test.serial('an idle peer loads only what it uses, also once its journal is written', async (t) => {
   must(await mesh.godwit(crane, ['events']))
   t.deepEqual(compare(logOf('peer'), IDLE_PEER), { withoutReason: [], unusedRows: [] })
 })
 
-test('vm list loads only what it uses', async (t) => {
+test.serial('vm list loads only what it uses', async (t) => {
   const socket = join(crane.folder, 'control.sock')
   must(await mesh.godwit({ ...crane, ...logged('list') }, ['vm', 'list', '--socket', socket]))
   t.deepEqual(compare(logOf('list'), VM_LIST), { withoutReason: [], unusedRows: [] })

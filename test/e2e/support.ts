@@ -166,10 +166,15 @@ export class Mesh {
     return this.#start(peer, () => true)
   }
 
-  async #start(peer: Peer, isUp: (status: StatusView) => boolean): Promise<void> {
+  /** Starts its process, and asks it nothing. */
+  launch(peer: Peer): void {
     const log = openSync(logOf(peer), 'a')
     peer.process = this.#spawn([...command(peer, LEAN), 'up'], ['ignore', log, log])
     closeSync(log)
+  }
+
+  async #start(peer: Peer, isUp: (status: StatusView) => boolean): Promise<void> {
+    this.launch(peer)
     await until(`${peer.name} to be up`, async () => {
       const { process } = peer
       if (process === undefined || hasEnded(process))

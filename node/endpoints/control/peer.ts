@@ -1,5 +1,6 @@
 /** Port: what the control socket and the status endpoint need from the peer. */
 import type { Done } from '../../../protocols/outcome.ts'
+import type { CompletionNames } from '../../api/completion-names.ts'
 import type { HostShutdown } from '../../reconcile/power.ts'
 import type { Method, Params } from '../../rpc/operations.ts'
 import type { EventView } from '../../rpc/views.ts'
@@ -21,6 +22,7 @@ export type Peer = {
   /** Answers an operation of OPERATIONS; `params` match its schema. */
   ask(method: Method, params: unknown, done: Done<unknown>): void
   ready(): boolean
+  names(done: Done<CompletionNames>): void
   /** Whether the status endpoint answers a request that brings this token. */
   access(token: string | undefined): Access
   readonly operators: Operators

@@ -33,7 +33,6 @@ const fetchesOf = memory(() => new Map<string, Branch<void>>())
 
 export const VM_LIST = {
   *'vm.list'(context, { params }) {
-    // names-file.ts calls it every few seconds, without parameters.
     if (!params.whole) return showVms(context)
     yield* refreshVms(context)
     yield* refreshReplicas(context)

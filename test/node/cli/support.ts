@@ -627,6 +627,7 @@ export function fakePeer(replies: Replies = {}): FakePeer {
       if (outcome !== undefined) setImmediate(done, outcome)
     },
     ready: () => peer.isReady,
+    names: () => {},
     access: (token) =>
       peer.token === undefined || peer.token === token
         ? 'allowed'

@@ -2,6 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
+import { completionNames } from '../../../../node/api/completion-names.ts'
 import { readConfig } from '../../../../node/base/config/config.ts'
 import { connectControl } from '../../../../node/endpoints/control/client.ts'
 import { keepNames, namesFile, readNames } from '../../../../node/endpoints/control/names-file.ts'
@@ -9,8 +10,9 @@ import type { Peer } from '../../../../node/endpoints/control/peer.ts'
 import { silentLog } from '../../../../node/base/log.ts'
 import { up } from '../../../../node/peer.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
-import { must } from '../../../../protocols/outcome.ts'
+import { must, ok } from '../../../../protocols/outcome.ts'
 import { fakePeer, VERSION } from '../../cli/support.ts'
+import { formed } from '../../features/monitoring/shops.ts'
 
 const configIn = async (folder: string, http = '127.0.0.1:0') =>
   must(await readConfig({ 'data-dir': folder, http, config: '/dev/null' }, {})).config
@@ -97,19 +99,20 @@ test('up fails if the peer or one of its servers does not start', async (t) => {
   rmSync(folder, { recursive: true })
 })
 
-test('names.json has the names for completion', async (t) => {
+test('names.json has the names for completion', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-names-'))
   t.is(readNames(folder), undefined)
-  const peer = fakePeer()
-  const keeping = keepNames(peer, folder)
-  while (readNames(folder) === undefined) await new Promise((resolve) => setImmediate(resolve))
-  keeping.stop()
+  const { ask, node, pass } = formed()
+  const { id, token } = must(ask('token.create')) as { id: string; token: string }
+  pass(1_000)
+  keepNames({ names: (done) => done(ok(completionNames(node.context))) }, folder).stop()
   t.like(readNames(folder), {
-    peer: ['crane', 'heron'],
-    vm: ['web', 'db'],
-    site: ['harbour'],
-    image: ['debian-12'],
+    peer: ['kiosk-1', 'office-1', 'shop-1'],
+    vm: ['till'],
+    site: ['kiosk', 'office', 'shop'],
+    image: ['base'],
+    token: [id],
   })
-  t.notRegex(readFileSync(namesFile(folder), 'utf8'), /SECRET/)
+  t.false(readFileSync(namesFile(folder), 'utf8').includes(token))
   rmSync(folder, { recursive: true })
 })
