@@ -17,6 +17,7 @@ const VM_LIST: Uses = {
   'node/cli{,/columns,/commands,/completion,/input,/output,/waits}': 'the table of all commands',
   'node/{vm,endpoints/status/page,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
+  'node/cli/credentials/key-file.ts': 'the rows of backup',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'storage/{pipe-path,images/image-reader,files/{byte-stream,durable,holes,pipe-frames}}.ts':
