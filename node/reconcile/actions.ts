@@ -7,8 +7,9 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { type Done, must, refuse } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
+import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import { type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
@@ -18,8 +19,7 @@ import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
 import { type LocalVm, named } from './local-vm.ts'
 import type { Operation } from './plan.ts'
-import { changeDisks, type DiskChangePorts, renewDisks } from './disk-changes.ts'
-import { inOrder } from '../base/tasks.ts'
+import { changeDisks, type DiskChangePorts, fetchImages, renewDisks } from './disk-changes.ts'
 import { contentOf } from '../../protocols/points.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
 import type { HostSecrets } from './host-secrets.ts'
@@ -35,7 +35,7 @@ export type ActionPorts = DiskChangePorts & {
   renewalOf(local: LocalVm): Renewal | undefined
 }
 
-type Action = (local: LocalVm, ports: ActionPorts, done: Done<void>) => void
+type Action = (local: LocalVm, ports: ActionPorts) => Routine
 
 /** Disks that were captured for a move under this grant have not changed since: the images of the promise are their content. */
 function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
@@ -52,28 +52,27 @@ export const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
 export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
-  kill: (local, { guests }, done) => guests.kill(local.vm, guestEnded(local, done)),
+  kill: (local, { guests }) => waitFor((done) => guests.kill(local.vm, guestEnded(local, done))),
 
-  'power-off': (local, ports, done) => {
+  *'power-off'(local, ports) {
     const renewal = ports.renewalOf(local)
-    const ended: Done<void> = (outcome) =>
-      outcome.ok || !(renewal || local.grant?.deleting) ? done(outcome) : ACTIONS.kill(local, ports, done)
-    powerOff(local, ports.guests, ended, renewal?.graceMs)
+    const ended = yield* attempt(waitFor((done) => powerOff(local, ports.guests, done, renewal?.graceMs)))
+    if (!ended.ok && (renewal || local.grant?.deleting)) yield* ACTIONS.kill(local, ports)
+    else must(ended)
   },
 
-  fetch: (local, ports, done) => {
+  *fetch(local, ports) {
     const renewal = ports.renewalOf(local)
-    const fetched: Done<void> = (outcome) => {
-      if (renewal === undefined) local.hasImages = outcome.ok
-      else if (outcome.ok) local.fetchedRenewal = renewal.id
-      local.unfetched = renewal && !outcome.ok ? { renewal: renewal.id, isStartTried: false } : undefined
-      done(outcome)
-    }
-    fetchImages(local, ports, fetched, renewal?.disks)
+    const fetched = yield* attempt(fetchImages(local.vm, renewal?.disks ?? grantedImages(local), ports))
+    if (renewal === undefined) local.hasImages = fetched.ok
+    else if (fetched.ok) local.fetchedRenewal = renewal.id
+    local.unfetched = renewal && !fetched.ok ? { renewal: renewal.id, isStartTried: false } : undefined
+    must(fetched)
   },
 
-  renew: ({ grant }, ports, done) =>
-    grant?.renewal ? renewDisks(grant, grant.renewal, ports, done) : done(ok(undefined)),
+  *renew({ grant }, ports) {
+    if (grant?.renewal) yield* renewDisks(grant, grant.renewal, ports)
+  },
 
   'archive-stale-disks': archiveStaleDisks,
 
@@ -81,38 +80,32 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   start,
 
-  wake: (local, ports, done) => {
+  *wake(local, ports) {
     const { vm, grant } = local
-    if (grant === undefined) return done(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+    if (grant === undefined) refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
     const isWoken = local.machine?.arrived !== undefined
     const isPaused = local.broughtAs === 'paused' || local.machine?.paused === 'operator'
-    const woken: Done<Machine> = (outcome) => {
-      if (outcome.ok) guestBegan(local, ports, outcome.value, isWoken)
-      done(outcome.ok ? ok(undefined) : outcome)
-    }
     ports.deps.steer(vm, false)
-    ports.guests.wake(vm, grant.epoch, woken, isPaused ? 'operator' : local.broughtAs && 'asleep')
+    const paused = isPaused ? 'operator' : local.broughtAs && 'asleep'
+    const machine = yield* waitFor<Machine>((done) => ports.guests.wake(vm, grant.epoch, done, paused))
+    guestBegan(local, ports, machine, isWoken)
   },
 
   clear,
 
-  'archive-and-release': (local, ports, done) => {
+  *'archive-and-release'(local, ports) {
     const { vm, grant } = local
-    if (!ports.disks.has(vm)) return endGrant(local, ports, done)
-    ports.disks.archive(vm, printEpoch(grant?.epoch ?? NO_EPOCH), keptCopyDetails(local, ports), (outcome) =>
-      outcome.ok ? endGrant(local, ports, done) : done(outcome),
-    )
+    const label = printEpoch(grant?.epoch ?? NO_EPOCH)
+    if (ports.disks.has(vm))
+      yield* waitFor((done) => ports.disks.archive(vm, label, keptCopyDetails(local, ports), done))
+    yield* endGrant(local, ports)
   },
 
-  remove: (local, ports, done) => {
+  *remove(local, ports) {
     const { vm, grant } = local
-    ports.disks.remove(vm, (outcome) => {
-      if (!outcome.ok) return done(outcome)
-      endGrant(local, ports, (ended) => {
-        if (ended.ok && grant !== undefined) ports.deps.proposeGone(vm, grant.epoch)
-        done(ended)
-      })
-    })
+    yield* waitFor((done) => ports.disks.remove(vm, done))
+    yield* endGrant(local, ports)
+    if (grant !== undefined) ports.deps.proposeGone(vm, grant.epoch)
   },
 }
 
@@ -139,34 +132,26 @@ const guestEnded =
     done(outcome)
   }
 
-function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
+function* start(local: LocalVm, ports: ActionPorts): Routine {
   const { vm, grant } = local
-  if (grant === undefined) return done(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+  if (grant === undefined) refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
   if (local.unfetched !== undefined) local.unfetched.isStartTried = true
   const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
-  if (unknown !== undefined)
-    return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` }))
-  changeDisks(grant, ports, (changed) => (changed.ok ? startGuest(local, grant, ports, done) : done(changed)))
+  if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` })
+  yield* changeDisks(grant, ports)
+  const config = yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
+  // A record that was applied in the meantime may have ended the grant.
+  const { kind, why } = ports.plan(local)
+  if (kind !== 'start')
+    refuse({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' })
+  const machine = yield* waitFor<Machine>((done) => ports.guests.start(config, done))
+  yield* guestStarted(local, ports, machine)
 }
 
-function startGuest(local: LocalVm, grant: Grant, ports: ActionPorts, done: Done<void>): void {
-  prepareMachine(ports, { ...grant, disks: sourcesOf(grant) }, (config) => {
-    if (!config.ok) return done(config)
-    // A record that was applied in the meantime may have ended the grant.
-    const { kind, why } = ports.plan(local)
-    if (kind !== 'start')
-      return done(failed({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' }))
-    ports.guests.start(config.value, (started) =>
-      started.ok ? guestStarted(local, ports, started.value, done) : done(started),
-    )
-  })
-}
-
-export function guestStarted(local: LocalVm, ports: ActionPorts, machine: Machine, done: Done<void>): void {
+export function* guestStarted(local: LocalVm, ports: ActionPorts, machine: Machine): Routine {
   const { broughtAs } = local
   guestBegan(local, ports, machine, false)
-  if (broughtAs === 'paused') ports.guests.pause(local.vm, done)
-  else done(ok(undefined))
+  if (broughtAs === 'paused') yield* waitFor((done) => ports.guests.pause(local.vm, done))
 }
 
 export function guestBegan(
@@ -186,82 +171,60 @@ export function guestBegan(
   grants.update(local)
 }
 
-function fetchImages(
-  { vm, grant }: LocalVm,
-  { deps, steps }: ActionPorts,
-  done: Done<void>,
-  images = contentOf(grant?.disks ?? [], grant?.origin),
-): void {
-  steps.run(vm, 'images.fetch', (own, progressed) => deps.fetch(images, own, progressed), done)
-}
+const grantedImages = ({ grant }: LocalVm): DiskState => contentOf(grant?.disks ?? [], grant?.origin)
 
 /** The record goes last: after a crash the rest is deleted. */
-function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts, done: Done<void>): void {
+function* clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts): Routine {
   const { vm } = local
-  const steps: ((next: Done<void>) => void)[] = [
-    // Also a machine that still waits for the guest's memory, which is not reported.
-    (next) => guests.kill(vm, guestEnded(local, next)),
-    (next) => disks.remove(vm, next),
-    (next) => guests.forget(vm, next),
-    (next) => userData.remove(vm, next),
-    (next) => grants.deleteArrival(local, next),
-  ]
-  inOrder(
-    steps,
-    (step, next: Done<void>) => step(next),
-    (outcome) => done(outcome.ok ? ok(undefined) : outcome),
-  )
+  // This also ends a machine that still waits for the guest's memory, which is not reported.
+  yield* waitFor((done) => guests.kill(vm, guestEnded(local, done)))
+  yield* waitFor((done) => disks.remove(vm, done))
+  yield* waitFor((done) => guests.forget(vm, done))
+  yield* waitFor((done) => userData.remove(vm, done))
+  yield* waitFor((done) => grants.deleteArrival(local, done))
 }
 
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function archiveStaleDisks(
-  { vm, grant }: LocalVm,
-  { clock, disks, guests }: ActionPorts,
-  done: Done<void>,
-): void {
-  const [atMs, replaced] = [clock.wallMs(), grant?.origin?.replaced]
+function* archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks, guests }: ActionPorts): Routine {
+  const replaced = grant?.origin?.replaced
   const guest = grant?.wanted === 'stopped' && ({ guest: 'off' } as const)
   const point = grant && replaced && { ...replaced, ...guest, cause: 'replaced', name: grant.name }
-  const terms = { atMs, content: [], ...(point && { point }) }
+  const terms = { atMs: clock.wallMs(), content: [], ...(point && { point }) }
   const label = `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`
   // If the VM was recovered during its move to this host, a machine that is not reported still waits for its memory on these disks.
-  guests.kill(vm, (killed) => (killed.ok ? disks.archive(vm, label, terms, done) : done(killed)))
+  yield* waitFor((done) => guests.kill(vm, done))
+  yield* waitFor((done) => disks.archive(vm, label, terms, done))
 }
 
-function prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts, done: Done<void>): void {
-  const made: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
+function* prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts): Routine {
   const origin = grant?.origin
   // The images of such a grant lack what the guest has written since the copy was made.
   if (grant !== undefined && !disks.has(vm) && (origin?.isCopy === true || deps.hasTakenCopy(grant)))
-    return steps.run<void>(vm, 'copy.promote', (own) => deps.promoteCopy(grant, own), done)
-  if (grant === undefined || origin === undefined || disks.has(vm))
-    return disks.prepare(vm, sourcesOf(grant), made)
-  steps.run<Uint8Array | undefined>(
-    vm,
-    'origin.prepare',
-    (own) => deps.prepareOrigin(grant, origin, own),
-    (read) => (read.ok ? disks.prepare(vm, sourcesOf(grant), made, read.value, origin.id) : done(read)),
+    return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
+  if (grant === undefined || origin === undefined || disks.has(vm)) {
+    yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done))
+    return
+  }
+  const variables = yield* steps.wait<Uint8Array | undefined>(vm, 'origin.prepare', (done) =>
+    deps.prepareOrigin(grant, origin, done),
   )
+  yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done, variables, origin.id))
 }
 
 /** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
-export function makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch, done: Done<void>): void {
-  if (match === 'current') return done(ok(undefined))
-  if (match === 'lost')
-    return done(failed({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST }))
-  const prepare: Done<void> = (outcome) => (outcome.ok ? ACTIONS.prepare(local, ports, done) : done(outcome))
-  fetchImages(local, ports, (outcome) => {
-    if (!outcome.ok || (match !== 'stale' && match !== 'replaced')) return prepare(outcome)
-    archiveStaleDisks(local, ports, prepare)
-  })
+export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
+  if (match === 'current') return
+  if (match === 'lost') refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
+  yield* fetchImages(local.vm, grantedImages(local), ports)
+  if (match === 'stale' || match === 'replaced') yield* archiveStaleDisks(local, ports)
+  yield* prepareDisks(local, ports)
 }
 
 /** The grant is deleted last: after a crash it is the only sign that files of the VM are left. */
-function endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts, done: Done<void>): void {
-  const { vm } = local
-  guests.forget(vm, () =>
-    userData.remove(vm, (outcome) => (outcome.ok ? grants.delete(local, done) : done(outcome))),
-  )
+function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): Routine {
+  yield* attempt(waitFor((done) => guests.forget(local.vm, done)))
+  yield* waitFor((done) => userData.remove(local.vm, done))
+  yield* waitFor((done) => grants.delete(local, done))
 }
 
 const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(grant.disks, specOf(grant)) : [])
@@ -269,23 +232,16 @@ const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(gran
 export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> & { readonly disks: DiskState }
 
 /** Makes the disks, and reads the user data. If that is lost, the guest starts without it: it needs it only for its first boot. */
-export function prepareMachine(
+export function* prepareMachine(
   ports: Pick<ActionPorts, 'disks' | 'secrets' | 'userData'>,
   terms: MachineTerms,
-  done: Done<MachineConfig>,
-): void {
+): Routine<MachineConfig> {
   const { vm, name, epoch } = terms
   const spec = specOf(terms)
-  ports.disks.prepare(vm, terms.disks, (prepared) => {
-    if (!prepared.ok) return done(prepared)
-    const config = { vm, name, epoch, spec, disks: prepared.value }
-    if (!isWithheld(spec)) return done(ok(config))
-    ports.userData.get(vm, (read) => {
-      if (!read.ok) return done(read)
-      ports.secrets.fill(vm, spec, read.value ?? '', (filled) => {
-        if (!filled.ok) return done(filled)
-        done(ok({ ...config, spec: { ...spec, cloudInit: { ...spec.cloudInit, userData: filled.value } } }))
-      })
-    })
-  })
+  const disks = yield* waitFor<MachineConfig['disks']>((done) => ports.disks.prepare(vm, terms.disks, done))
+  const config = { vm, name, epoch, spec, disks }
+  if (!isWithheld(spec)) return config
+  const stored = yield* waitFor<string | undefined>((done) => ports.userData.get(vm, done))
+  const userData = yield* waitFor<string>((done) => ports.secrets.fill(vm, spec, stored ?? '', done))
+  return { ...config, spec: { ...spec, cloudInit: { ...spec.cloudInit, userData } } }
 }

@@ -9,6 +9,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
+import type { Routine, Runner } from '../base/routine.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
 import type { Moment } from '../drivers/moment.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -19,6 +20,7 @@ import type { Dependencies } from './wanted-state.ts'
 
 type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
+  readonly runner: Runner
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */
   busyWith(local: LocalVm): string | undefined
@@ -27,7 +29,7 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'user
   readonly whileAlone: Dependencies['whileAlone']
   readonly cards: Pick<Dependencies, 'readyCards' | 'steer'>
   /** Makes the disks that the grant names, unless they are here. */
-  makeDisks(local: LocalVm, done: Done<void>): void
+  makeDisks(local: LocalVm): Routine
 }
 
 /** What a source promises: the disks that the destination has, the destination, and the generation of the log that decides. */
@@ -101,7 +103,7 @@ export class MovingGuests {
     this.#whileFree(vm, done, (local) => {
       if (local.machine !== undefined)
         return done(failed({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'captured' }))
-      this.#ports.makeDisks(local, (made) =>
+      this.#ports.runner.run(this.#ports.makeDisks(local), (made) =>
         made.ok ? this.#ports.drivers.capture(vm, done, moment) : done(made),
       )
     })
@@ -201,7 +203,7 @@ export class MovingGuests {
     if (transfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))
     const order = { m, from, bytesPerSecond, images: imagesOf(terms.disks) }
-    prepareMachine(this.#ports, terms, (config) => {
+    this.#ports.runner.run(prepareMachine(this.#ports, terms), (config) => {
       if (!config.ok) return done(config)
       const receive = (): void => transfer.receive(config.value, order, done)
       if (config.value.spec.nics.some(({ kind }) => kind === 'network'))

@@ -10,6 +10,7 @@
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import { type Routine, waitFor } from '../base/routine.ts'
 import type { Tasks } from '../base/tasks.ts'
 
 /** What a step does to the guest or its files. */
@@ -142,6 +143,11 @@ export class Steps {
       running.cancel()
       if (isOpen && !step.isLate) done(failed({ code: 'CANCELLED', what }))
     }
+  }
+
+  /** `run` for a routine. */
+  wait<T>(vm: VmId, name: StepName, work: Work<T>): Routine<T> {
+    return waitFor((done) => this.run(vm, name, work, done))
   }
 
   /** Ends the downloads for a VM, with CANCELLED. */

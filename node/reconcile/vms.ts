@@ -19,6 +19,7 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Events } from '../base/events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
+import { Runner } from '../base/routine.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Moment } from '../drivers/moment.ts'
@@ -68,6 +69,8 @@ export class Vms {
   readonly #deps: Dependencies
   readonly #ports: Ports & Pick<ActionPorts, 'disks' | 'guests'>
   readonly #tasks: Tasks
+  /** It is never stopped, so a move that waits for disks or a machine gets its answer. */
+  readonly #runner: Runner
   readonly #grants: Grants
   readonly #steps: Steps
   readonly #search: GuestSearch
@@ -91,6 +94,7 @@ export class Vms {
     this.#steps = steps
     this.#search = new GuestSearch(tasks, drivers.guests)
     this.#tasks = tasks
+    this.#runner = new Runner(given.clock)
     this.#deps = deps
     this.#ports = ports
     this.#grants = new Grants({
@@ -130,7 +134,8 @@ export class Vms {
       local: (vm) => this.#local(vm),
       busyWith: (local) => this.#busyWith(local),
       awaitsOperator: (local) => awaitsOperator(local, deps),
-      makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#compareDisks(local), done),
+      runner: this.#runner,
+      makeDisks: (local) => makeDisks(local, this.#actionPorts, this.#compareDisks(local)),
       whileAlone: (...args) => deps.whileAlone(...args),
       cards: deps,
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
@@ -514,7 +519,7 @@ export class Vms {
     if (kind !== 'fetch')
       this.#ports.events.record('vm-operation', { ...named(local), operation: publicName(kind), why })
     this.#deps.changed()
-    ACTIONS[kind](local, this.#actionPorts, (outcome) => {
+    this.#runner.run(ACTIONS[kind](local, this.#actionPorts), (outcome) => {
       local.operation = undefined
       // What has failed before a restore says nothing about the VM after it.
       if (outcome.ok || origin !== local.grant?.origin?.id) Object.assign(local, NO_FAILURES)
@@ -532,7 +537,8 @@ export class Vms {
     if (outcome.ok && name === 'guests.wake')
       guestBegan(local, this.#actionPorts, outcome.value as Machine, local.machine?.arrived !== undefined)
     if (outcome.ok && name === 'guests.start') {
-      guestStarted(local, this.#actionPorts, outcome.value as Machine, () => this.#deps.changed())
+      const machine = outcome.value as Machine
+      this.#runner.run(guestStarted(local, this.#actionPorts, machine), () => this.#deps.changed())
       this.#ports.events.record('vm-started', { ...named(local), why: 'a late start has ended' })
     }
     this.#deps.changed()

@@ -162,7 +162,7 @@ export const PEER_BUGS: readonly Bug[] = [
       ],
       'node/reconcile/actions.ts': [
         [
-          `if ($grant === undefined) return $done($failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+          `if ($grant === undefined) $refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
           const $isWoken =`,
           `const $isWoken =`,
         ],
