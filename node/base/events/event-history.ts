@@ -6,11 +6,11 @@ import type { Clock } from '../../../protocols/clock.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { JournalPosition } from '../../../protocols/journal/messages.ts'
 import { NEWS_ENTRIES_MAX } from '../../../protocols/limits.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { type Done, must, type Outcome } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Journal, JournalCopies, JournalEntry, JournalQuery } from '../../../storage/journal.ts'
 import { setNewest } from '../collections.ts'
-import { oneByOne } from '../tasks.ts'
+import { attempt, Branch, parallel, type Routine, Runner, suspend, waitFor } from '../routine.ts'
 import type { EventLog } from './event-log.ts'
 import {
   afterTime,
@@ -49,15 +49,12 @@ export type News = {
 type CopyPosition = Pick<JournalPosition, 'boot' | 'next'>
 
 type Ports = {
-  readonly clock: Pick<Clock, 'wallMs'>
+  readonly clock: Clock
   readonly transport: Pick<Transport, 'self' | 'connected' | 'watch'>
   readonly journal: Pick<Journal, 'tail'>
   readonly copies?: Pick<JournalCopies, 'list' | 'tail'>
   readonly events: Pick<EventLog, 'watch'>
 }
-
-/** While the journals are read: what happens, and what waits for them. */
-type Loading = { readonly fresh: PeerEvent[]; readonly waiting: ((recent: RecentEvents) => void)[] }
 
 /** Read from each journal at the first question. Each start of a peer has some, in a folder of its own that takes 30 ms to open. */
 const FIRST_ENTRIES = 256
@@ -67,6 +64,7 @@ const OLDER_KEPT = 4
 
 export class EventHistory {
   readonly #ports: Ports
+  readonly #runner: Runner
   /** Up to when the copy of another peer's journal goes, as far as this peer knows. */
   readonly #copied = new Map<PeerId, number>()
   /** Of lists that begin before the recent events, what was read from the journals. */
@@ -80,10 +78,13 @@ export class EventHistory {
   /** Questions for which a journal was read in vain: followers repeat them. */
   readonly #nothingAfter = new Map<PeerId, string>()
   #recent: RecentEvents | undefined
-  #loading: Loading | undefined
+  #loading: Branch<RecentEvents> | undefined
+  /** The events that happen while the journals are read. */
+  #fresh: PeerEvent[] | undefined
 
   constructor(ports: Ports) {
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
     const { clock, events, transport } = ports
     events.watch((entry) => this.#add(eventOf(transport.self, entry)))
     // Until then its events came within seconds.
@@ -128,97 +129,88 @@ export class EventHistory {
 
   /** The newest events that match, in the order in which they happened. */
   find(query: EventQuery, done: Done<PeerEvent[]>): void {
-    const { limit, sinceMs, wanted } = query
-    this.#withRecent((recent) => {
-      const found = inOrder(recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)))
-      const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
-      if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return done(ok(found.slice(-limit)))
-      this.#withOlder(query, recent.wholeSinceMs, (older) => {
-        const once = new Map([...older, ...found].map((event) => [event.id, event]))
-        done(ok(inOrder([...once.values()]).slice(-limit)))
-      })
-    })
+    this.#runner.run(this.#find(query), done)
   }
 
-  #withOlder(
-    { key, limit, sinceMs, wanted }: EventQuery,
-    untilMs: number,
-    run: (events: readonly PeerEvent[]) => void,
-  ): void {
+  *#find(query: EventQuery): Routine<PeerEvent[]> {
+    const { limit, sinceMs, wanted } = query
+    const recent = yield* this.#loaded()
+    const found = inOrder(recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)))
+    const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
+    if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return found.slice(-limit)
+    const older = yield* this.#findOlder(query, recent.wholeSinceMs)
+    const once = new Map([...older, ...found].map((event) => [event.id, event]))
+    return inOrder([...once.values()]).slice(-limit)
+  }
+
+  *#findOlder({ key, limit, sinceMs, wanted }: EventQuery, untilMs: number): Routine<readonly PeerEvent[]> {
     if (untilMs !== this.#olderUntilMs) this.#older.clear()
     this.#olderUntilMs = untilMs
     const name = `${sinceMs} ${limit} ${key}`
     const known = this.#older.get(name)
-    if (known !== undefined) return run(known)
-    this.#read(limit, { sinceMs, wanted }, (journals) => {
-      const older = inOrder(journals.flat()).slice(-limit)
-      if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
-      run(older)
-    })
+    if (known !== undefined) return known
+    const journals = yield* this.#read(limit, { sinceMs, wanted })
+    const older = inOrder(journals.flat()).slice(-limit)
+    if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
+    return older
   }
 
   /**
    * What the journals here have after these positions, each in its order; not always all of it. Journals that end there, and those that have
    * less than the follower knows, cost nothing.
    */
-  news(positions: Positions, { limit, only, wanted }: NewsQuery, done: (news: News) => void): void {
-    this.#withRecent((recent) => {
-      const peers = [this.#ports.transport.self, ...this.#copied.keys()]
-      const lists: PeerEvent[][] = []
-      const next = new Map(positions)
-      let left = limit
-      let isWhole = true
-      const take = (peer: PeerId, taken: () => void): void => {
-        const key = journalKey(peer)
-        const position = positions.get(key) ?? positions.get(OTHERS)
-        const newest = this.#newest.get(peer)
-        if (newest === undefined || position === undefined || only?.has(key) === false) return taken()
-        this.#after(peer, position, recent, (entries) => {
-          const list: PeerEvent[] = []
-          for (const event of entries) {
-            if (left === 0) break
-            next.set(key, positionOf(event))
-            if (!wanted(event)) continue
-            list.push(event)
-            left--
-          }
-          lists.push(list)
-          if (isEnd(position)) next.set(key, positionOf(newest))
-          const last = next.get(key)
-          if (entries.length > 0 && (last === undefined || !isSame(last, positionOf(newest)))) isWhole = false
-          taken()
-        })
-      }
-      oneByOne(peers, take, () => done({ events: merged(lists, timeOf), positions: next, isWhole }))
-    })
+  news(positions: Positions, query: NewsQuery, done: (news: News) => void): void {
+    this.#runner.run(this.#news(positions, query), (news) => done(must(news)))
   }
 
-  #after(
-    peer: PeerId,
-    position: Position,
-    recent: RecentEvents,
-    done: (events: readonly PeerEvent[]) => void,
-  ): void {
+  *#news(positions: Positions, { limit, only, wanted }: NewsQuery): Routine<News> {
+    const recent = yield* this.#loaded()
+    const peers = [this.#ports.transport.self, ...this.#copied.keys()]
+    const lists: PeerEvent[][] = []
+    const next = new Map(positions)
+    let left = limit
+    let isWhole = true
+    for (const peer of peers) {
+      const key = journalKey(peer)
+      const position = positions.get(key) ?? positions.get(OTHERS)
+      const newest = this.#newest.get(peer)
+      if (newest === undefined || position === undefined || only?.has(key) === false) continue
+      const entries = yield* this.#after(peer, position, recent)
+      const list: PeerEvent[] = []
+      for (const event of entries) {
+        if (left === 0) break
+        next.set(key, positionOf(event))
+        if (!wanted(event)) continue
+        list.push(event)
+        left--
+      }
+      lists.push(list)
+      if (isEnd(position)) next.set(key, positionOf(newest))
+      const last = next.get(key)
+      if (entries.length > 0 && (last === undefined || !isSame(last, positionOf(newest)))) isWhole = false
+    }
+    return { events: merged(lists, timeOf), positions: next, isWhole }
+  }
+
+  *#after(peer: PeerId, position: Position, recent: RecentEvents): Routine<readonly PeerEvent[]> {
     const newest = this.#newest.get(peer)
-    if (newest === undefined || isEnd(position) || isSame(positionOf(newest), position)) return done([])
+    if (newest === undefined || isEnd(position) || isSame(positionOf(newest), position)) return []
     const own = recent.all().filter((event) => event.peer === peer)
     const at = own.findIndex((event) => isSame(positionOf(event), position))
-    if (at >= 0) return done(own.slice(at + 1))
+    if (at >= 0) return own.slice(at + 1)
     const question = `${position.atMs} ${position.n} ${newest.id}`
-    if (this.#nothingAfter.get(peer) === question) return done([])
+    if (this.#nothingAfter.get(peer) === question) return []
     let isFound = false
     const after = (entry: JournalEntry): boolean =>
       (isFound ||= isSame(positionOf({ id: '', peer, entry }), position))
-    const found = (events: readonly PeerEvent[]): void => {
-      if (events.length === 0) this.#nothingAfter.set(peer, question)
-      done(events)
-    }
-    this.#tail(peer, NEWS_ENTRIES_MAX, { after }, (events) => {
-      if (isFound) return found(events)
+    let events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after })
+    if (!isFound) {
       // The journal has dropped that entry, or a power cut has taken it; or the follower knows more than this copy has.
       const wanted = ({ atMs }: JournalEntry): boolean => atMs > position.atMs
-      this.#tail(peer, NEWS_ENTRIES_MAX, { after: () => false, wanted }, found)
-    })
+      events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after: () => false, wanted })
+    }
+    if (events.length === 0) this.#nothingAfter.set(peer, question)
+    return events
   }
 
   /** Of a follower that has seen this event, and what came here before it. */
@@ -258,56 +250,58 @@ export class EventHistory {
 
   #add(event: PeerEvent): void {
     this.#newest.set(event.peer, event)
-    this.#loading?.fresh.push(event)
+    this.#fresh?.push(event)
     this.#recent?.add(event)
   }
 
   #withRecent(run: (recent: RecentEvents) => void): void {
-    if (this.#recent !== undefined) return run(this.#recent)
-    if (this.#loading !== undefined) return void this.#loading.waiting.push(run)
-    const loading: Loading = { fresh: [], waiting: [run] }
-    this.#loading = loading
-    const start = (): void =>
-      this.#read(FIRST_ENTRIES, {}, (journals) => {
-        const recent = new RecentEvents()
-        for (const events of journals)
-          if (events.length === FIRST_ENTRIES) recent.missesBefore(events[0]?.entry.atMs ?? 0)
-        for (const event of merged(journals, timeOf)) recent.add(event)
-        for (const events of journals) {
-          const newest = events.at(-1)
-          if (newest !== undefined && !this.#newest.has(newest.peer)) this.#newest.set(newest.peer, newest)
-        }
-        for (const event of loading.fresh) recent.add(event)
-        this.#recent = recent
-        this.#loading = undefined
-        for (const each of loading.waiting) each(recent)
-      })
+    this.#runner.run(this.#loaded(), (recent) => run(must(recent)))
+  }
+
+  #loaded(): Routine<RecentEvents> {
+    this.#loading ??= new Branch(this.#runner, this.#load())
+    return this.#loading.join()
+  }
+
+  *#load(): Routine<RecentEvents> {
+    this.#fresh = []
     const { copies } = this.#ports
-    if (copies === undefined) return start()
-    copies.list((outcome) => {
-      for (const { peer, atMs } of outcome.ok ? outcome.value : [])
-        if (!this.#copied.has(peer)) this.#copied.set(peer, atMs)
-      start()
-    })
+    const listed =
+      copies &&
+      (yield* attempt(waitFor<readonly { peer: PeerId; atMs: number }[]>((done) => copies.list(done))))
+    for (const { peer, atMs } of listed?.ok ? listed.value : [])
+      if (!this.#copied.has(peer)) this.#copied.set(peer, atMs)
+    const journals = yield* this.#read(FIRST_ENTRIES, {})
+    const recent = new RecentEvents()
+    for (const events of journals)
+      if (events.length === FIRST_ENTRIES) recent.missesBefore(events[0]?.entry.atMs ?? 0)
+    for (const event of merged(journals, timeOf)) recent.add(event)
+    for (const events of journals) {
+      const newest = events.at(-1)
+      if (newest !== undefined && !this.#newest.has(newest.peer)) this.#newest.set(newest.peer, newest)
+    }
+    for (const event of this.#fresh) recent.add(event)
+    this.#recent = recent
+    this.#fresh = undefined
+    return recent
   }
 
   /** From each journal, one after the other. One that cannot be read has no events. */
   #read(
     limit: number,
     { wanted = () => true, ...query }: Omit<JournalQuery, 'wanted'> & Partial<Pick<EventQuery, 'wanted'>>,
-    done: (journals: PeerEvent[][]) => void,
-  ): void {
+  ): Routine<PeerEvent[][]> {
     const peers = [this.#ports.transport.self, ...this.#copied.keys()]
-    const read = (peer: PeerId, found: (events: PeerEvent[]) => void): void =>
-      this.#tail(peer, limit, { ...query, wanted: (entry) => wanted(eventOf(peer, entry)) }, found)
-    oneByOne(peers, read, done)
+    const read = (peer: PeerId): Routine<PeerEvent[]> =>
+      this.#tail(peer, limit, { ...query, wanted: (entry) => wanted(eventOf(peer, entry)) })
+    return parallel(peers, read, 1)
   }
 
-  #tail(peer: PeerId, limit: number, query: JournalQuery, done: (events: PeerEvent[]) => void): void {
+  *#tail(peer: PeerId, limit: number, query: JournalQuery): Routine<PeerEvent[]> {
     const { copies, journal, transport } = this.#ports
-    const found: Done<JournalEntry[]> = (outcome) =>
-      done(outcome.ok ? outcome.value.map((entry) => eventOf(peer, entry)) : [])
-    if (peer === transport.self) journal.tail(limit, found, query)
-    else copies?.tail(peer, limit, found, query)
+    const read = yield* suspend<Outcome<JournalEntry[]>>((resume) =>
+      peer === transport.self ? journal.tail(limit, resume, query) : copies?.tail(peer, limit, resume, query),
+    )
+    return read.ok ? read.value.map((entry) => eventOf(peer, entry)) : []
   }
 }

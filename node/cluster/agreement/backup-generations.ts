@@ -10,11 +10,13 @@
  * "No leader" alone does not settle it: the older generation may be in the middle of an election, or lead on the other
  * side of a partition. A peer that reaches nobody stays unsettled, and leads its group alone.
  */
+import type { Clock } from '../../../protocols/clock.ts'
 import type { Code } from '../../../protocols/errors.ts'
 import { REQUEST_MS } from '../../../protocols/limits.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { membersOf } from '../../../protocols/raft/configuration.ts'
 import type { Transport } from '../../../protocols/transport.ts'
+import { type Routine, Runner, suspend } from '../../base/routine.ts'
 import type { Rpc } from '../../rpc/rpc.ts'
 import { isFromBackup, type Recovering } from '../../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
@@ -30,6 +32,7 @@ type Successor = Pick<
 const NOT_LED = new Set<Code>(['NO_LEADER', 'NO_QUORUM', 'NOT_LEADER', 'TIMEOUT'])
 
 type Ports = {
+  readonly clock: Clock
   readonly transport: Pick<Transport, 'connected' | 'self'>
   readonly rpc: Pick<Rpc, 'call'>
 }
@@ -37,12 +40,14 @@ type Ports = {
 export class BackupGenerations {
   readonly #groups: readonly Successor[]
   readonly #ports: Ports
+  readonly #runner: Runner
   readonly #asking = new SingleFlight()
   readonly #settled = new Set<string>()
 
   constructor(groups: readonly Successor[], ports: Ports) {
     this.#groups = groups
     this.#ports = ports
+    this.#runner = new Runner(ports.clock)
   }
 
   /** Whether other peers may learn of this peer's log of a group. */
@@ -56,34 +61,27 @@ export class BackupGenerations {
     for (const group of this.#groups) {
       if (this.isSettled(group.name)) continue
       for (const peer of this.#ports.transport.connected())
-        this.#asking.run(`${group.name} ${peer}`, (done) => this.#ask(group, peer, done))
+        this.#asking.run(`${group.name} ${peer}`, (done) => this.#runner.run(this.#ask(group, peer), done))
     }
   }
 
-  #ask(group: Successor, peer: string, done: () => void): void {
+  *#ask(group: Successor, peer: string): Routine {
     const { rpc, transport } = this.#ports
     const { generation, name } = group
     const isOver = (): boolean => group.generation !== generation || this.isSettled(name)
-    const electable = (): void =>
-      rpc.call(
-        peer,
-        'raft.electable',
-        { group: name, without: transport.self },
-        (outcome) => {
-          done()
-          // An older version does not know the question, but has just answered that there is no leader.
-          const isElectable = outcome.ok ? outcome.value.electable : outcome.failure.code !== 'UNSUPPORTED'
-          if (!isElectable && !isOver()) this.#settled.add(name)
-        },
-        { timeoutMs: REQUEST_MS },
-      )
     // A leader answers a read only while a majority follows it.
-    const read = (outcome: Outcome<Answer<'raft.read'>>): void => {
-      if (!outcome.ok && NOT_LED.has(outcome.failure.code)) return electable()
-      done()
-      if (outcome.ok && !isOver()) group.giveWay(outcome.value.generation ?? 0)
-    }
-    rpc.call(peer, 'raft.read', { group: name }, read, { timeoutMs: REQUEST_MS })
+    const read = yield* suspend<Outcome<Answer<'raft.read'>>>((resume) =>
+      rpc.call(peer, 'raft.read', { group: name }, resume, { timeoutMs: REQUEST_MS }),
+    )
+    if (read.ok && !isOver()) group.giveWay(read.value.generation ?? 0)
+    if (read.ok || !NOT_LED.has(read.failure.code)) return
+    const question = { group: name, without: transport.self }
+    const answer = yield* suspend<Outcome<Answer<'raft.electable'>>>((resume) =>
+      rpc.call(peer, 'raft.electable', question, resume, { timeoutMs: REQUEST_MS }),
+    )
+    // An older version does not know the question, but has just answered that there is no leader.
+    const isElectable = answer.ok ? answer.value.electable : answer.failure.code !== 'UNSUPPORTED'
+    if (!isElectable && !isOver()) this.#settled.add(name)
   }
 }
 

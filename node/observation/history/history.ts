@@ -5,12 +5,12 @@
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { TREND_DAYS } from '../../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Done } from '../../../protocols/outcome.ts'
 import type { HistoryStore } from '../../../storage/history-store.ts'
 import type { Events } from '../../base/events/event-log.ts'
+import { attempt, type Routine, Runner, sleep, waitFor } from '../../base/routine.ts'
 import type { HostFacts } from './host-facts.ts'
-import { Tasks } from '../../base/tasks.ts'
-import type { Guests } from '../../drivers/guests.ts'
+import type { Guests, MachineUsage } from '../../drivers/guests.ts'
 import { type Block, decodeBlock, encodeBlock } from './block.ts'
 import { fullInMs, growthOf } from './disk-trend.ts'
 import { partsOf, type Points, PointsReader, type Query } from './points.ts'
@@ -64,7 +64,9 @@ export class LoadHistory {
   readonly usage: UsageLedger | undefined
   readonly #ports: Ports
   readonly #deps: Dependencies
-  readonly #tasks: Tasks
+  readonly #untilStopped: Runner
+  /** It is never stopped, so every query is answered. */
+  readonly #queries: Runner
   readonly #rings: Rings
   #counted: Counted | undefined
   #latest: { readonly atMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined
@@ -75,7 +77,8 @@ export class LoadHistory {
   constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#tasks = new Tasks(ports.clock)
+    this.#untilStopped = new Runner(ports.clock)
+    this.#queries = new Runner(ports.clock)
     this.usage = ports.loadHistory && new UsageLedger(ports.loadHistory)
     const keys = ports.loadHistory?.keys ?? []
     this.#rings = newRings(({ name }) =>
@@ -84,15 +87,15 @@ export class LoadHistory {
   }
 
   start(): void {
-    if (this.#tasks.isStopped || this.#ports.loadHistory === undefined) return
-    this.#read()
+    if (this.#untilStopped.isStopped || this.#ports.loadHistory === undefined) return
+    this.#untilStopped.run(this.#read())
     this.#next()
   }
 
   /** Writes what the disk lacks; the store is closed after all writes. */
   stop(): void {
-    if (this.#tasks.isStopped) return
-    this.#tasks.stop()
+    if (this.#untilStopped.isStopped) return
+    this.#untilStopped.stop()
     this.#perform(flush(this.#rings))
     this.usage?.flush()
   }
@@ -113,89 +116,73 @@ export class LoadHistory {
   }
 
   points(query: Query, done: Done<Points>): void {
+    this.#queries.run(this.#points(query), done)
+  }
+
+  *#points(query: Query): Routine<Points> {
     const reader = new PointsReader(query)
     const parts = partsOf(this.#rings, query)
-    const next = (): void => {
-      const some = parts.splice(0, BLOCKS_AT_ONCE)
-      if (some.length === 0) return done(ok(reader.result()))
-      this.#blocks(some, (outcome) => {
-        if (!outcome.ok) return done(outcome)
-        for (const { block, tier } of outcome.value) reader.take(tier, block)
-        next()
-      })
+    // `points` never answers before it returns.
+    yield* sleep(0)
+    while (parts.length > 0) {
+      const blocks = yield* this.#blocks(parts.splice(0, BLOCKS_AT_ONCE))
+      for (const { block, tier } of blocks) reader.take(tier, block)
     }
-    // Never answers before it returns.
-    this.#ports.clock.after(0, next)
+    return reader.result()
   }
 
   /** At each full step of the wall clock, so that each step has one reading. A timer that was a little early is not followed at once. */
   #next(): void {
     const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
-    this.#tasks.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
-      this.#read()
+    this.#untilStopped.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
+      this.#untilStopped.run(this.#read())
       this.#next()
     })
   }
 
-  #read(): void {
+  *#read(): Routine {
     const { clock, drivers, host } = this.#ports
-    drivers.guests.usage((usage) => {
-      if (this.#tasks.isStopped) return
-      const vms = (usage.ok ? usage.value : []).flatMap((each) => {
-        const size = this.#deps.size(each.vm)
-        return size === undefined ? [] : [[each.vm, { ...each, ...size }] as const]
-      })
-      const isRecent = clock.nowMs() - (this.#counted?.atMs ?? 0) < PAUSE_MS
-      const before = isRecent ? this.#counted : undefined
-      const now = { atMs: clock.nowMs(), host: host.counters(), vms: new Map(vms) }
-      this.#counted = now
-      const values = valuesBetween(before, now)
-      // The first reading has no rates, nor has one after a suspend of the machine.
-      if (before === undefined) return
-      this.#latest = { atMs: now.atMs, values }
-      const atMs = clock.wallMs() - READ_MS / 2
-      const hosted = this.#deps.hosted?.() ?? []
-      this.usage?.add(
-        atMs,
-        hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
-      )
-      this.#whenThere(atMs, () => {
-        this.#perform(record(this.#rings, atMs, values))
-        this.#updateTrend(now)
-      })
+    const usage = yield* attempt(waitFor<MachineUsage[]>((done) => drivers.guests.usage(done)))
+    const vms = (usage.ok ? usage.value : []).flatMap((each) => {
+      const size = this.#deps.size(each.vm)
+      return size === undefined ? [] : [[each.vm, { ...each, ...size }] as const]
     })
-  }
-
-  /** The blocks of this time may be on disk. */
-  #whenThere(atMs: number, run: () => void): void {
-    if (!isElsewhere(this.#rings, atMs)) return run()
-    this.#blocks(blocksToResume(this.#rings, atMs), (outcome) => {
-      if (this.#tasks.isStopped) return
-      this.#perform(resume(this.#rings, atMs, outcome.ok ? outcome.value : []))
-      run()
-    })
-  }
-
-  #blocks(
-    parts: readonly { readonly tier: Tier; readonly startMs: number }[],
-    done: Done<{ tier: Tier; block: Block }[]>,
-  ): void {
-    const { loadHistory: history } = this.#ports
-    if (history === undefined || parts.length === 0) return done(ok([]))
-    history.read(
-      parts.map(({ startMs, tier }) => keyOf(tier, startMs)),
-      (outcome) => {
-        if (!outcome.ok) return done(failed(outcome.failure))
-        const blocks = parts.flatMap(({ startMs, tier }, at) => {
-          const open = openBlock(this.#rings, tier)
-          const value = outcome.value[at]
-          const block =
-            open?.startMs === startMs ? open : value === undefined ? undefined : decodeBlock(tier, value)
-          return block === undefined ? [] : [{ tier, block }]
-        })
-        done(ok(blocks))
-      },
+    const isRecent = clock.nowMs() - (this.#counted?.atMs ?? 0) < PAUSE_MS
+    const before = isRecent ? this.#counted : undefined
+    const now = { atMs: clock.nowMs(), host: host.counters(), vms: new Map(vms) }
+    this.#counted = now
+    const values = valuesBetween(before, now)
+    // The first reading has no rates, nor has one after a suspend of the machine.
+    if (before === undefined) return
+    this.#latest = { atMs: now.atMs, values }
+    const atMs = clock.wallMs() - READ_MS / 2
+    const hosted = this.#deps.hosted?.() ?? []
+    this.usage?.add(
+      atMs,
+      hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
     )
+    // The blocks of this time may be on disk.
+    if (isElsewhere(this.#rings, atMs)) {
+      const stored = yield* attempt(this.#blocks(blocksToResume(this.#rings, atMs)))
+      this.#perform(resume(this.#rings, atMs, stored.ok ? stored.value : []))
+    }
+    this.#perform(record(this.#rings, atMs, values))
+    yield* this.#updateTrend(now)
+  }
+
+  *#blocks(
+    parts: readonly { readonly tier: Tier; readonly startMs: number }[],
+  ): Routine<{ tier: Tier; block: Block }[]> {
+    const { loadHistory: history } = this.#ports
+    if (history === undefined || parts.length === 0) return []
+    const keys = parts.map(({ startMs, tier }) => keyOf(tier, startMs))
+    const stored = yield* waitFor<readonly (Uint8Array | undefined)[]>((done) => history.read(keys, done))
+    return parts.flatMap(({ startMs, tier }, at) => {
+      const open = openBlock(this.#rings, tier)
+      const value = stored[at]
+      const block = open?.startMs === startMs ? open : value && decodeBlock(tier, value)
+      return block === undefined ? [] : [{ tier, block }]
+    })
   }
 
   #perform(effects: readonly Effect[]): void {
@@ -210,35 +197,32 @@ export class LoadHistory {
     })
   }
 
-  #updateTrend({ atMs, host: { diskFreeBytes, diskTotalBytes } }: Counted): void {
+  *#updateTrend({ atMs, host: { diskFreeBytes, diskTotalBytes } }: Counted): Routine {
     if (atMs - this.#trendMs < TREND_MS || diskTotalBytes === 0) return
     this.#trendMs = atMs
     const wallMs = this.#ports.clock.wallMs()
     const endMs = floorTo(wallMs, READ_MS)
-    const used = (stepMs: number, points: number, done: (used: Float64Array) => void): void =>
-      this.points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }, (outcome) => {
-        const series = outcome.ok ? outcome.value.get(HOST)?.diskUsed : undefined
-        if (!this.#tasks.isStopped) done(series ?? new Float64Array())
-      })
-    used(DAY_MS, TREND_DAYS, (days) =>
-      used(HOUR_MS, 7 * 24, (week) =>
-        used(TREND_MS, 72, (hours) => {
-          const trends = [
-            { used: week, stepMs: HOUR_MS },
-            { used: hours, stepMs: TREND_MS },
-          ]
-          const growth = trends.map(growthOf).find((each) => each !== undefined)
-          const inMs = fullInMs(diskFreeBytes, trends)
-          this.#disk = {
-            daily: Array.from(days.subarray(0, -1)).flatMap((each) =>
-              Number.isNaN(each) ? [] : [each / diskTotalBytes],
-            ),
-            growthBytes: growth && growth.perMs * DAY_MS,
-            fullAtMs: inMs && wallMs + inMs,
-          }
-        }),
+    const days = yield* this.#diskUsed(endMs, DAY_MS, TREND_DAYS)
+    const trends = [
+      { used: yield* this.#diskUsed(endMs, HOUR_MS, 7 * 24), stepMs: HOUR_MS },
+      { used: yield* this.#diskUsed(endMs, TREND_MS, 72), stepMs: TREND_MS },
+    ]
+    const growth = trends.map(growthOf).find((each) => each !== undefined)
+    const inMs = fullInMs(diskFreeBytes, trends)
+    this.#disk = {
+      daily: Array.from(days.subarray(0, -1)).flatMap((each) =>
+        Number.isNaN(each) ? [] : [each / diskTotalBytes],
       ),
+      growthBytes: growth && growth.perMs * DAY_MS,
+      fullAtMs: inMs && wallMs + inMs,
+    }
+  }
+
+  *#diskUsed(endMs: number, stepMs: number, points: number): Routine<Float64Array> {
+    const read = yield* attempt(
+      this.#points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }),
     )
+    return (read.ok ? read.value.get(HOST)?.diskUsed : undefined) ?? new Float64Array()
   }
 }
 

@@ -3,6 +3,7 @@ import test from 'ava'
 import { EventHistory } from '../../../../node/base/events/event-history.ts'
 import type { PeerEvent } from '../../../../node/base/events/recent-events.ts'
 import { ok } from '../../../../protocols/outcome.ts'
+import { World } from '../../../../simulator/world.ts'
 import type { JournalEntry } from '../../../../storage/journal.ts'
 
 const entry = (n: number): JournalEntry => ({ atMs: 1_000 + n, kind: 'x', subject: '', text: `${n}`, n })
@@ -12,7 +13,7 @@ test('a list that goes further back reads the journal once', (t) => {
   const reads: number[] = []
   const watchers: ((entry: JournalEntry) => void)[] = []
   const history = new EventHistory({
-    clock: { wallMs: () => 0 },
+    clock: new World(1).clock(0),
     transport: { self: 'self', connected: () => [], watch: () => {} },
     events: { watch: (handler) => void watchers.push(handler) },
     journal: {
