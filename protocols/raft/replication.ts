@@ -92,10 +92,9 @@ function whyNot(
  * One proposal is always accepted, so that a large one does not block the group for ever. So is one without data, which
  * leaves a joint configuration.
  */
-function isBusy({ log, uncommittedBytes, config }: Raft, bytes: number): boolean {
+function isBusy({ log, uncommittedBytes }: Raft, bytes: number): boolean {
   if (logs.lastIndex(log) - log.commit >= PROPOSALS_MAX) return true
-  const most = config.maxUncommittedEntriesSize ?? UNCOMMITTED_BYTES_MAX
-  return uncommittedBytes > 0 && bytes > 0 && uncommittedBytes + bytes > most
+  return uncommittedBytes > 0 && bytes > 0 && uncommittedBytes + bytes > UNCOMMITTED_BYTES_MAX
 }
 
 /** Appends an accepted proposal without sending it. @returns Its index. */

@@ -201,8 +201,6 @@ export type RaftConfig = {
   /** Default INFLIGHT_APPENDS_MAX, INFLIGHT_APPEND_BYTES_MAX: MsgApps in flight to one member. */
   readonly maxInflightMsgs?: number
   readonly maxInflightBytes?: number
-  /** Default UNCOMMITTED_BYTES_MAX. */
-  readonly maxUncommittedEntriesSize?: number
   /** Default APPEND_BYTES_MAX: bytes of entries in one MsgApp; the first entry is always sent. */
   readonly maxSizePerMsg?: number
   /** Default no bound: bytes of entries that are handed out and not applied; the first entry is always handed out. */
