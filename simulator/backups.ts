@@ -2,12 +2,11 @@
  * Twin of the port of backups, for one life of a peer. It passes test/contracts/backups.ts. Each request to a place takes time, so a
  * peer or the place can fail between two of them. As in a real repository, the record of a backup is written last.
  */
-import { failureOf, GodwitError } from '../protocols/errors.ts'
+import { type Routine, Runner, sleep } from '../node/base/routine.ts'
 import type { ImageId } from '../protocols/ids.ts'
-import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
+import { type Done, must, refuse } from '../protocols/outcome.ts'
 import { contentOf } from '../protocols/points.ts'
 import type { Shape } from '../protocols/shape.ts'
-import { inOrder } from '../protocols/tasks.ts'
 import type { Backup, Backups, Task } from '../storage/backup/backups.ts'
 import { damaged } from '../storage/backup/objects.ts'
 import { backup as backupShape, drill as drillShape, nameOf } from '../storage/backup/repository.ts'
@@ -15,6 +14,7 @@ import { dataBytesOf } from '../storage/images/manifest.ts'
 import { chunkIds, type Stores } from './disks.ts'
 import type { SimGuestImage } from './guest.ts'
 import { readImage, storeImage } from './image-files.ts'
+import { outcomeOf } from './outcome-of.ts'
 import type { Life } from './peer-process.ts'
 import type { KnownPlace, SimPlaces, SimRepository } from './places.ts'
 
@@ -34,9 +34,11 @@ type Request = { readonly task?: Task; readonly writes?: boolean; readonly ms?: 
 
 export class SimBackups implements Backups {
   readonly #ports: Ports
+  readonly #runner: Runner
 
   constructor(ports: Ports) {
     this.#ports = ports
+    this.#runner = new Runner(ports.life.clock)
   }
 
   open: Backups['open'] = (place, opening, done) =>
@@ -51,61 +53,10 @@ export class SimBackups implements Backups {
       unreadable: [],
     }))
 
-  save: Backups['save'] = (place, order, task, done) => {
-    const { life, places, stores } = this.#ports
-    const lock = { life }
-    const names = new Set(contentOf(order.point.disks, order.point).map(({ image }) => image))
-    let addedBytes = 0
-    let doneBytes = 0
-    const write = (image: ImageId, next: Done<Backup['images'][number]>): void =>
-      readImage(stores, image, (read) => {
-        if (!read.ok) return next(read)
-        this.#at(place, { task, writes: true, ms: MS.image }, next, ({ frames, locks, manifests }) => {
-          const { manifest } = read.value
-          locks.add(lock)
-          const fresh = [...read.value.frames].filter(([id]) => !frames.has(id))
-          for (const [id, frame] of fresh) frames.set(id, frame)
-          manifests.set(image, manifest)
-          addedBytes += bytesOf(fresh)
-          doneBytes += dataBytesOf(manifest)
-          task.count?.(bytesOf(fresh))
-          task.progress({ phase: 'writing', doneBytes })
-          return { image, bytes: manifest.bytes, chunkBytes: manifest.chunkBytes, groups: [] }
-        })
-      })
-    const end: typeof done = (outcome) => {
-      places.repositories.get(place)?.locks.delete(lock)
-      done(outcome)
-    }
-    inOrder(names, write, (images) => {
-      if (!images.ok) return end(images)
-      this.#at(place, { task, writes: true }, end, ({ records }) => {
-        const backup = { ...order, images: images.value, addedBytes }
-        records.set(nameOf(backup), asStored(backupShape, backup))
-        return backup
-      })
-    })
-  }
+  save: Backups['save'] = (place, order, task, done) => this.#runner.run(this.#save(place, order, task), done)
 
-  load: Backups['load'] = (place, { images }, task, done) => {
-    const { stores } = this.#ports
-    const hold = stores.chunks.hold()
-    const read = ({ image }: Backup['images'][number], next: Done<void>): void => {
-      const store: Done<SimGuestImage> = (found) =>
-        found.ok ? storeImage(stores, found.value, next) : next(found)
-      this.#at(place, { task, ms: MS.image }, store, (repository) => {
-        const found = imageIn(repository, image)
-        if (found === undefined) throw damaged(place, LOST)
-        task.count?.(bytesOf(found.frames))
-        task.progress({ phase: 'reading' })
-        return found
-      })
-    }
-    inOrder(images, read, (outcome) => {
-      hold.release()
-      done(outcome.ok ? ok(undefined) : outcome)
-    })
-  }
+  load: Backups['load'] = (place, { images }, task, done) =>
+    this.#runner.run(this.#load(place, images, task), done)
 
   verify: Backups['verify'] = (place, backups, task, done) =>
     this.#at(place, { task, ms: MS.image }, done, (repository) => {
@@ -141,30 +92,65 @@ export class SimBackups implements Backups {
   noteDrill: Backups['noteDrill'] = (place, vm, drill, done) =>
     this.#at(place, {}, done, ({ drills }) => void drills.set(vm, asStored(drillShape, drill)))
 
-  #at<T>(
-    place: string,
-    { ms = MS.record, task, writes = false }: Request,
-    done: Done<T>,
-    work: (repository: SimRepository) => T,
-  ): void {
+  #at<T>(place: string, request: Request, done: Done<T>, work: (repository: SimRepository) => T): void {
+    this.#runner.run(this.#reach(place, request), (reached) => done(outcomeOf(() => work(must(reached)))))
+  }
+
+  *#save(place: string, order: Parameters<Backups['save']>[1], task: Task): Routine<Backup> {
+    const { life, places, stores } = this.#ports
+    const lock = { life }
+    const names = new Set(contentOf(order.point.disks, order.point).map(({ image }) => image))
+    let addedBytes = 0
+    let doneBytes = 0
+    const images: Backup['images'][number][] = []
+    try {
+      for (const image of names) {
+        const { frames, manifest } = yield* readImage(stores, image)
+        const repository = yield* this.#reach(place, { task, writes: true, ms: MS.image })
+        repository.locks.add(lock)
+        const fresh = [...frames].filter(([id]) => !repository.frames.has(id))
+        for (const [id, frame] of fresh) repository.frames.set(id, frame)
+        repository.manifests.set(image, manifest)
+        addedBytes += bytesOf(fresh)
+        doneBytes += dataBytesOf(manifest)
+        task.count?.(bytesOf(fresh))
+        task.progress({ phase: 'writing', doneBytes })
+        images.push({ image, bytes: manifest.bytes, chunkBytes: manifest.chunkBytes, groups: [] })
+      }
+      const { records } = yield* this.#reach(place, { task, writes: true })
+      const backup = { ...order, images, addedBytes }
+      records.set(nameOf(backup), asStored(backupShape, backup))
+      return backup
+    } finally {
+      places.repositories.get(place)?.locks.delete(lock)
+    }
+  }
+
+  *#load(place: string, images: Backup['images'], task: Task): Routine {
+    const { stores } = this.#ports
+    const hold = stores.chunks.hold()
+    try {
+      for (const { image } of images) {
+        const found = imageIn(yield* this.#reach(place, { task, ms: MS.image }), image)
+        if (found === undefined) throw damaged(place, LOST)
+        task.count?.(bytesOf(found.frames))
+        task.progress({ phase: 'reading' })
+        yield* storeImage(stores, found)
+      }
+    } finally {
+      hold.release()
+    }
+  }
+
+  *#reach(place: string, { ms = MS.record, task, writes = false }: Request): Routine<SimRepository> {
     const { known, places } = this.#ports
-    this.#later(ms, done, () => {
-      if (task?.signal.aborted === true)
-        throw new GodwitError({ code: 'CANCELLED', what: `the work on ${place}` })
-      return work(places.connect(place, known.get(place), writes))
-    })
+    yield* sleep(ms)
+    if (task?.signal.aborted === true) refuse({ code: 'CANCELLED', what: `the work on ${place}` })
+    return places.connect(place, known.get(place), writes)
   }
 
   #later<T>(ms: number, done: Done<T>, work: () => T): void {
     this.#ports.life.clock.after(ms, () => done(outcomeOf(work)))
-  }
-}
-
-function outcomeOf<T>(work: () => T): Outcome<T> {
-  try {
-    return ok(work())
-  } catch (error) {
-    return failed(failureOf(error))
   }
 }
 

@@ -3,15 +3,16 @@
  * finished lists.
  */
 import { constants, zstdDecompressSync } from 'node:zlib'
-import { failureOf, GodwitError } from '../protocols/errors.ts'
+import { GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
-import { type Done, failed, ok } from '../protocols/outcome.ts'
+import type { Done } from '../protocols/outcome.ts'
 import type { BlockLists, ListDraft } from '../storage/images/block-lists.ts'
 import type { BlockWork, DeltaInput, StoredChunk, DeltaDecoder } from '../storage/images/block-work.ts'
 import { chunkIdOf, contentOf, pack } from '../storage/images/chunk-content.ts'
 import { decoding, encodeDelta, refuseDelta } from '../storage/images/delta.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES, fingerprintsOf } from '../storage/images/fingerprint.ts'
 import { type Sketch, sketchOf } from '../storage/images/sketch.ts'
+import { outcomeOf } from './outcome-of.ts'
 import type { World } from './world.ts'
 
 const READ_MS = 0.3
@@ -151,13 +152,5 @@ export class SimBlockWork implements BlockWork {
 }
 
 function answer<T>(world: World, ms: number, done: Done<T>, run: () => T): void {
-  world.after(ms, () => {
-    let value: T
-    try {
-      value = run()
-    } catch (error) {
-      return done(failed(failureOf(error)))
-    }
-    done(ok(value))
-  })
+  world.after(ms, () => done(outcomeOf(run)))
 }

@@ -3,11 +3,12 @@
  * crash of the peer and a power cut; calls in progress are lost.
  */
 import { hash } from 'node:crypto'
+import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
 import type { CapturedDisk, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
 import type { DiskState } from '../protocols/disk-state.ts'
-import { GodwitError, failureOf } from '../protocols/errors.ts'
+import { type Failure, GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId, VmId } from '../protocols/ids.ts'
-import { failed, ok, type Done } from '../protocols/outcome.ts'
+import { type Done, must, ok, refuse } from '../protocols/outcome.ts'
 import { contentOf, pack, unpackSync } from '../storage/images/chunk-content.ts'
 import {
   buildManifest,
@@ -20,6 +21,7 @@ import {
 } from '../storage/images/manifest.ts'
 import type { SimChunkStore, SimManifestStore } from './chunk-store.ts'
 import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
+import { outcomeOf } from './outcome-of.ts'
 import type { World } from './world.ts'
 import { addedDisks } from '../node/vm/disk-state.ts'
 import type { DiskChange } from '../node/vm/disk-slots.ts'
@@ -89,6 +91,7 @@ export type Stores = { readonly chunks: SimChunkStore; readonly manifests: SimMa
 
 export class SimDisks implements Disks {
   readonly #world: World
+  readonly #runner: Runner
   readonly #stores: Stores
   readonly #shelf: Shelf
   /** Lost when the peer ends. */
@@ -97,6 +100,7 @@ export class SimDisks implements Disks {
 
   constructor(world: World, stores: Stores, found?: SimDisks) {
     this.#world = world
+    this.#runner = new Runner(world.clock())
     this.#stores = stores
     const folder = emptyFolder()
     this.#shelf = found?.shelf ?? {
@@ -147,11 +151,10 @@ export class SimDisks implements Disks {
     done: Done<void>,
   ): void {
     const sources = changes.flatMap(({ image, bytes }) => (image === undefined ? [] : [{ image, bytes }]))
-    this.#prepareAll(sources, [], (error, made) =>
+    this.make(sources, (outcome) =>
       this.#later(CHANGE_MS, done, () => {
-        const disks =
-          this.#shelf.vms.get(vm) ?? raise(new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
-        if (error !== undefined) throw error
+        const disks = this.#shelf.vms.get(vm) ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: vm })
+        const made = must(outcome)
         if (!isOpen && this.#shelf.open.has(vm)) throw inUse(vm, 'changed')
         for (const { bytes, image, slot } of changes) {
           const old = disks[slot]
@@ -192,16 +195,18 @@ export class SimDisks implements Disks {
     const staged = this.#staged.get(vm)
     if (staged !== undefined && isMadeFrom(staged, state))
       return this.#later(CHANGE_MS, done, () => adopt(staged))
-    this.#prepareAll(state, there ?? [], (error, disks) => {
-      if (error !== undefined) return this.#later(CHANGE_MS, done, () => raise(error))
+    this.#runner.run(this.#makeAll(state, there), (made) => {
+      if (!made.ok) return this.#fail(done, made.failure)
+      const disks = made.value
       const chunks = disks.reduce((sum, { base }) => sum + chunkCount(base), 0)
       this.#later(CHANGE_MS + chunks * CHUNK_MS + this.#shelf.prepareMs, done, () => adopt(disks))
     })
   }
 
   stage(vm: VmId, sources: DiskState, done: Done<void>): void {
-    this.#prepareAll(sources, [], (error, disks) => {
-      if (error !== undefined) return this.#later(CHANGE_MS, done, () => raise(error))
+    this.make(sources, (made) => {
+      if (!made.ok) return this.#fail(done, made.failure)
+      const disks = made.value
       const known = new Set((this.#staged.get(vm) ?? []).flatMap(({ base }) => chunkIds(base)))
       const fresh = disks.flatMap(({ base }) => chunkIds(base)).filter((id) => !known.has(id))
       this.#later(CHANGE_MS + fresh.length * CHUNK_MS, done, () => void this.#staged.set(vm, disks))
@@ -218,7 +223,7 @@ export class SimDisks implements Disks {
 
   /** Disks of no VM yet. */
   make(sources: DiskState, done: Done<Disk[]>): void {
-    this.#prepareAll(sources, [], (error, disks) => done(error ? failed(error.failure) : ok(disks)))
+    this.#runner.run(this.#makeAll(sources), done)
   }
 
   adopt(vm: VmId, disks: Disk[], origin: string, variables: Uint8Array | undefined): void {
@@ -227,61 +232,47 @@ export class SimDisks implements Disks {
     if (variables !== undefined) this.#shelf.variables.set(vm, variables)
   }
 
-  #prepareAll(
-    sources: DiskState,
-    ready: Disk[],
-    then: (error: GodwitError | undefined, disks: Disk[]) => void,
-  ): void {
-    if (this.unknownFolder() !== undefined) return then(new GodwitError(unknownFolderFailure(FOLDER)), [])
-    const source = sources[ready.length]
-    if (source === undefined) return then(undefined, ready)
-    if (this.#shelf.isFull) return then(new GodwitError({ code: 'DISK_FULL', path: FOLDER }), [])
+  *#makeAll(sources: DiskState, ready: Disk[] = []): Routine<Disk[]> {
     const { chunks, manifests } = this.#stores
-    manifests.get(source.image, (found) => {
-      if (!found.ok) return then(new GodwitError(found.failure), [])
-      const base = found.value
+    for (;;) {
+      if (this.unknownFolder() !== undefined) refuse(unknownFolderFailure(FOLDER))
+      const source = sources[ready.length]
+      if (source === undefined) return ready
+      if (this.#shelf.isFull) refuse({ code: 'DISK_FULL', path: FOLDER })
+      const base = yield* waitFor<Manifest>((done) => manifests.get(source.image, done))
       const ids = chunkIds(base)
-      chunks.has(ids, (held) => {
-        if (!held.ok) return then(new GodwitError(held.failure), [])
-        const missing = held.value.filter((each) => !each).length
-        if (missing > 0)
-          return then(new GodwitError({ code: 'CHUNK_MISSING', image: base.image, chunks: missing }), [])
-        const frames = new Map(ids.map((id) => [id, chunks.peek(id)]))
-        const damaged = ids.find((id) => frames.get(id) === undefined)
-        if (damaged !== undefined)
-          return chunks.read(damaged, (read) =>
-            read.ok ? this.#prepareAll(sources, ready, then) : then(new GodwitError(read.failure), []),
-          )
-        this.#counterOf(base, (error, counter) => {
-          if (error !== undefined) return then(error, [])
-          const bytes = Math.max(source.bytes, base.bytes)
-          this.#prepareAll(sources, [...ready, { base, bytes, frames, counter, written: new Map() }], then)
-        })
-      })
-    })
+      const held = yield* waitFor<boolean[]>((done) => chunks.has(ids, done))
+      const missing = held.filter((each) => !each).length
+      if (missing > 0) refuse({ code: 'CHUNK_MISSING', image: base.image, chunks: missing })
+      const frames = new Map(ids.map((id) => [id, chunks.peek(id)]))
+      const damaged = ids.find((id) => frames.get(id) === undefined)
+      if (damaged !== undefined) {
+        yield* waitFor((done) => chunks.read(damaged, done))
+        continue
+      }
+      const counter = yield* this.#counterOf(base)
+      const bytes = Math.max(source.bytes, base.bytes)
+      ready = [...ready, { base, bytes, frames, counter, written: new Map() }]
+    }
   }
 
-  #counterOf(base: Manifest, then: (error: GodwitError | undefined, counter?: Uint8Array) => void): void {
+  *#counterOf(base: Manifest): Routine<Uint8Array | undefined> {
     const id = idAt(base, COUNTER_CHUNK)
-    if (id === undefined) return then(undefined)
-    this.#stores.chunks.read(id, (read) => {
-      if (!read.ok) return then(new GodwitError(read.failure))
-      then(undefined, unpackSync(id, read.value, chunkLength(base, COUNTER_CHUNK)))
-    })
+    if (id === undefined) return undefined
+    const frame = yield* waitFor<Uint8Array>((done) => this.#stores.chunks.read(id, done))
+    return unpackSync(id, frame, chunkLength(base, COUNTER_CHUNK))
   }
 
   capture(vm: VmId, done: Done<CapturedDisk[]>): void {
     const disks = this.#shelf.vms.get(vm)
-    if (disks === undefined)
-      return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
+    if (disks === undefined) return this.#fail(done, { code: 'NOT_FOUND', what: 'disk', name: vm })
     this.#shelf.open.get(vm)?.()
     this.captureAll(disks, done)
   }
 
   captureKept(name: string, done: Parameters<Disks['captureKept']>[1]): void {
     const kept = this.#shelf.kept.get(name)
-    if (kept === undefined)
-      return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'kept copy', name }))
+    if (kept === undefined) return this.#fail(done, { code: 'NOT_FOUND', what: 'kept copy', name })
     this.captureAll(kept.disks, (made) =>
       done(made.ok ? ok({ disks: made.value, variables: kept.variables }) : made),
     )
@@ -289,24 +280,20 @@ export class SimDisks implements Disks {
 
   /** Stores all disks as they are now, whatever a guest writes meanwhile. */
   captureAll(open: readonly Disk[], done: Done<CapturedDisk[]>): void {
-    const disks = open.map(cloned)
-    const captured: CapturedDisk[] = []
     const hold = this.#stores.chunks.hold()
-    const next = (): void => {
-      const disk = disks[captured.length]
-      if (disk === undefined) hold.release()
-      if (disk === undefined) return this.#later(CHANGE_MS, done, () => captured)
-      this.#captureOne(disk, (outcome) => {
-        if (!outcome.ok) hold.release()
-        if (!outcome.ok) return this.#fail(done, new GodwitError(outcome.failure))
-        captured.push(outcome.value)
-        next()
-      })
-    }
-    next()
+    this.#runner.run(this.#captureEach(open.map(cloned)), (captured) => {
+      hold.release()
+      this.#later(CHANGE_MS, done, () => must(captured))
+    })
   }
 
-  #captureOne({ base, bytes, written }: Disk, done: Done<CapturedDisk>): void {
+  *#captureEach(disks: readonly Disk[]): Routine<CapturedDisk[]> {
+    const captured: CapturedDisk[] = []
+    for (const disk of disks) captured.push(yield* this.#captureOne(disk))
+    return captured
+  }
+
+  *#captureOne({ base, bytes, written }: Disk): Routine<CapturedDisk> {
     const { chunks, manifests } = this.#stores
     const { chunkBytes } = base
     const hashes = Buffer.alloc(chunkCount({ bytes, chunkBytes }) * HASH_BYTES)
@@ -316,31 +303,16 @@ export class SimDisks implements Disks {
       .filter(([, content]) => content.some((byte) => byte !== 0))
       .map(([index, content]) => ({ index, content, id: hash('sha256', content) }))
     for (const { index, id } of contents) hashes.set(Buffer.from(id, 'hex'), index * HASH_BYTES)
-    chunks.has(
-      contents.map(({ id }) => id),
-      (held) => {
-        if (!held.ok) return done(held)
-        const fresh = contents.filter((_, i) => held.value[i] !== true)
-        const write = (at: number): void => {
-          const one = fresh[at]
-          if (one === undefined) return finish()
-          chunks.write(one.id, pack(one.content), one.content.length, (outcome) =>
-            outcome.ok ? write(at + 1) : done(outcome),
-          )
-        }
-        const finish = (): void =>
-          chunks.sync((synced) => {
-            if (!synced.ok) return done(synced)
-            const manifest = buildManifest(bytes, chunkBytes, hashes)
-            manifests.put(manifest, (stored) => {
-              const newBytes = fresh.reduce((sum, { content }) => sum + content.length, 0)
-              const overlayBytes = written.size * chunkBytes
-              done(stored.ok ? ok({ image: manifest.image, bytes, newBytes, overlayBytes }) : stored)
-            })
-          })
-        write(0)
-      },
-    )
+    const ids = contents.map(({ id }) => id)
+    const held = yield* waitFor<boolean[]>((done) => chunks.has(ids, done))
+    const fresh = contents.filter((_, i) => held[i] !== true)
+    for (const { content, id } of fresh)
+      yield* waitFor((done) => chunks.write(id, pack(content), content.length, done))
+    yield* waitFor((done) => chunks.sync(done))
+    const manifest = buildManifest(bytes, chunkBytes, hashes)
+    yield* waitFor((done) => manifests.put(manifest, done))
+    const newBytes = fresh.reduce((sum, { content }) => sum + content.length, 0)
+    return { image: manifest.image, bytes, newBytes, overlayBytes: written.size * chunkBytes }
   }
 
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void {
@@ -476,20 +448,13 @@ export class SimDisks implements Disks {
     return new SimDisks(this.#world, stores, this)
   }
 
-  #fail<T>(done: Done<T>, error: GodwitError): void {
-    this.#later(CHANGE_MS, done, () => raise(error))
+  #fail<T>(done: Done<T>, failure: Failure): void {
+    this.#later(CHANGE_MS, done, () => refuse(failure))
   }
 
   #later<T>(ms: number, done: Done<T>, run: () => T): void {
     this.#world.after(ms, () => {
-      if (this.#dead) return
-      let value: T
-      try {
-        value = run()
-      } catch (error) {
-        return done(failed(failureOf(error)))
-      }
-      done(ok(value))
+      if (!this.#dead) done(outcomeOf(run))
     })
   }
 }
@@ -532,8 +497,4 @@ export function chunkIds(manifest: Manifest): ChunkId[] {
     if (id !== undefined) ids.push(id)
   }
   return ids
-}
-
-function raise(error: GodwitError): never {
-  throw error
 }

@@ -14,11 +14,12 @@ import type {
 } from '../node/drivers/guests.ts'
 import { writeSpec } from '../node/vm/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
-import { GodwitError, failureOf } from '../protocols/errors.ts'
+import { GodwitError } from '../protocols/errors.ts'
 import type { ImageId, VmId } from '../protocols/ids.ts'
 import { failed, must, ok, type Done, type Outcome } from '../protocols/outcome.ts'
 import { contentAt, type Disk, type LateWrites, lengthAt, type SimDisks } from './disks.ts'
 import { counterContent, COUNTER_CHUNK, countOf, serialLines, type Session } from './guest.ts'
+import { outcomeOf } from './outcome-of.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 import type { VmSpec } from '../node/vm/spec.ts'
@@ -648,14 +649,7 @@ export class SimHypervisor implements Guests {
 
   #later<T>(ms: Ms, done: Done<T>, run: () => T): void {
     this.#world.after(this.#ms(ms), () => {
-      if (this.#dead) return
-      let value: T
-      try {
-        value = run()
-      } catch (error) {
-        return done(failed(failureOf(error)))
-      }
-      done(ok(value))
+      if (!this.#dead) done(outcomeOf(run))
     })
   }
 }

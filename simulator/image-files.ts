@@ -1,15 +1,16 @@
 /** Twin of the image files that hosts import and export. All hosts see the same files. */
+import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
 import type { ImageFiles } from '../node/drivers/image-files.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
-import { type Done, failed, ok } from '../protocols/outcome.ts'
-import { inOrder } from '../protocols/tasks.ts'
-import { chunkAt, chunkCount, chunkLength } from '../storage/images/manifest.ts'
+import { failed, ok } from '../protocols/outcome.ts'
+import { chunkAt, chunkCount, chunkLength, type Manifest } from '../storage/images/manifest.ts'
 import { chunkIds, type Stores } from './disks.ts'
 import type { SimGuestImage } from './guest.ts'
 import type { World } from './world.ts'
 
 /** @param files By path. */
 export function simImageFiles(world: World, files: Map<string, SimGuestImage>, stores: Stores): ImageFiles {
+  const runner = new Runner(world.clock())
   return {
     import: (path, _format, onProgress, done, terms) => {
       const image = files.get(path)
@@ -20,7 +21,7 @@ export function simImageFiles(world: World, files: Map<string, SimGuestImage>, s
       const { manifest, frames } = image
       const kind = terms?.container && { container: { arch: terms.container.arch ?? 'x86-64' } }
       const dataBytes = frames.size * manifest.chunkBytes
-      storeImage(stores, image, (stored) => {
+      runner.run(storeImage(stores, image), (stored) => {
         if (!stored.ok) return done(stored)
         onProgress(manifest.bytes, manifest.bytes)
         done(ok({ manifest, dataBytes, newBytes: dataBytes, ...kind }))
@@ -28,7 +29,9 @@ export function simImageFiles(world: World, files: Map<string, SimGuestImage>, s
       return { cancel: () => {} }
     },
     export: ({ image }, { path }, _onProgress, done) => {
-      readImage(stores, image, (read) => done(read.ok ? ok(void files.set(path, read.value)) : read))
+      runner.run(readImage(stores, image), (read) =>
+        done(read.ok ? ok(void files.set(path, read.value)) : read),
+      )
       return { cancel: () => {} }
     },
     verify: (_manifest, _onProgress, done) => {
@@ -38,38 +41,25 @@ export function simImageFiles(world: World, files: Map<string, SimGuestImage>, s
   }
 }
 
-export function readImage({ chunks, manifests }: Stores, image: ImageId, done: Done<SimGuestImage>): void {
-  manifests.get(image, (manifest) => {
-    if (!manifest.ok) return done(manifest)
-    inOrder<ChunkId, [ChunkId, Uint8Array]>(
-      new Set(chunkIds(manifest.value)),
-      (id, next) => chunks.read(id, (frame) => next(frame.ok ? ok([id, frame.value]) : frame)),
-      (frames) => done(frames.ok ? ok({ manifest: manifest.value, frames: new Map(frames.value) }) : frames),
-    )
-  })
+export function* readImage({ chunks, manifests }: Stores, image: ImageId): Routine<SimGuestImage> {
+  const manifest = yield* waitFor<Manifest>((done) => manifests.get(image, done))
+  const frames = new Map<ChunkId, Uint8Array>()
+  for (const id of new Set(chunkIds(manifest)))
+    frames.set(id, yield* waitFor<Uint8Array>((done) => chunks.read(id, done)))
+  return { manifest, frames }
 }
 
-/** Done when the image is synced. */
-export function storeImage(
-  { chunks, manifests }: Stores,
-  { frames, manifest }: SimGuestImage,
-  done: Done<void>,
-): void {
+/** Returns when the image is synced. */
+export function* storeImage({ chunks, manifests }: Stores, { frames, manifest }: SimGuestImage): Routine {
   const last = chunkCount(manifest) - 1
   const lengthOf = (id: ChunkId): number =>
     id === chunkAt(manifest, last) ? chunkLength(manifest, last) : manifest.chunkBytes
   const hold = chunks.hold()
-  const end: Done<void> = (outcome) => {
+  try {
+    for (const [id, frame] of frames) yield* waitFor((done) => chunks.write(id, frame, lengthOf(id), done))
+    chunks.syncNow()
+    yield* waitFor((done) => manifests.put(manifest, done))
+  } finally {
     hold.release()
-    done(outcome)
   }
-  inOrder(
-    frames,
-    ([id, frame], next) => chunks.write(id, frame, lengthOf(id), next),
-    (written) => {
-      if (!written.ok) return end(written)
-      chunks.syncNow()
-      manifests.put(manifest, end)
-    },
-  )
 }
