@@ -214,6 +214,13 @@ export class Cluster {
     node.ask(method, params, done as (outcome: Outcome<unknown>) => void)
   }
 
+  /** Calls `done` once a host shows that the job has ended. It waits for a host that is down. */
+  awaitJob(id: string, lookMs: number, done: (hasSucceeded: boolean) => void): void {
+    const state = this.hosts.map(({ node }) => node?.context.jobs.get(id)).find(Boolean)?.state
+    if (state === 'done' || state === 'failed' || state === 'cancelled') done(state === 'done')
+    else this.world.after(lookMs, () => this.awaitJob(id, lookMs, done))
+  }
+
   /** `token create` at `by` and `join` at `host`, with a new token each time until it succeeds; then `up`. */
   join(host: SimHost, by: SimHost, done: () => void, attempts: JoinAttempts = { unanswered: [] }): void {
     const again = (now = attempts): void =>

@@ -100,3 +100,18 @@ export function serialLines(
   }
   return lines.slice(0, most).reverse()
 }
+
+/** The image files of a scenario that needs only `base.raw`. Its chunks are small, so that a seed takes little CPU. */
+export function baseImages(
+  seed: number,
+  size: { chunks: number; dataChunks: number },
+): Map<string, SimGuestImage> {
+  const chunkBytes = 4_096
+  const image = simGuestImage({
+    seed,
+    bytes: size.chunks * chunkBytes,
+    chunkBytes,
+    dataChunks: size.dataChunks,
+  })
+  return new Map([['base.raw', image]])
+}

@@ -230,18 +230,11 @@ export class Operators {
       if (!outcome.ok) return not()
       const { job } = outcome.value
       this.#jobs.set(job, { vm: name, by: host, to })
-      const poll = (): void => {
-        const view = this.#cluster.hosts
-          .map(({ node }) => node?.context.jobs.get(job))
-          .find((each) => each !== undefined)
-        if (view?.state === 'failed' || view?.state === 'cancelled') return not()
-        if (view?.state === 'done') {
-          this.#moved++
-          return moved()
-        }
-        this.#cluster.world.after(POLL_MS, poll)
-      }
-      poll()
+      this.#cluster.awaitJob(job, POLL_MS, (hasSucceeded) => {
+        if (!hasSucceeded) return not()
+        this.#moved++
+        moved()
+      })
     })
   }
 

@@ -4,13 +4,12 @@
  */
 import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { Operators } from '../operators.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 import type { AgreedVms } from './mesh.ts'
 
-const CHUNK_BYTES = 4_096
 const VMS = 12
 /** In virtual ms. */
 const AT = { images: 4_000, vms: 6_000, full: 7_000, faultsEnd: 27_000 }
@@ -28,19 +27,14 @@ export const diskFull: Scenario = {
   run(world, peers, moment) {
     const dice = world.random('disk-full')
     const half = Math.max(3, Math.ceil(peers / 2))
-    const image = simGuestImage({
-      seed: world.seed,
-      bytes: 16 * CHUNK_BYTES,
-      chunkBytes: CHUNK_BYTES,
-      dataChunks: 4,
-    })
+    const images = baseImages(world.seed, { chunks: 16, dataChunks: 4 })
     const cluster = new Cluster(world, {
       sites: [
         { name: 'site0', peers: half },
         { name: 'site1', peers: Math.max(1, peers - half) },
       ],
       memoryMiB: 16_384,
-      images: new Map([['base.raw', image]]),
+      images,
       founders: dice.pick([1, 3]),
     })
     const writes = new NoLostWrite<AgreedVms>()

@@ -6,14 +6,13 @@
 import { Cluster } from '../cluster.ts'
 import { Guests } from '../checkers/guests.ts'
 import { checkLeftovers } from '../checkers/leftovers.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 import { recordsOf } from './split/checks.ts'
 
-const CHUNK_BYTES = 4_096
 const VMS = 4
 /** In virtual ms. */
 const AT = { images: 6_000, vms: 8_000, moves: 14_000, faultsEnd: 100_000, end: 190_000 }
@@ -81,16 +80,11 @@ export const live: Scenario = {
       { name: 'harbour', peers: Math.max(3, peers - 2) },
       { name: 'hill', peers: 2 },
     ]
-    const image = simGuestImage({
-      seed: world.seed,
-      bytes: 64 * CHUNK_BYTES,
-      chunkBytes: CHUNK_BYTES,
-      dataChunks: 8,
-    })
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 8 })
     const cluster = new Cluster(world, {
       sites,
       memoryMiB: 16_384,
-      images: new Map([['base.raw', image]]),
+      images,
       founders: 3,
     })
     const dice = world.random('live')

@@ -3,7 +3,7 @@
  * peers are killed, hosts lose power, and the site returns. After every event, no VM runs twice and no guest's counter
  * goes back. At the end no acknowledged write is lost, and every VM that should run does.
  */
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import { Cluster } from '../cluster.ts'
 import { Guests } from '../checkers/guests.ts'
 import { checkLeftovers } from '../checkers/leftovers.ts'
@@ -19,7 +19,6 @@ const VMS = 20
 /** In the site that is cut off, if others could draw all of them: operators work there alone with three. */
 const CUT_OFF_VMS = 4
 const SITE_PEERS = 5
-const CHUNK_BYTES = 4_096
 /** In virtual ms. There are no faults after `faultsEnd`: the mesh must recover by itself. */
 const AT = {
   images: 8_500,
@@ -59,16 +58,10 @@ export const mesh: Scenario = {
 
   run(world, peers, moment) {
     const sites = sitesOf(peers)
-    const image = simGuestImage({
-      seed: world.seed,
-      bytes: 64 * CHUNK_BYTES,
-      chunkBytes: CHUNK_BYTES,
-      dataChunks: 24,
-    })
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
     // Half of the seeds start as `init` makes a mesh, half with three voters in the mesh's group and in the first
     // site's.
     const founders = world.seed % 2 === 0 ? 3 : 1
-    const images = new Map([['base.raw', image]])
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
     const writes = new NoLostWrite<AgreedVms>()
     const operators = new Operators(cluster, writes, moment)

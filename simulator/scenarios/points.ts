@@ -10,13 +10,12 @@ import type { JobView } from '../../node/rpc/views.ts'
 import { Guests } from '../checkers/guests.ts'
 import { PromisedPoints } from '../checkers/promised-points.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 
-const CHUNK_BYTES = 4_096
 const VMS = ['web', 'db']
 /** It stays off, so its only point outlives its rule. */
 const IDLE = 'archive'
@@ -114,13 +113,8 @@ export const points: Scenario = {
       { name: 'harbour', peers: Math.max(1, peers - 2) },
       { name: 'hill', peers: 2 },
     ]
-    const image = simGuestImage({
-      seed: world.seed,
-      bytes: 64 * CHUNK_BYTES,
-      chunkBytes: CHUNK_BYTES,
-      dataChunks: 8,
-    })
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images: new Map([['base.raw', image]]) })
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 8 })
+    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images })
     const dice = world.random('points')
     const promised = new PromisedPoints(cluster, KEEP_MS)
     const desk = { cluster, dice, promised, moment, counted: new Map<string, number>() }

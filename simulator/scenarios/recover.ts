@@ -6,7 +6,7 @@
 import { Guests } from '../checkers/guests.ts'
 import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster, type GroupName } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { Operators, specNamed } from '../operators.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../protocols/epoch.ts'
@@ -19,7 +19,6 @@ import type { AgreedVms } from './mesh.ts'
 
 const HARBOUR = 'harbour'
 const VMS = 12
-const CHUNK_BYTES = 4_096
 const VOTERS = 3
 /** In virtual ms. There are no faults and no commands after `faultsEnd`. */
 const AT = { images: 8_500, vms: 9_500, moves: 16_000, cut: 18_000, faultsEnd: 52_000 }
@@ -67,13 +66,7 @@ export const recover: Scenario = {
       { name: HARBOUR, peers: Math.max(VOTERS + 1, peers - 3) },
       { name: 'hill', peers: 3 },
     ]
-    const image = simGuestImage({
-      seed: world.seed,
-      bytes: 64 * CHUNK_BYTES,
-      chunkBytes: CHUNK_BYTES,
-      dataChunks: 24,
-    })
-    const images = new Map([['base.raw', image]])
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders: VOTERS })
     const operators = new Operators(cluster, new NoLostWrite<AgreedVms>(), moment)
     cluster.form(() => moment('formed'))

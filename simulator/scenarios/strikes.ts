@@ -3,6 +3,7 @@
  * loses power, alone or with the other voters, or is cut off from them while all other peers still see it. Another
  * voter takes over, and the old leader returns to a newer term.
  */
+import { until } from '../../protocols/tasks.ts'
 import type { Cluster, GroupName } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import type { Operators } from '../operators.ts'
@@ -104,13 +105,10 @@ export function strikeLeaders(
   }
 
   const whenBusy = (busy: () => boolean, run: () => boolean): void => {
-    const endMs = world.nowMs + WAIT_MS
-    const poll = (): void => {
-      const found = busy()
-      if (!found && world.nowMs < endMs) return void world.after(POLL_MS, poll)
+    const act = (found: boolean): void => {
       if (run() && found) moment('leader struck with a hand-over in the log')
     }
-    poll()
+    until(world.clock(), WAIT_MS, busy, act, POLL_MS)
   }
 
   /** @returns False when there is no leader, because the last strike is not over. */

@@ -7,7 +7,7 @@ import { slotted } from '../../node/vm/disk-slots.ts'
 import { digestOf } from '../../node/vm/spec-digest.ts'
 import { VolumeStamps } from '../checkers/volumes.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import type { Scenario } from '../scenario.ts'
@@ -72,8 +72,8 @@ export const volumes: Scenario = {
       { name: 'harbour', peers: Math.max(1, peers - 1) },
       { name: 'hill', peers: 1 },
     ]
-    const image = simGuestImage({ seed: world.seed, bytes: 64 * 4_096, chunkBytes: 4_096, dataChunks: 2 })
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images: new Map([['base.raw', image]]) })
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 2 })
+    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images })
     const [dice, stamps] = [world.random('volumes'), new VolumeStamps()]
     const desk = { cluster, dice, moment, stamps }
     for (const host of cluster.hosts)

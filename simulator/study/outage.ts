@@ -2,6 +2,7 @@
 import { counted, several } from '../plan/faults.ts'
 import type { SimHost } from '../host.ts'
 import { follow, hasLeader, isWell, showsAllGone, sitesHaveLeaders, vmsRun } from './course.ts'
+import type { MeasureKey } from './measures.ts'
 import type { Notes } from './notes.ts'
 import { Rescue } from './rescue.ts'
 import type { Scene } from './scene.ts'
@@ -11,6 +12,18 @@ import { vmsDown } from './watch.ts'
 const DARK_MS = { minMs: 10_000, maxMs: 45_000 }
 const RETURN_MS_MAX = 120_000
 const NAMES_MAX = 6
+
+export const OUTAGE_MEASURES = [
+  'protectedDownS',
+  'protectedLostS',
+  'leaderS',
+  'sitesS',
+  'noticedS',
+  'vmsDown',
+  'vmsBackS',
+  'healedS',
+  'upPeakKbit',
+] as const satisfies readonly MeasureKey[]
 
 export function outage(scene: Scene, notes: Notes, hosts: readonly SimHost[], what: string): void {
   const rescue = new Rescue(scene, notes, hosts)

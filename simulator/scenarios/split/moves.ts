@@ -1,4 +1,5 @@
 /** Moves in progress, as both of their ends record them. */
+import { until } from '../../../protocols/tasks.ts'
 import type { Cluster } from '../../cluster.ts'
 import type { SimHost } from '../../host.ts'
 
@@ -17,13 +18,8 @@ export type Move = {
 
 /** Runs `run` as soon as some move is in that phase, or after MOVE_WAIT_MS without one. */
 export function whenMoving(cluster: Cluster, phase: Phase, run: (move: Move | undefined) => void): void {
-  const endMs = cluster.world.nowMs + MOVE_WAIT_MS
-  const poll = (): void => {
-    const move = movesOf(cluster).find((each) => phaseOf(each) === phase)
-    if (move !== undefined || cluster.world.nowMs >= endMs) return run(move)
-    cluster.world.after(POLL_MS, poll)
-  }
-  poll()
+  const find = (): Move | undefined => movesOf(cluster).find((each) => phaseOf(each) === phase)
+  until(cluster.world.clock(), MOVE_WAIT_MS, find, run, POLL_MS)
 }
 
 /** The moves that their sources record. */

@@ -173,15 +173,10 @@ function move(scene: Scene, notes: Notes, target: string, to: string): void {
     notes.finding(`The move of ${target} to ${to} ${text}`, `move ${target} ${text}`)
   scene.ask(site, 'vm.move', { name, to, mode: 'auto' }, (outcome: Outcome<{ job: string }>) => {
     if (!outcome.ok) return done(`is refused (${outcome.failure.code}).`)
-    const { job } = outcome.value
-    const poll = (): void => {
-      const views = scene.cluster.hosts.flatMap(({ node }) => node?.context.jobs.get(job) ?? [])
-      const state = views[0]?.state
-      if (state === 'done') done(`succeeds. ${memoryText(scene.plan, target, to)}`)
-      else if (state === 'failed' || state === 'cancelled') done('fails; the VM runs on where it was.')
-      else scene.world.after(POLL_MS, poll)
-    }
-    poll()
+    scene.cluster.awaitJob(outcome.value.job, POLL_MS, (hasSucceeded) => {
+      if (hasSucceeded) done(`succeeds. ${memoryText(scene.plan, target, to)}`)
+      else done('fails; the VM runs on where it was.')
+    })
   })
 }
 

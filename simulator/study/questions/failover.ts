@@ -1,22 +1,10 @@
 /** A host dies, and returns later. */
-import type { MeasureKey } from '../measures.ts'
-import { outage } from '../outage.ts'
+import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
 import { victimOf, whyNoTarget } from '../victims.ts'
 
 const CALM_MS = 2_000
-const MEASURES = [
-  'protectedDownS',
-  'protectedLostS',
-  'leaderS',
-  'sitesS',
-  'noticedS',
-  'vmsDown',
-  'vmsBackS',
-  'healedS',
-  'upPeakKbit',
-] as const satisfies readonly MeasureKey[]
 
 export const FAILOVER: Question = {
   name: 'failover',
@@ -26,7 +14,7 @@ export const FAILOVER: Question = {
     'what it loses, which VMs wait, and when another peer leads.',
   target: 'a host such as hq/2, a site, or leader for the host that leads the mesh',
   refuses: (plan, target) => whyNoTarget(plan, target, true),
-  measures: MEASURES,
+  measures: OUTAGE_MEASURES,
   stopsLeadersOfSites: true,
 
   run(scene, notes, target) {
@@ -35,6 +23,6 @@ export const FAILOVER: Question = {
     const [host] = victimOf(scene, 'host', target)
     if (host === undefined) return
     outage(scene, notes, [host], host.terms.name)
-    traffic.note(notes, MEASURES)
+    traffic.note(notes, OUTAGE_MEASURES)
   },
 }

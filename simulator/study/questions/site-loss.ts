@@ -1,22 +1,10 @@
 /** A whole site loses power, and returns later. */
-import type { MeasureKey } from '../measures.ts'
-import { outage } from '../outage.ts'
+import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
 import { victimOf, whyNoTarget } from '../victims.ts'
 
 const CALM_MS = 2_000
-const MEASURES = [
-  'protectedDownS',
-  'protectedLostS',
-  'leaderS',
-  'sitesS',
-  'noticedS',
-  'vmsDown',
-  'vmsBackS',
-  'healedS',
-  'upPeakKbit',
-] as const satisfies readonly MeasureKey[]
 
 export const SITE_LOSS: Question = {
   name: 'site-loss',
@@ -25,7 +13,7 @@ export const SITE_LOSS: Question = {
     'A site with VMs loses power, and returns when everybody has noticed. Shows how long each protected VM is down until it is recovered ' +
     'at another site, and what it loses.',
   target: 'a site, or leader for the one that leads the mesh',
-  measures: MEASURES,
+  measures: OUTAGE_MEASURES,
   refuses: (plan, target) => whyNoTarget(plan, target, false),
 
   run(scene, notes, target) {
@@ -34,6 +22,6 @@ export const SITE_LOSS: Question = {
     const site = victimOf(scene, 'site', target)[0]?.terms.site
     if (site === undefined) return
     outage(scene, notes, scene.cluster.hostsOf(site), site)
-    traffic.note(notes, MEASURES)
+    traffic.note(notes, OUTAGE_MEASURES)
   },
 }
