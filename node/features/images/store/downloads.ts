@@ -5,7 +5,7 @@ import { type Done, ok } from '../../../../protocols/outcome.ts'
 import type { DownloadRequest, Result } from '../../../../migration/swarm/download-requests.ts'
 import type { SwarmPorts } from '../../../../migration/swarm/ports.ts'
 import { BLANK } from '../../../../storage/images/blank.ts'
-import { type Routine, Runner, waitFor } from '../../../base/routine.ts'
+import { cancellable, type Routine, Runner, waitFor } from '../../../base/routine.ts'
 import { LinkSpeeds } from './link-speeds.ts'
 import { openSwarm, type Swarm } from '../../../../migration/swarm/swarm.ts'
 import type { Progress } from '../../../../migration/swarm/progress.ts'
@@ -29,7 +29,6 @@ type Wanted = {
   readonly onWait?: OnWait | undefined
 }
 
-type Pulling = { readonly images: Wanted['images']; download?: { cancel(): void } }
 type Callbacks = Pick<DownloadRequest, 'onProgress' | 'done'>
 type Terms = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
 
@@ -46,7 +45,7 @@ export class Downloads {
   readonly #budgets: Budgets
   readonly speeds: LinkSpeeds
   /** The pulls in progress. */
-  readonly #pulls = new Set<Pulling>()
+  readonly #pulls = new Set<Wanted['images']>()
 
   /** @param sources Peers to ask for any image, the nearest first. */
   constructor(
@@ -66,20 +65,21 @@ export class Downloads {
 
   /** Several images, one after the other. Their costs are added up. */
   readonly pull: Pull = (wanted, onCost, done) => {
-    const pulling: Pulling = { images: [...wanted.images] }
-    this.#pulls.add(pulling)
-    this.#runner.run(this.#pull(wanted, onCost, pulling), (outcome) => {
-      this.#pulls.delete(pulling)
+    const images = [...wanted.images]
+    const controller = new AbortController()
+    this.#pulls.add(images)
+    this.#runner.run(this.#pull({ ...wanted, images }, onCost, controller.signal), (outcome) => {
+      this.#pulls.delete(images)
       done(outcome)
     })
-    return { cancel: () => pulling.download?.cancel() }
+    return { cancel: () => controller.abort() }
   };
 
-  *#pull(wanted: Wanted, onCost: (cost: Cost) => void, pulling: Pulling): Routine<Cost> {
+  *#pull(wanted: Wanted, onCost: (cost: Cost) => void, signal: AbortSignal): Routine<Cost> {
     const { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose } = wanted
     let cost: Cost = { ...NO_COST, totalBytes: images.reduce((sum, { bytes }) => sum + bytes, 0) }
     const onProgress: Callbacks['onProgress'] = (progress) => onCost(addProgress(cost, progress))
-    for (const { bytes, image, like, only } of pulling.images) {
+    for (const { bytes, image, like, only } of images) {
       const whole = { doneBytes: bytes, totalBytes: bytes }
       if (image === BLANK.image) {
         cost = addProgress(cost, { ...NO_COST, ...whole })
@@ -95,9 +95,9 @@ export class Downloads {
         like,
         ...(only && { only }),
       }
-      const { report } = yield* waitFor<Result>((done) => {
-        pulling.download = this.download(image, terms, { onProgress, done })
-      })
+      const { report } = yield* cancellable<Result>(signal, (done) =>
+        this.download(image, terms, { onProgress, done }),
+      )
       const { dedupBytes, compressedBytes, wireBytes, sources } = report
       cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
       onCost(cost)
@@ -147,9 +147,7 @@ export class Downloads {
 
   /** Images that are being pulled as changes of earlier ones. */
   derived(): ImageId[] {
-    return [...this.#pulls]
-      .flatMap(({ images }) => images)
-      .flatMap(({ image, like }) => (like === undefined ? [] : [image]))
+    return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
   }
 
   /** The store has lost chunks of this image. */

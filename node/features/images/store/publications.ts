@@ -83,6 +83,7 @@ export class Publications {
     }
   }
 
+  /** A removed peer runs no loops and still serves, so publications have their own timers. */
   start(): void {
     for (const each of this.#all.values()) {
       this.#uses.set(each.infoHash, this.#use(each.image))
@@ -124,10 +125,18 @@ export class Publications {
     const { trackers, private: isPrivate } = terms
     const record = { image, infoHash, listen: where.listen, trackers: [...trackers], private: isPrivate }
     yield* waitFor((done) => gateway.saveTorrent(infoHash, torrent, terms.path, done))
-    const { address } = yield* this.#serve(manifest, torrent, record)
-    yield* this.#record(record)
-    this.#note(image, `is published on ${address}`)
-    return { ...record, address, peers: 0, uploadedBytes: 0 }
+    try {
+      const { address } = yield* this.#serve(manifest, torrent, record)
+      yield* this.#record(record)
+      this.#note(image, `is published on ${address}`)
+      return { ...record, address, peers: 0, uploadedBytes: 0 }
+    } catch (error) {
+      // Only what is recorded is served: nothing, or an earlier publication of this torrent.
+      yield* attempt(waitFor((done) => gateway.unserve(infoHash, done)))
+      const earlier = this.#all.get(infoHash)
+      if (earlier !== undefined) this.#runner.run(this.#resume(earlier))
+      throw error
+    }
   }
 
   /** Ends all publications of an image. @returns How many there were. */

@@ -54,8 +54,8 @@ export class StorageQuota {
   readonly #garbage: GarbageCollection
   /** `storeBytes`: the size of the chunk store when the space was reserved. */
   readonly #reservations = new Set<{ readonly bytes: number; readonly storeBytes: number }>()
-  readonly #waiting: (() => void)[] = []
-  #isFreeing = false
+  /** Reservations that have to free space. The first one is at work. */
+  readonly #queue: (() => void)[] = []
 
   constructor(ports: Ports, keptCopies: KeptCopies, garbage: GarbageCollection) {
     this.#ports = ports
@@ -77,17 +77,15 @@ export class StorageQuota {
 
   /** Frees space if necessary. @param what Names the image in errors. */
   reserve(what: string, bytes: number, done: Done<Reservation>): void {
-    const run = (): void => {
-      this.#isFreeing = true
-      this.#runner.run(this.#freeAndReserve(what, bytes), (outcome) => {
-        this.#isFreeing = false
-        done(outcome)
-        this.#waiting.shift()?.()
-      })
-    }
     if (this.#freeBytes() >= bytes) return done(ok(this.#addReservation(bytes)))
-    if (this.#isFreeing) this.#waiting.push(run)
-    else run()
+    const run = (): void =>
+      this.#runner.run(this.#freeAndReserve(what, bytes), (outcome) => {
+        done(outcome)
+        this.#queue.shift()
+        this.#queue[0]?.()
+      })
+    this.#queue.push(run)
+    if (this.#queue.length === 1) run()
   }
 
   /**

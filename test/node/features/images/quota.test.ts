@@ -58,7 +58,7 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
     stage.run(60_000)
     return answers[0]
   }
-  return { stage, host, disks, kept, storage, reserve }
+  return { stage, host, disks, kept, garbage, storage, reserve }
 }
 
 test('free space is what quota and disk leave, without what is reserved', (t) => {
@@ -157,4 +157,17 @@ test('an import that is larger than the free space is stopped at its start', (t)
   stage.run(60_000)
   t.is(stops, 1)
   t.like(stopped, [{ code: 'QUOTA', neededBytes: 500 * KIB }])
+})
+
+test('one reservation frees space at a time, also when an answer leads to the next', (t) => {
+  const { garbage, stage, storage } = scene(10, [], { bytes: 70 * KIB })
+  const freeing: (() => void)[] = []
+  garbage.freeSpace = (done) => void freeing.push(done)
+  storage.reserve('first', 90 * KIB, () => storage.reserve('third', 90 * KIB, () => {}))
+  storage.reserve('second', 90 * KIB, () => {})
+  for (const expected of [1, 1, 1, 0]) {
+    t.is(freeing.length, expected)
+    freeing.pop()?.()
+    stage.run(60_000)
+  }
 })
