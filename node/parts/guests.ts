@@ -51,7 +51,7 @@ import { HealthWatcher } from '../features/vms/health/watcher.ts'
 import type { HandOver } from '../features/networks/routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { HostVolumes } from '../features/volumes/host-volumes.ts'
-import { deviceMark, releasedBy } from '../reconcile/held-devices.ts'
+import { deviceMark } from '../reconcile/held-devices.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
 
@@ -92,7 +92,7 @@ export class Guests {
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   readonly #untilStopped: Runner
-  /** Shared by moves, points and volumes. It is never stopped, so work on disks that has begun runs to its end. */
+  /** Shared by moves and points. It is never stopped, so work on disks that has begun runs to its end. */
   readonly #runner: Runner
 
   constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
@@ -168,6 +168,7 @@ export class Guests {
       use: (image) => images.retention.use(image),
       discard: (unused) => images.retention.discard(unused),
       reaches: (peer) => deps.observation().liveness.reaches(peer),
+      isBlocked: () => demands.blocked() !== undefined,
       hasTakenCopy: (vm) => vms.grants().some((grant) => grant.vm === vm && demands.hasTakenCopy(grant)),
       isUnconfirmed: (vm) => demands.whyUnconfirmed(vm) !== undefined,
       catchUp: () => catchUp({ agreement, rpc, ports }, 'site'),
@@ -194,7 +195,6 @@ export class Guests {
     this.pairs.standby.start()
     this.vms.start(() => {
       this.#resumeMoves()
-      this.points.start()
       this.health.update()
       deleteUnusedUserData(this.#userData)
     }, done)
@@ -257,17 +257,6 @@ export class Guests {
     this.pairs.host.update()
     this.health.update()
     this.presentation.update()
-    for (const record of this.#placedHere()) this.#releaseDevices(record)
-    if (this.vms.isStarted && (this.#deps.mismatch ?? this.unconfirmedGrants.whyCatchingUp()) === undefined)
-      this.volumes.update()
-  }
-
-  #releaseDevices(record: SiteVm): void {
-    const [vm, devices] = [record.id, releasedBy(record, this.vms)]
-    if (devices.length > 0)
-      this.#proposals.run(`release ${vm}`, (done) =>
-        this.#deps.agreement.proposeSite({ kind: 'vm-release', vm, devices }, done),
-      )
   }
 
   /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */

@@ -12,7 +12,6 @@ import { type Neighbour, neighboursOf } from '../features/images/store/neighbour
 import { Publications } from '../features/images/store/publications.ts'
 import type { Reference } from '../features/images/store/references.ts'
 import { Retention } from '../features/images/store/retention.ts'
-import { StoreMaintenance } from '../features/images/store/store-maintenance.ts'
 import type { Moves } from '../features/moves/host/moves.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
@@ -51,7 +50,6 @@ export class Images {
   readonly publications: Publications
   readonly pull: Pull
   readonly downloads: Downloads
-  readonly #maintenance: StoreMaintenance
   readonly #listing: ListUpkeep | undefined
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
@@ -111,7 +109,7 @@ export class Images {
       budgets,
     )
     this.retention = new Retention(
-      { ...ports, disks: ports.drivers.disks, reached: deps.reached },
+      { ...ports, counts, disks: ports.drivers.disks, downloads: this.downloads, reached: deps.reached },
       config.quota,
       rpc,
       () => {
@@ -120,19 +118,6 @@ export class Images {
     )
     this.retention.register(() => deps.guests().references())
     this.pull = this.retention.guard(this.downloads.pull)
-    this.#maintenance = new StoreMaintenance(
-      {
-        ...ports,
-        tidy: () => this.retention.discard([]),
-        imageDamaged: (image) => {
-          this.retention.held.forget(image)
-          this.downloads.damaged(image)
-        },
-      },
-      this.retention.garbage,
-      this.pull,
-      counts,
-    )
     this.publications = new Publications(ports, config.torrentListen, (image) => this.retention.use(image), {
       isMetered: () => budgets.isMetered(),
       isSpent,
@@ -141,13 +126,11 @@ export class Images {
   }
 
   start(): void {
-    this.#maintenance.start()
     this.#listing?.start()
     this.publications.start()
   }
 
   stop(): void {
-    this.#maintenance.stop()
     this.#listing?.stop()
     this.publications.stop()
     this.downloads.stop()

@@ -135,7 +135,6 @@ function resultOf(
   if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined
   if (view?.state === 'failed') refuse(notStarted(record.name, view.why))
   if (!vms.isAsGranted(vm)) return undefined
-  points.kept.update()
   const conversion = points.kept.conversionOf(vm)
   job.phase('storing the earlier state')
   if (conversion === 'running') return undefined

@@ -20,7 +20,7 @@ import type { Point } from '../../../protocols/points.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import type { Store } from '../../../storage/store.ts'
-import { type Routine, type Runner, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
@@ -48,12 +48,14 @@ import { diskIn, GAP, isGap, type SlottedDisk } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
 import { Shelf, type Shelved } from './shelf.ts'
+import type { Loop, Rest } from '../../toolkit/loops.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import type { Context } from './context.ts'
 
 type Ports = {
   readonly self: PeerId
   readonly agreement: Agreement
   readonly clock: Clock
-  readonly runner: Runner
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
   readonly holdings: Pick<Holdings, 'add' | 'of' | 'ofCopies'>
@@ -64,6 +66,7 @@ type Ports = {
   readonly use: (image: ImageId) => { release(): void }
   readonly discard: (images: readonly ImageId[]) => void
   readonly reaches: (peer: PeerId) => boolean
+  readonly isBlocked: () => boolean
   readonly hasTakenCopy: (vm: VmId) => boolean
   /** Its disks came with a replaced data folder, and may be old. */
   readonly isUnconfirmed: (vm: VmId) => boolean
@@ -78,11 +81,23 @@ type Holder = { readonly vm: VmId; readonly epoch: Epoch }
 const RETRY_MS = [1_000, 60_000] as const
 /** A large volume does not hold up a small one, and a drain does not start all downloads at once. */
 const AT_ONCE = 4
+/** No change announces a new kept point, or that a host has fallen silent. */
+const LOOK_MS = 2_000
+
+/** The pass with the empty key reads all specs, which is too slow for `due`. Each volume that it chooses gets a pass of its own. */
+export const VOLUME_CHORES: Loop<Context> = {
+  name: 'volume-chores',
+  on: 'every-peer',
+  due: ({ volumes }) => ['', ...volumes.busy],
+  delayMs: 0,
+  run: ({ volumes }, name) => (name === '' ? volumes.choose() : volumes.work(name)),
+}
 
 export class HostVolumes {
+  /** The volumes that are being worked on. */
+  readonly busy = new Set<string>()
   readonly #ports: Ports
   readonly #shelf: Shelf
-  readonly #busy = new Set<string>()
   readonly #failures = new Map<string, { count: number; untilMs: number; why: string }>()
 
   constructor(ports: Ports) {
@@ -108,10 +123,42 @@ export class HostVolumes {
     return diskIn(specOf({ spec: machine.spec }), slot) !== undefined
   }
 
-  update(): void {
-    const { agreement, clock, events, holdings, runner, vms } = this.#ports
+  choose(): Rest {
+    const due = new Set(this.#chores().map(([volume]) => volume))
+    for (const volume of this.#failures.keys()) if (!due.has(volume)) this.#failures.delete(volume)
+    for (const volume of due) {
+      const { untilMs = 0 } = this.#failures.get(volume) ?? {}
+      if (this.busy.size < AT_ONCE && this.#ports.clock.nowMs() >= untilMs) this.busy.add(volume)
+    }
+    return { restMs: LOOK_MS }
+  }
+
+  *work(volume: string): Routine {
+    const { clock, events } = this.#ports
+    const { count = 0 } = this.#failures.get(volume) ?? {}
+    try {
+      // The state may have changed since the volume was chosen.
+      const [, work] = this.#chores().find(([name]) => name === volume) ?? []
+      if (work === undefined) return
+      const outcome = yield* attempt(work())
+      if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
+        return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
+      const why = describeFailure(outcome.failure)
+      // One failure is often only an election.
+      if (count === 2) events.record('volume-stuck', { volume, why })
+      const untilMs = clock.nowMs() + backoffMs(...RETRY_MS, count)
+      this.#failures.set(volume, { count: count + 1, untilMs, why })
+      refuse(outcome.failure)
+    } finally {
+      this.busy.delete(volume)
+    }
+  }
+
+  #chores(): Chore[] {
+    const { agreement, holdings, isBlocked, vms } = this.#ports
     const { state } = agreement.site
-    const chores = [
+    if (!vms.isStarted || isBlocked()) return []
+    return [
       ...vms.grants().flatMap(({ vm }) => (state.vms[vm] ? this.#forHolder(state.vms[vm]) : [])),
       ...(state.volumes ?? []).flatMap((record) => this.#forRecord(record)),
       ...holdings.ofCopies().flatMap((kept) => this.#forKept(kept)),
@@ -121,26 +168,6 @@ export class HostVolumes {
           this.#isNeeded(item) ? [] : [[item.volume.name, () => this.#clear(item)]],
         ),
     ]
-    for (const name of this.#failures.keys())
-      if (chores.every(([volume]) => volume !== name)) this.#failures.delete(name)
-    for (const [volume, work] of chores) {
-      const { count = 0, untilMs = 0 } = this.#failures.get(volume) ?? {}
-      if (this.#busy.has(volume) || this.#busy.size >= AT_ONCE || clock.nowMs() < untilMs) continue
-      this.#busy.add(volume)
-      runner.run(work(), (outcome) => {
-        this.#busy.delete(volume)
-        if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
-          return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
-        const why = describeFailure(outcome.failure)
-        // One failure is often only an election.
-        if (count === 2) events.record('volume-stuck', { volume, why })
-        this.#failures.set(volume, {
-          count: count + 1,
-          untilMs: clock.nowMs() + backoffMs(...RETRY_MS, count),
-          why,
-        })
-      })
-    }
   }
 
   #forHolder(vm: SiteVm): Chore[] {

@@ -1,7 +1,7 @@
 /**
  * Decides which images stay on this peer. It combines the parts that do the work: what refers to an image
  * (references.ts, pins.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
- * kept-copies.ts, garbage-collection.ts), and the limit of their size (quota.ts).
+ * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts), and their repair (store-maintenance.ts).
  */
 import type { Gateway } from '../../../../migration/torrent/gateway.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
@@ -19,7 +19,7 @@ import type { Disks } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
-import type { Pull } from './downloads.ts'
+import type { Downloads, Pull } from './downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
@@ -40,12 +40,18 @@ import {
 import { RemoteCopies } from './remote-copies.ts'
 import { allVersions } from './versions.ts'
 import { uniqueName } from '../../../state/peer-names.ts'
+import type { Counters } from '../../../observation/counters.ts'
+import type { Events } from '../../../base/events/event-log.ts'
+import { StoreMaintenance } from './store-maintenance.ts'
 
 type Ports = {
   readonly chunks: ChunkStore
   readonly clock: Clock
+  readonly counts: Counters
   readonly directory: Directory
   readonly disks: Disks
+  readonly downloads: Pick<Downloads, 'damaged' | 'pull'>
+  readonly events: Events
   readonly gateway: Gateway
   readonly host: Pick<HostFacts, 'disk'>
   readonly manifests: ManifestStore
@@ -71,6 +77,7 @@ export class Retention {
   readonly pruning: Pruning
   readonly keptCopies: KeptCopies
   readonly quota: StorageQuota
+  readonly maintenance: StoreMaintenance
   readonly #sources: () => Sources
   readonly #ports: Ports
   readonly #owners: (() => readonly Reference[])[] = []
@@ -92,6 +99,12 @@ export class Retention {
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } => ports.host.disk()
     this.quota = new StorageQuota({ ...ports, disk, quota }, this.keptCopies, this.garbage)
+    const imageDamaged = (image: ImageId): void => {
+      this.held.forget(image)
+      ports.downloads.damaged(image)
+    }
+    const upkeep = { ...ports, imageDamaged, tidy: () => this.discard([]) }
+    this.maintenance = new StoreMaintenance(upkeep, garbage, this.guard(ports.downloads.pull), ports.counts)
   }
 
   /** Keeps the image on this peer until `release` is called. */

@@ -25,7 +25,7 @@ import {
 } from '../../../../protocols/limits.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Cost } from '../../../../protocols/move/messages.ts'
-import { must } from '../../../../protocols/outcome.ts'
+import { must, refuse } from '../../../../protocols/outcome.ts'
 import { type Missing, missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import { isSameSize } from '../../../../storage/images/changes.ts'
 import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
@@ -38,11 +38,12 @@ import type {
 import type { Manifest } from '../../../../storage/images/manifest.ts'
 import { imagesWith } from '../../../../storage/images/mark.ts'
 import type { Events } from '../../../base/events/event-log.ts'
-import { attempt, type Routine, Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { Counters } from '../../../observation/counters.ts'
 import type { Pull } from './downloads.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -57,12 +58,19 @@ type Ports = {
 /** `bytes`: the size of an image with damaged chunks; undefined when its manifest is damaged. */
 type DamagedImage = { readonly bytes: number | undefined; retryAtMs: number }
 
+export const STORE_MAINTENANCE: Loop<{ readonly retention: { readonly maintenance: StoreMaintenance } }> = {
+  name: 'store-maintenance',
+  on: 'every-peer',
+  due: () => true,
+  delayMs: HOUSEKEEPING_MS,
+  run: ({ retention }) => retention.maintenance.maintain(),
+}
+
 export class StoreMaintenance {
   readonly #ports: Ports
   readonly #garbage: Pick<GarbageCollection, 'collect' | 'hasGarbage'>
   readonly #pull: Pull
   readonly #counts: Counters
-  readonly #runner: Runner
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
   /** Number of damaged chunks found since the start of this peer. */
   #damagedChunks = 0
@@ -81,19 +89,10 @@ export class StoreMaintenance {
     this.#garbage = garbage
     this.#pull = pull
     this.#counts = counts
-    this.#runner = new Runner(ports.clock)
     this.#collectAtMs = ports.clock.nowMs()
   }
 
-  start(): void {
-    this.#runner.after(HOUSEKEEPING_MS, () => this.#runner.run(this.#maintain(), () => this.start()))
-  }
-
-  stop(): void {
-    this.#runner.stop()
-  }
-
-  *#maintain(): Routine {
+  *maintain(): Routine {
     this.#ports.tidy?.()
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
     const scrubbed = yield* attempt(waitFor<Scrubbed>((done) => this.#ports.chunks.scrub(part, done)))
@@ -206,7 +205,10 @@ export class StoreMaintenance {
     } else if (outcome.failure.code === 'CANCELLED') {
       if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs()
       this.#garbage.hasGarbage ||= hasGarbage
-    } else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
+    } else {
+      this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
+      refuse(outcome.failure)
+    }
   }
 
   #note(subject: string, text: string): void {

@@ -16,12 +16,12 @@ import { recordOf } from '../../../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../../../storage/records.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
 import { presentToSite } from '../../../reconcile/grant-presentation.ts'
-import { SingleFlight } from '../../../base/single-flight.ts'
-import type { Tasks } from '../../../base/tasks.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { generationOf } from '../../../state/recovery.ts'
 import { deletedUnder } from '../../../state/site.ts'
 import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import type { Context } from '../context.ts'
 
 /** The move itself asks each second for its first minute. After that the new host has been out of reach for long. */
 const ASK_MS = 10_000
@@ -33,17 +33,22 @@ type Departure = {
   readonly to: NonNullable<HolderPromise['to']>
 }
 
+export const UNKNOWN_VMS: Loop<Context> = {
+  name: 'unknown-vms',
+  on: 'every-peer',
+  due: ({ moves }) => moves.departures.findUnknown() !== undefined,
+  delayMs: 1_000,
+  run: ({ moves }) => moves.departures.presentUnknown(),
+}
+
 export class Departures {
   readonly #deps: Dependencies
-  readonly #proposals = new SingleFlight()
   /** Moves whose new host has confirmed that it has the VM. */
   readonly #confirmed = new Set<string>()
   #askedMs = 0
-  readonly #tasks: Tasks
 
-  constructor(deps: Dependencies, tasks: Tasks) {
+  constructor(deps: Dependencies) {
     this.#deps = deps
-    this.#tasks = tasks
   }
 
   /** Whether a VM that was taken stays here until its new host confirms that it has it. */
@@ -64,12 +69,10 @@ export class Departures {
   }
 
   tick(): void {
-    const { clock, runner, vms } = this.#deps
+    const { clock, vms } = this.#deps
     const departures = vms.promises().flatMap(({ vm }) => this.#departureOf(vm) ?? [])
     const moves = new Set(departures.map(({ m }) => m))
     for (const m of this.#confirmed) if (!moves.has(m)) this.#confirmed.delete(m)
-    if (vms.grants().some((each) => this.#isUnknown(each)))
-      this.#proposals.run('present', (done) => runner.run(this.#presentUnknown(), done))
     if (clock.nowMs() - this.#askedMs < ASK_MS) return
     this.#askedMs = clock.nowMs()
     for (const each of departures) if (this.isUnconfirmed(each.grant.vm)) this.#ask(each)
@@ -107,6 +110,12 @@ export class Departures {
     transport.send(to.host, PROTOCOL, moveMessage.encode(message))
   }
 
+  findUnknown(): Grant | undefined {
+    const { vms, whyCatchingUp } = this.#deps
+    if (!vms.isStarted || whyCatchingUp() !== undefined) return undefined
+    return vms.grants().find((each) => this.#isUnknown(each))
+  }
+
   /** Whether no log has a VM of this host any more, neither here nor at another home. */
   #isUnknown({ vm, epoch }: Grant): boolean {
     const { agreement, whyUnconfirmed, vms } = this.#deps
@@ -120,11 +129,11 @@ export class Departures {
   }
 
   /** A promised VM that is presented stays off until its move is cancelled in the logs. */
-  *#presentUnknown(): Routine {
-    const { agreement, events, self, vms } = this.#deps
+  *presentUnknown(): Routine {
+    const { agreement, events, self } = this.#deps
     yield* catchUpWithBoth(this.#deps)
-    const held = vms.grants().find((each) => this.#isUnknown(each))
-    if (held === undefined || this.#tasks.isStopped) return
+    const held = this.findUnknown()
+    if (held === undefined) return
     const generation = generationOf(agreement.site.state)
     yield* waitFor((done) => presentToSite(agreement, { host: self, generation, held }, done))
     events.record('vm-presented', { vm: held.vm, name: held.name })

@@ -22,7 +22,54 @@ import { newGrant } from '../../../vm/record.ts'
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import { parallel, type Routine } from '../../../base/routine.ts'
+import { proposeMesh, proposeSite } from '../../../toolkit/logs.ts'
+import type { Context } from '../context.ts'
+import type { MeshCommand } from '../../../state/mesh-machine.ts'
 
+/** At the new home. A later command for the VM takes precedence over a forwarded one. */
+export const FORWARDED_COMMANDS = proposing(
+  'forwarded-commands',
+  proposeSite,
+  ({ agreement, border, config }) =>
+    Object.values(agreement.mesh.state.moves).flatMap(({ m, vm, wish }): SiteCommand[] => {
+      const record = agreement.site.state.vms[vm]
+      // Any peer can write a wish, and none is signed.
+      if (wish === undefined || record === undefined || border.isClosed) return []
+      if (homeOf(agreement.mesh.state, vm).site !== config.identity.site) return []
+      if (record.settled === m || record.move !== undefined || record.deleting) return []
+      const { wanted, kill, atMs } = wish
+      return [{ kind: 'vm-want', vm, wanted, kill, carried: { m, atMs } }]
+    }),
+)
+
+/** The mesh's log need not keep the move of a VM that was deleted here. */
+export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreement }) =>
+  (agreement.site.state.tombstones ?? []).flatMap(({ vm, epoch }): MeshCommand[] => {
+    const move = agreement.mesh.state.moves[vm]
+    return move === undefined || move.state === 'intended' ? [] : [{ kind: 'vm-deleted', vm, epoch }]
+  }),
+)
+
+/** A loop in which the site's leader proposes commands until none is missing. */
+function proposing<C>(
+  name: string,
+  propose: (context: Context, command: C) => Routine<unknown>,
+  missing: (context: Context) => C[],
+): Loop<Context> {
+  return {
+    name,
+    on: 'site-leader',
+    due: (context) => context.unconfirmedGrants.whyCatchingUp() === undefined && missing(context).length > 0,
+    delayMs: 1_000,
+    *run(context) {
+      yield* parallel(missing(context), (command) => propose(context, command))
+    },
+  }
+}
+
+/** It follows the tick of the moves and is no loop: a guest that has arrived must start before this peer is ready. */
 export class Homes {
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
@@ -36,8 +83,6 @@ export class Homes {
   tick(): void {
     this.adoptNamed()
     this.#adoptReturned()
-    this.#applyForwarded()
-    this.#forgetDeleted()
   }
 
   /** Whether a VM has left this site, as the mesh's log says. If so, the site's log is told. */
@@ -87,22 +132,6 @@ export class Homes {
     return true
   }
 
-  /** At the leader of the new home. A later command for the VM takes precedence over a forwarded one. */
-  #applyForwarded(): void {
-    const { agreement, site } = this.#deps
-    // Any peer can write a wish, and none is signed.
-    if (agreement.site.role !== 'leader' || this.#deps.border.isClosed) return
-    for (const { m, vm, wish } of Object.values(agreement.mesh.state.moves)) {
-      const record = agreement.site.state.vms[vm]
-      if (wish === undefined || record === undefined || homeOf(agreement.mesh.state, vm).site !== site)
-        continue
-      if (record.settled === m || record.move !== undefined || record.deleting) continue
-      const { wanted, kill, atMs } = wish
-      const want = { kind: 'vm-want', vm, wanted, kill, carried: { m, atMs } } as const
-      this.#proposals.run(`wish ${m}`, (done) => agreement.proposeSite(want, done))
-    }
-  }
-
   /** VMs for which the mesh's log names this host: it runs them by that record, also while its site has no leader. */
   adoptNamed(): void {
     const { agreement, self, site, vms } = this.#deps
@@ -137,19 +166,6 @@ export class Homes {
       if (compareHomes(epoch, grant.epoch) <= 0 || deletedUnder(agreement.site.state, vm) !== undefined)
         continue
       this.#adopt({ ...recordOf(grant), m, vm, disks: grant.disks, host: self, epoch })
-    }
-  }
-
-  /** At the site's leader: the mesh's log need not keep the move of a VM that was deleted here. */
-  #forgetDeleted(): void {
-    const { agreement } = this.#deps
-    if (agreement.site.role !== 'leader') return
-    for (const { vm, epoch } of agreement.site.state.tombstones ?? []) {
-      const move = agreement.mesh.state.moves[vm]
-      if (move === undefined || move.state === 'intended') continue
-      this.#proposals.run(`forget ${vm}`, (done) =>
-        agreement.proposeMesh({ kind: 'vm-deleted', vm, epoch }, done),
-      )
     }
   }
 

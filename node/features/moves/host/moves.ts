@@ -27,6 +27,7 @@ import { SiteTies } from './site-ties.ts'
 const TICK_MS = 1_000
 
 export class Moves {
+  readonly departures: Departures
   readonly reservations: Reservations
   readonly siteTies: SiteTies
   readonly #deps: Dependencies
@@ -35,7 +36,6 @@ export class Moves {
   readonly #proposals = new SingleFlight()
   readonly #preparing = new SingleFlight()
   readonly #homes: Homes
-  readonly #departures: Departures
   /** Moves to this host of which no log knows any more: each VM's newest one takes the place of the one before. */
   readonly #forgotten = new Set<string>()
   readonly #tasks: Tasks
@@ -46,7 +46,7 @@ export class Moves {
     this.reservations = new Reservations(deps)
     this.siteTies = new SiteTies(deps)
     this.#homes = new Homes(deps)
-    this.#departures = new Departures(deps, this.#tasks)
+    this.departures = new Departures(deps)
     deps.transport.serve(PROTOCOL, {
       frame: (from, frame) => this.#receive(from, moveMessage.decode(frame)),
     })
@@ -79,12 +79,11 @@ export class Moves {
     }
     for (const inbound of this.#inbound.values()) inbound.update()
     this.#homes.adoptNamed()
-    this.siteTies.tick()
   }
 
   /** Whether a move has stopped the guest, so that nothing else may start it, or end the grant. */
   controlsGuest(vm: VmId): boolean {
-    if (this.#departures.isUnconfirmed(vm)) return true
+    if (this.departures.isUnconfirmed(vm)) return true
     for (const outbound of this.#outbound.values())
       if (outbound.source.vm === vm && outbound.controlsGuest) return true
     return false
@@ -212,7 +211,7 @@ export class Moves {
 
   #receive(from: PeerId, message: Message): void {
     if (!isForDestination(message)) {
-      this.#departures.receive(from, message)
+      this.departures.receive(from, message)
       this.#outbound.get(message.m)?.receive(from, message)
       return message.kind === 'running' ? this.update() : undefined
     }
@@ -257,9 +256,7 @@ export class Moves {
     this.#endSuperseded()
     this.#withdrawAbandoned()
     this.#homes.tick()
-    this.#departures.tick()
-    this.siteTies.tick()
-    this.reservations.tick(this.#deps.clock.nowMs())
+    this.departures.tick()
   }
 
   /** VMs that the site's log marks as moving: an ended move is recorded, any other is resumed. */

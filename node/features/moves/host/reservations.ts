@@ -7,7 +7,7 @@
  *
  * Invariant: a VM is taken only where its name and capacity are reserved for it.
  */
-import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import type { Routine } from '../../../base/routine.ts'
@@ -16,20 +16,28 @@ import { hostsOf, logsOf, requestOf } from '../../../placement/hosts.ts'
 import { place } from '../../../placement/place.ts'
 import { proposeSite } from '../../../toolkit/logs.ts'
 import type { Dependencies } from './outcome.ts'
-import { SingleFlight } from '../../../base/single-flight.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { withDiskSize } from '../../../state/quotas.ts'
 import { whyResting } from '../../../state/sleep.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import type { Context } from '../context.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
 const RESERVATION_MS = 10 * 60_000
 const REASONS_MAX = 64
 
+export const RESERVATION_EXPIRY: Loop<Context> = {
+  name: 'reservation-expiry',
+  on: 'site-leader',
+  due: ({ moves }) => moves.reservations.watched(),
+  delayMs: 1_000,
+  run: ({ moves }, m) => moves.reservations.expire(m),
+}
+
 export class Reservations {
   readonly #deps: Dependencies
   /** When this leader first saw each reservation, by move. */
   readonly #seenMs = new Map<string, number>()
-  readonly #proposals = new SingleFlight()
 
   constructor(deps: Dependencies) {
     this.#deps = deps
@@ -60,34 +68,31 @@ export class Reservations {
     )
   }
 
-  tick(nowMs: number): void {
-    const { agreement } = this.#deps
-    const { reservations } = agreement.site.state
-    for (const m of this.#seenMs.keys())
-      if (!Object.values(reservations).some((each) => each.m === m)) this.#seenMs.delete(m)
-    if (agreement.site.role !== 'leader') return
-    for (const { vm, m, lapsed = false } of Object.values(reservations)) {
-      const move = agreement.mesh.state.moves[vm]
-      const seenMs = this.#seenMs.get(m) ?? nowMs
-      this.#seenMs.set(m, seenMs)
-      const unreserve = { kind: 'unreserve', m, vm } as const
-      if (move?.m === m && move.state === 'cancelled')
-        this.#proposals.run(m, (done) => agreement.proposeSite(unreserve, done))
-      if (move?.m === m || nowMs - seenMs <= RESERVATION_MS) continue
-      const keepsName = !lapsed && agreement.site.level >= MOVES_ACROSS_RECOVERIES
-      this.#proposals.run(m, (done) =>
-        keepsName
-          ? agreement.proposeSite({ ...unreserve, keepsName }, done)
-          : this.#deps.runner.run(this.#release(unreserve), done),
-      )
-    }
+  /** The moves that have a reservation, or had one at the last look. */
+  watched(): string[] {
+    const { agreement, whyCatchingUp } = this.#deps
+    if (whyCatchingUp() !== undefined) return []
+    return [...Object.values(agreement.site.state.reservations).map(({ m }) => m), ...this.#seenMs.keys()]
   }
 
-  /** Releases the name too, if the mesh's log does not have the move after this peer has caught up with it. */
-  *#release(unreserve: { readonly kind: 'unreserve'; m: string; vm: VmId }): Routine {
-    yield* this.#deps.catchUp('mesh')
-    const isKnown = this.#deps.agreement.mesh.state.moves[unreserve.vm]?.m === unreserve.m
-    if (!isKnown) yield* proposeSite(this.#deps, unreserve)
+  *expire(m: string): Routine {
+    const { agreement, catchUp, clock } = this.#deps
+    const held = Object.values(agreement.site.state.reservations).find((each) => each.m === m)
+    if (held === undefined) return void this.#seenMs.delete(m)
+    const { lapsed, vm } = held
+    const move = agreement.mesh.state.moves[vm]
+    const seenMs = this.#seenMs.get(m) ?? clock.nowMs()
+    this.#seenMs.set(m, seenMs)
+    const unreserve = { kind: 'unreserve', m, vm } as const
+    if (move?.m === m && move.state === 'cancelled') yield* proposeSite(this.#deps, unreserve)
+    if (move?.m === m || clock.nowMs() - seenMs <= RESERVATION_MS) return
+    if (!lapsed && agreement.site.level >= MOVES_ACROSS_RECOVERIES) {
+      yield* proposeSite(this.#deps, { ...unreserve, keepsName: true })
+      return
+    }
+    // The name is released only when it is certain that the mesh's log lacks the move.
+    yield* catchUp('mesh')
+    if (agreement.mesh.state.moves[vm]?.m !== m) yield* proposeSite(this.#deps, unreserve)
   }
 
   /** At the destination of a move: reserves again what has lapsed. */

@@ -15,11 +15,23 @@ import { proposeMesh } from '../../../toolkit/logs.ts'
 import { isHard } from '../../../vm/placement-rules.ts'
 import type { Dependencies } from './outcome.ts'
 import type { MeshCommand } from '../../../state/mesh-machine.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import type { Context } from '../context.ts'
 
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 
-/** After a failure. The mesh's log may be out of reach for hours. */
-const RETRY_MS = 10_000
+export const SITE_TIES: Loop<Context> = {
+  name: 'site-ties',
+  on: 'site-leader',
+  due: ({ moves }) => moves.siteTies.isDue(),
+  delayMs: 0,
+  // The mesh's log may be out of reach for hours.
+  retryMs: 10_000,
+  *run({ moves }) {
+    yield* moves.siteTies.correct()
+    return { restMs: 1_000 }
+  },
+}
 
 export class SiteTies {
   readonly #deps: Dependencies
@@ -27,7 +39,6 @@ export class SiteTies {
   readonly #joining = new Set<VmId>()
   /** How far the logs were applied when they last agreed. */
   #agreedAt = ''
-  #dueMs = 0
 
   constructor(deps: Dependencies) {
     this.#deps = deps
@@ -56,23 +67,17 @@ export class SiteTies {
     }
   }
 
-  tick(): void {
-    const { agreement, clock, runner } = this.#deps
-    const { mesh, site } = agreement
+  /** It stays due while a VM joins, because a command that fails halfway ends without a change. */
+  isDue(): boolean {
+    const { mesh, site } = this.#deps.agreement
+    if (mesh.level < PLACEMENT || this.#deps.whyCatchingUp() !== undefined) return false
     const at = `${mesh.appliedIndex} ${site.appliedIndex}`
-    if (
-      site.role !== 'leader' ||
-      mesh.level < PLACEMENT ||
-      at === this.#agreedAt ||
-      clock.nowMs() < this.#dueMs
-    )
-      return
-    if (this.#correction() === undefined) return void (this.#agreedAt = at)
-    this.#dueMs = Infinity
-    runner.run(this.#correct(), ({ ok }) => (this.#dueMs = ok ? 0 : clock.nowMs() + RETRY_MS))
+    if (at !== this.#agreedAt && this.#correction() === undefined) this.#agreedAt = at
+    return at !== this.#agreedAt || this.#joining.size > 0
   }
 
-  *#correct(): Routine {
+  *correct(): Routine {
+    if (this.#correction() === undefined) return
     // A new leader may not have applied the VM that the last one created.
     yield* this.#deps.catchUp('site')
     const command = this.#correction()

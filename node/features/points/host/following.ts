@@ -7,22 +7,23 @@
  *
  * Invariant: the earlier host deletes a snapshot only after a later one holds it, so two hosts never delete each other's.
  */
-import type { Clock } from '../../../../protocols/clock.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { contentOf } from '../../../../protocols/points.ts'
-import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, poll, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { ask } from '../../../toolkit/ask.ts'
+import { ask, askHere } from '../../../toolkit/ask.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { CapturerPorts } from './capturer.ts'
-import { type Holdings, imagesIn } from './holdings.ts'
+import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { SNAPSHOTS_MAX } from '../../../../protocols/limits.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
 
 type Ports = Pick<CapturerPorts, 'use'> & {
   readonly self: PeerId
-  readonly clock: Clock
   readonly runner: Runner
   readonly rpc: Rpc
   readonly pull: Pull
@@ -33,34 +34,38 @@ type Ports = Pick<CapturerPorts, 'use'> & {
 /** While the new host downloads, is unreachable, or runs an earlier version. */
 const OFFER_MS = 60_000
 
+/** Offers the snapshots of VMs that have left this host, the newest first: it differs least from the disks that have moved. */
+export const SNAPSHOT_OFFERS: Loop<Context> = {
+  name: 'snapshot-offers',
+  on: 'every-peer',
+  due: ({ points: { holdings }, vms }) =>
+    vms.isStarted && holdings.vms().filter((vm) => !vms.grantOf(vm) && holdings.of(vm).some(isOwnSnapshot)),
+  delayMs: 1_000,
+  retryMs: OFFER_MS,
+  *run(context, vm) {
+    const { config, points, vms } = context
+    const own = points.holdings.of(vm).filter(isOwnSnapshot).toReversed()
+    const ids = own.slice(0, SNAPSHOTS_MAX).map(({ point }) => point.id)
+    const offer = yield* attempt(
+      askHere(context, 'point.follow', { name: vm, holder: config.identity.peer, ids }),
+    )
+    // The snapshots of a VM that was deleted elsewhere stay here.
+    if (!offer.ok && offer.failure.code !== 'NOT_FOUND') refuse(offer.failure)
+    // A VM that comes back may leave again at once.
+    yield* poll(OFFER_MS, () => vms.grantOf(vm), 1_000)
+  },
+}
+
+const isOwnSnapshot = ({ point, role }: Holding): boolean => role === 'own' && point.snapshot !== undefined
+
 export class Following {
   readonly #ports: Ports
   readonly #holdings: Holdings
-  readonly #offeredMs = new Map<VmId, number>()
   readonly #fetching = new SingleFlight()
 
   constructor(ports: Ports, holdings: Holdings) {
     this.#ports = ports
     this.#holdings = holdings
-  }
-
-  /** Offers the snapshots of VMs that have left this host, the newest first: it differs least from the disks that have moved. */
-  update(): void {
-    const { clock, rpc, self, vms } = this.#ports
-    for (const vm of this.#offeredMs.keys())
-      if (this.#holdings.of(vm).length === 0) this.#offeredMs.delete(vm)
-    for (const vm of this.#holdings.vms()) {
-      if (vms.grantOf(vm) !== undefined) this.#offeredMs.delete(vm)
-      else if (clock.nowMs() >= (this.#offeredMs.get(vm) ?? -Infinity) + OFFER_MS) {
-        this.#offeredMs.set(vm, clock.nowMs())
-        const own = this.#holdings.of(vm).filter(({ point, role }) => role === 'own' && point.snapshot)
-        const ids = own
-          .map(({ point }) => point.id)
-          .toReversed()
-          .slice(0, SNAPSHOTS_MAX)
-        if (ids.length > 0) rpc.callLocal('point.follow', { name: vm, holder: self, ids }, () => {})
-      }
-    }
   }
 
   /** At the VM's host. It ends with the first failure, and the next offer goes on from there. */

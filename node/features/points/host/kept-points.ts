@@ -15,7 +15,7 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
-import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
+import { attempt, type Routine, sleep, waitFor } from '../../../base/routine.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Events } from '../../../base/events/event-log.ts'
@@ -27,10 +27,11 @@ import { countMissingChunks } from '../../images/store/stored-chunks.ts'
 import type { Stores } from './attachments.ts'
 import type { Capturer } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
+import type { Loop, Rest } from '../../../toolkit/loops.ts'
+import type { Context } from '../context.ts'
 
 type Ports = Stores & {
   readonly clock: Clock
-  readonly runner: Runner
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
   readonly rpc: Rpc
@@ -43,6 +44,17 @@ const SUPERSEDED_MS = 7 * 86_400_000
 const SETTLE_MS = 10_000
 /** After a failure. The copy stays as it is meanwhile. */
 const AGAIN_MS = 300_000
+/** The driver does not announce a new kept copy. */
+const REST = { restMs: 1_000 }
+
+export const KEPT_POINTS: Loop<Context> = {
+  name: 'kept-points',
+  on: 'every-peer',
+  due: () => true,
+  delayMs: 0,
+  retryMs: REST.restMs,
+  run: ({ points, vms }) => (vms.isStarted ? points.kept.advance() : REST),
+}
 
 export class KeptPoints {
   readonly #ports: Ports
@@ -50,7 +62,6 @@ export class KeptPoints {
   readonly #capturer: Capturer
   /** By the name of the copy. `why`: of its last failure. */
   readonly #waits = new Map<string, { readonly untilMs: number; readonly why?: string }>()
-  #isWorking = false
 
   constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
     this.#ports = ports
@@ -66,29 +77,25 @@ export class KeptPoints {
     return why === undefined ? 'running' : { why }
   }
 
-  /** Does one thing at a time. */
-  update(): void {
-    if (this.#isWorking) return
-    const { clock, drivers, events, runner } = this.#ports
+  /** Does the next thing that is due. */
+  *advance(): Routine<Rest | void> {
+    const { clock, drivers, events } = this.#ports
     const copies = drivers.disks.keptCopies()
     const names = new Set(copies.map(({ name }) => name))
     for (const name of this.#waits.keys()) if (!names.has(name)) this.#waits.delete(name)
     const ended = this.#holdings.ofCopies().find(({ copy = '' }) => !names.has(copy))
-    if (ended !== undefined) {
-      this.#isWorking = true
-      return this.#holdings.remove(ended.point.vm, [ended.point], () => (this.#isWorking = false))
-    }
+    if (ended !== undefined)
+      return yield* waitFor<void>((done) => this.#holdings.remove(ended.point.vm, [ended.point], done))
     const copy = copies.find((each) => this.#isDue(each) && this.#needsWork(each, copies))
-    if (copy === undefined) return
-    this.#isWorking = true
-    runner.run(this.#work(copy), (outcome) => {
-      this.#isWorking = false
-      if (outcome.ok || outcome.failure.code === 'BUSY') return
-      const why = describeFailure(outcome.failure)
-      if (this.#waits.get(copy.name)?.why === undefined)
-        events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
-      this.#waits.set(copy.name, { untilMs: clock.nowMs() + AGAIN_MS, why })
-    })
+    if (copy === undefined) return REST
+    const outcome = yield* attempt(this.#work(copy))
+    if (outcome.ok) return
+    if (outcome.failure.code === 'BUSY') return yield* sleep(REST.restMs)
+    const why = describeFailure(outcome.failure)
+    if (this.#waits.get(copy.name)?.why === undefined)
+      events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
+    this.#waits.set(copy.name, { untilMs: clock.nowMs() + AGAIN_MS, why })
+    refuse(outcome.failure)
   }
 
   #isDue(copy: KeptCopy): boolean {

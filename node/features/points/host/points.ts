@@ -11,8 +11,6 @@ import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
-import { SingleFlight } from '../../../base/single-flight.ts'
-import { Tasks } from '../../../base/tasks.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
@@ -35,6 +33,9 @@ import { KeptPoints } from './kept-points.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 import { revisionOfDisks } from '../../../state/fleet-vms.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import { parallel, type Routine, waitFor } from '../../../base/routine.ts'
+import type { Context } from '../context.ts'
 
 type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
@@ -49,9 +50,19 @@ type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
     readonly discard: (images: readonly ImageId[]) => void
   }
 
-const TICK_MS = 1_000
-/** Between two deletions of expired points. Each reads all references of this peer. */
-const PRUNE_MS = 30_000
+export const POINT_EXPIRY: Loop<Context> = {
+  name: 'point-expiry',
+  on: 'every-peer',
+  due: () => true,
+  // Each deletion reads all references of this peer.
+  delayMs: 30_000,
+  *run({ points, vms }) {
+    const held = points.holdings.vms()
+    if (!vms.isStarted || held.length === 0) return
+    points.holdings.saveUptime()
+    yield* parallel(held, (vm) => points.deleteExpired(vm))
+  },
+}
 
 export class Points {
   readonly holdings: Holdings
@@ -62,12 +73,9 @@ export class Points {
   readonly kept: KeptPoints
   readonly following: Following
   readonly #ports: Ports
-  readonly #tasks: Tasks
-  readonly #work = new SingleFlight()
 
   constructor(ports: Ports) {
     this.#ports = ports
-    this.#tasks = new Tasks(ports.clock)
     this.holdings = new Holdings(ports)
     const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
       revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
@@ -80,24 +88,9 @@ export class Points {
     this.following = new Following(ports, this.holdings)
   }
 
-  /** Called once the guests that run already are known. */
-  start(): void {
-    this.#tasks.every(TICK_MS, () => this.update())
-    this.#tasks.every(PRUNE_MS, () => this.#prune())
-  }
-
   stop(): void {
-    this.#tasks.stop()
     this.receiver.stop()
     this.sender.stop()
-  }
-
-  update(): void {
-    if (this.#tasks.isStopped) return
-    this.schedule.update()
-    this.sender.update()
-    this.kept.update()
-    this.following.update()
   }
 
   /** What operators see of the protection of a VM of this host. Without new points its replicas are late too, so that cause goes first. */
@@ -126,20 +119,16 @@ export class Points {
     return pointRuleOf(agreement.mesh.state, place, this.ruleOf(grant))
   }
 
-  #prune(): void {
+  *deleteExpired(vm: VmId): Routine {
     const { holdings } = this
-    const vms = holdings.vms()
-    if (vms.length > 0) holdings.saveUptime()
-    for (const vm of vms) {
-      const grant = this.#ports.vms.grantOf(vm)
-      const rule = grant && this.#pointRuleOf(grant)
-      const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
-      const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
-      const points = this.isDeleted(vm)
-        ? own
-        : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
-      if (points.length > 0) this.#work.run(`prune ${vm}`, (done) => holdings.remove(vm, points, done))
-    }
+    const grant = this.#ports.vms.grantOf(vm)
+    const rule = grant && this.#pointRuleOf(grant)
+    const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
+    const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
+    const points = this.isDeleted(vm)
+      ? own
+      : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
+    if (points.length > 0) yield* waitFor((done) => holdings.remove(vm, points, done))
   }
 
   /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */

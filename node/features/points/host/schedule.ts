@@ -14,13 +14,15 @@ import { captureMsOf, DEFAULT_KEEP, historyMsOf, lifetimeMs } from '../../../vm/
 import type { Protection } from '../../../vm/spec-protection.ts'
 import type { Capturer } from './capturer.ts'
 import type { Holdings } from './holdings.ts'
-import type { Runner } from '../../../base/routine.ts'
+import { attempt, type Routine, sleep } from '../../../base/routine.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
 
 type Ports = {
   readonly clock: Clock
-  readonly runner: Runner
   readonly events: Events
-  readonly vms: Pick<Vms, 'grants' | 'hasGuest'>
+  readonly vms: Pick<Vms, 'grantOf' | 'grants' | 'hasGuest'>
   ruleOf(grant: Grant): Protection
 }
 
@@ -35,6 +37,7 @@ type Turn = {
   isUnchanged: boolean
 }
 
+const TICK_MS = 1_000
 /** Each has two threads of the store at work. */
 const AT_ONCE = 2
 /** After a point. A move asks for the disks once a second. */
@@ -43,12 +46,29 @@ const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
 /** Stands for "for ever" in a record. */
 const KEEP_MS_MAX = 2 ** 50
 
+/** The pass with the empty key reads all rules, which is too slow for `due`. Each VM that it chooses gets a pass of its own. */
+export const POINT_SCHEDULE: Loop<Context> = {
+  name: 'point-schedule',
+  on: 'every-peer',
+  due: ({ points }) => ['', ...points.schedule.running.keys()],
+  delayMs: 0,
+  *run({ points, vms }, vm) {
+    const capture = points.schedule.running.get(vm)
+    if (capture !== undefined) return yield* capture()
+    yield* sleep(TICK_MS)
+    if (!vms.isStarted) return
+    points.schedule.update()
+    points.sender.update()
+  },
+}
+
 export class Schedule {
+  /** The VMs whose point is being made, each with its work. */
+  readonly running = new Map<VmId, () => Routine>()
   readonly #ports: Ports
   readonly #holdings: Holdings
   readonly #capturer: Capturer
   readonly #turns = new Map<VmId, Turn>()
-  readonly #running = new Set<VmId>()
 
   constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
     this.#ports = ports
@@ -66,7 +86,7 @@ export class Schedule {
     return this.#turns.get(vm)?.isUnchanged === true
   }
 
-  /** Called each second. The VM that has waited longest goes first. */
+  /** Chooses the next points to make. The VM that has waited longest goes first. */
   update(): void {
     const { vms } = this.#ports
     const all = vms.grants().flatMap((grant) => {
@@ -76,18 +96,19 @@ export class Schedule {
         ? []
         : [{ grant, rule, everyMs, turn: this.#turnOf(grant.vm) }]
     })
-    for (const vm of this.#turns.keys()) if (!all.some(({ grant }) => grant.vm === vm)) this.#turns.delete(vm)
+    const ruled = new Set(all.map(({ grant }) => grant.vm))
+    for (const vm of this.#turns.keys()) if (!ruled.has(vm)) this.#turns.delete(vm)
     const nowMs = this.#holdings.uptimeMs()
     all.sort((a, b) => (a.turn.lastMs ?? -1) - (b.turn.lastMs ?? -1))
     for (const { everyMs, grant, rule, turn } of all) {
       turn.isUnchanged &&= !vms.hasGuest(grant.vm) && this.#isOfNewest(grant)
       const isDue = nowMs >= Math.max(turn.notBeforeMs, (turn.lastMs ?? -Infinity) + everyMs)
-      if (isDue && !turn.isUnchanged && this.#running.size < AT_ONCE && !this.#running.has(grant.vm))
-        this.#capture(grant, rule, turn)
+      if (isDue && !turn.isUnchanged && this.running.size < AT_ONCE && !this.running.has(grant.vm))
+        this.running.set(grant.vm, () => this.#capture(grant, rule, turn))
     }
   }
 
-  #capture({ name, vm }: Grant, rule: Protection, turn: Turn): void {
+  *#capture({ name, vm }: Grant, rule: Protection, turn: Turn): Routine {
     const { keep = DEFAULT_KEEP } = rule
     const { clock, events } = this.#ports
     const beganMs = this.#holdings.uptimeMs()
@@ -95,22 +116,24 @@ export class Schedule {
       KEEP_MS_MAX,
       lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs, historyMsOf(rule)),
     )
-    this.#running.add(vm)
-    this.#ports.runner.run(this.#capturer.capture(vm, { cause: 'schedule', keepMs }), (outcome) => {
-      this.#running.delete(vm)
+    try {
+      const outcome = yield* attempt(this.#capturer.capture(vm, { cause: 'schedule', keepMs }))
       const nowMs = this.#holdings.uptimeMs()
       turn.notBeforeMs = nowMs + GAP_MS
       if (outcome.ok) {
         if (turn.failure !== undefined) events.record('protection-resumed', { vm, name })
         const isUnchanged = outcome.value.guest === 'off'
         Object.assign(turn, { lastMs: beganMs, failures: 0, failure: undefined, isUnchanged })
-      } else if (outcome.failure.code !== 'BUSY') {
+      } else if (outcome.failure.code !== 'BUSY' && this.#ports.vms.grantOf(vm) !== undefined) {
         const why = describeFailure(outcome.failure)
         if (turn.failure?.code !== outcome.failure.code) events.record('protection-paused', { vm, name, why })
         turn.failure = outcome.failure
         turn.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++)
+        refuse(outcome.failure)
       }
-    })
+    } finally {
+      this.running.delete(vm)
+    }
   }
 
   #turnOf(vm: VmId): Turn {

@@ -2,7 +2,10 @@
 import test from 'ava'
 import { Counters } from '../../../../node/observation/counters.ts'
 import { GarbageCollection } from '../../../../node/features/images/store/garbage-collection.ts'
-import { StoreMaintenance } from '../../../../node/features/images/store/store-maintenance.ts'
+import {
+  STORE_MAINTENANCE,
+  StoreMaintenance,
+} from '../../../../node/features/images/store/store-maintenance.ts'
 import type { Pull } from '../../../../node/features/images/store/downloads.ts'
 import { NO_COST } from '../../../../protocols/move/messages.ts'
 import { ok } from '../../../../protocols/outcome.ts'
@@ -13,6 +16,8 @@ import { SimJournal } from '../../../../simulator/journal.ts'
 import { nothingOutside } from '../../../../simulator/no-gateway.ts'
 import { chunk } from '../../../contracts/chunk.ts'
 import { holds, idsOf, imageOf, range, Stage } from '../../../migration/swarm/support.ts'
+import { Runner } from '../../../../node/base/routine.ts'
+import { Loops } from '../../../../node/toolkit/loops.ts'
 
 const MINUTE = 60_000
 
@@ -48,13 +53,23 @@ function scene(seed: number) {
     pull,
     counts,
   )
+  const group = { role: 'follower', level: 0 }
+  const context = {
+    agreement: { mesh: group, site: group },
+    bugs: { runner: () => new Runner(clock) },
+    ports: { clock },
+    isReady: () => true,
+    retention: { maintenance },
+  }
+  const loops = new Loops(() => context, clock)
+  const loop = { start: () => loops.add([STORE_MAINTENANCE]), stop: () => loops.stop() }
   const notes = (): string[] => {
     const texts: string[] = []
     journal.tail(50, (outcome) => outcome.ok && texts.push(...outcome.value.map(({ text }) => text)))
     stage.world.run(stage.world.nowMs + 10)
     return texts
   }
-  return { image, other, stage, source, peer, maintenance, garbage, counts, asked, notes }
+  return { image, other, stage, source, peer, maintenance: loop, garbage, counts, asked, notes }
 }
 
 test('a damaged chunk is found, and fetched from a peer that has it', (t) => {
