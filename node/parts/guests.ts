@@ -9,7 +9,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
-import { poll, Runner } from '../base/routine.ts'
+import { Runner } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
@@ -54,6 +54,7 @@ import { HostVolumes } from '../features/volumes/host-volumes.ts'
 import { deviceMark } from '../reconcile/held-devices.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
+import type { SiteCommand } from '../state/site-machine.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -72,9 +73,6 @@ type Dependencies = {
   readonly changed: () => void
 }
 
-/** How often a replaced peer looks whether it may resume its moves. */
-const RESUME_MS = 2_000
-
 export class Guests {
   readonly unconfirmedGrants: UnconfirmedGrants
   readonly vms: Vms
@@ -91,7 +89,6 @@ export class Guests {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
-  readonly #untilStopped: Runner
   /** Shared by moves and points. It is never stopped, so work on disks that has begun runs to its end. */
   readonly #runner: Runner
 
@@ -101,7 +98,6 @@ export class Guests {
     this.#runner = new Runner(given.clock)
     const ports = { ...given, runner: this.#runner, userData: secrets.files }
     this.secrets = secrets
-    this.#untilStopped = new Runner(ports.clock)
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
@@ -109,7 +105,8 @@ export class Guests {
     const { agreement, images, jobs, rpc } = deps
     const { clock, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
-    this.vms = new Vms(this.#demands(), { ...ports, secrets })
+    const demands = this.#demands()
+    this.vms = new Vms(demands, { ...ports, secrets })
     this.moves = new Moves({
       ...ports,
       border: deps.border,
@@ -146,7 +143,6 @@ export class Guests {
       discard: (unused) => images.retention.discard(unused),
     })
     this.backupTurns = new BackupTurns(ports)
-    const demands = this.#demands()
     this.pairs = pairsOf(ports, {
       ...deps,
       self,
@@ -194,14 +190,13 @@ export class Guests {
     this.pairs.host.start()
     this.pairs.standby.start()
     this.vms.start(() => {
-      this.#resumeMoves()
+      this.moves.start()
       this.health.update()
       deleteUnusedUserData(this.#userData)
     }, done)
   }
 
   stop(): void {
-    this.#untilStopped.stop()
     this.pairs.host.stop()
     this.pairs.standby.stop()
     this.health.stop()
@@ -259,16 +254,12 @@ export class Guests {
     this.presentation.update()
   }
 
-  /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */
-  #resumeMoves(): void {
-    const hasCaughtUp = (): boolean => this.unconfirmedGrants.whyCatchingUp() === undefined
-    this.#untilStopped.run(poll(Infinity, hasCaughtUp, RESUME_MS), () => this.moves.start())
-  }
-
   #demands(): Demands {
     const { agreement, images, mismatch } = this.#deps
     const { site } = agreement
     const { peer: self } = this.#identity
+    const propose = (name: string, command: SiteCommand): void =>
+      this.#proposals.run(name, (done) => agreement.proposeSite(command, done))
     return {
       self,
       boot: this.#ports.boot,
@@ -318,17 +309,10 @@ export class Guests {
         this.#runner.run(this.points.capturer.prepare(grant, origin), done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),
       proposeStopped: (vm) =>
-        this.#proposals.run(`stopped ${vm}`, (done) =>
-          agreement.proposeSite({ kind: 'vm-want', vm, wanted: 'stopped', kill: false }, done),
-        ),
+        propose(`stopped ${vm}`, { kind: 'vm-want', vm, wanted: 'stopped', kill: false }),
       proposeWish: (vm, { atMs, kill, wanted }) =>
-        this.#proposals.run(`wish ${vm}`, (done) =>
-          agreement.proposeSite({ kind: 'vm-want', vm, wanted, kill, askedMs: atMs, isWish: true }, done),
-        ),
-      proposeGone: (vm, epoch) =>
-        this.#proposals.run(`gone ${vm}`, (done) =>
-          agreement.proposeSite({ kind: 'vm-gone', vm, epoch }, done),
-        ),
+        propose(`wish ${vm}`, { kind: 'vm-want', vm, wanted, kill, askedMs: atMs, isWish: true }),
+      proposeGone: (vm, epoch) => propose(`gone ${vm}`, { kind: 'vm-gone', vm, epoch }),
       changed: () => {
         this.#deps.observation().publishSoon()
         this.#deps.changed()

@@ -7,7 +7,7 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { HeldImage } from '../../../storage/records.ts'
-import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
 import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
@@ -53,7 +53,7 @@ export const IMAGE_CATALOG = {
 
   *'image.list'(context) {
     const images = allVersions(context.agreement.site.state.images)
-    const held = yield* suspend<Held>((resume) => context.retention.held.list(resume, images.map(imageOf)))
+    const held = yield* context.retention.held.list(images.map(imageOf))
     return yield* viewImages(context, images, held)
   },
 
@@ -89,8 +89,7 @@ function* viewImages(context: Context, images: readonly SiteImage[], held: Held)
   const age = agreedAge(context, 'site')
   const references = retention.references()
   const users = usersOf(agreement.site.state)
-  const published = yield* attempt(waitFor<PublishedNow[]>((done) => publications.list(done)))
-  const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
+  const byImage = Map.groupBy(yield* publications.list(), ({ image }) => image)
   const views = images.map(({ container, image, name, bytes, dataBytes }): ImageView => {
     // Without a readable manifest the number of chunks is not known.
     const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }

@@ -1,14 +1,13 @@
 /** What moves inside this site would send, estimated from what hosts know without a capture; and which guests a move would restart. */
 import { hasMemory } from '../../../migration/move/mode.ts'
 import { imagesOf } from '../../../protocols/disk-state.ts'
-import type { ImageId, PeerId } from '../../../protocols/ids.ts'
-import { attempt, parallel, type Routine, suspend } from '../../base/routine.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { whyCold } from './host/live-checks.ts'
 import type { SnapshotVm } from '../../placement/planner/snapshot.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { HeldImage } from '../../../storage/records.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { whyNeverLive } from './host/running-spec.ts'
 import type { Context, Handlers } from './context.ts'
@@ -50,9 +49,7 @@ export const MOVE_COSTS = {
     const kept = new Set([...points.holdings.vms(), ...ports.drivers.disks.keptCopies().map(({ vm }) => vm)])
     const copies = placed.flatMap(({ id }) => (kept.has(id) ? id : []))
     const used = [...new Set(placed.flatMap(({ disks }) => imagesOf(disks)))]
-    const held = yield* suspend<ReadonlyMap<ImageId, HeldImage>>((resume) =>
-      retention.held.list(resume, used),
-    )
+    const held = yield* retention.held.list(used)
     const here = used.flatMap((image) => held.get(image) ?? [])
     return { guests, copies, images: Object.fromEntries(here.map(({ bytes, image }) => [image, bytes])) }
   },

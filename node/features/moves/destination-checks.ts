@@ -6,7 +6,6 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
-import { waitFor } from '../../base/routine.ts'
 import { takesChecks } from '../../toolkit/closed-guests.ts'
 import { atLeader } from '../../toolkit/forwarding.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
@@ -24,7 +23,7 @@ import { forModel } from './host/cpu-model-checks.ts'
 import { whyCold } from './host/live-checks.ts'
 import type { Addresses } from '../../drivers/network/bridge-subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from './host/remedies.ts'
-import type { Answer, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { catchUpIfDraining } from '../placement/drained.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
@@ -100,9 +99,7 @@ export const DESTINATION_CHECKS = {
 
   *'move.reserve'(context, call) {
     yield* atLeader(context, call)
-    return yield* waitFor<Answer<'move.reserve'>>((done) =>
-      context.moves.reservations.reserve(call.params, done),
-    )
+    return yield* context.moves.reservations.reserve(call.params)
   },
 } satisfies Handlers
 

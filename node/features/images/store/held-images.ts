@@ -5,18 +5,16 @@
  *   unknown ──count──▶ complete ──the disk has damaged it──▶ unknown
  *               └────▶ incomplete ──the store has grown──▶ counted again; until then the earlier count is shown
  */
-import type { Clock } from '../../../../protocols/clock.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { chunkCount } from '../../../../storage/images/manifest.ts'
 import { type HeldImage, heldIn, heldOp, notHeldOp } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
-import { attempt, Branch, type Routine, Runner, within } from '../../../base/routine.ts'
+import { attempt, type Branch, type Routine, spawn, within } from '../../../base/routine.ts'
 import { countStoredChunks, readManifest } from './stored-chunks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'bytes' | 'sizes'>
-  readonly clock: Clock
   readonly manifests: Pick<ManifestStore, 'get' | 'has' | 'list'>
   readonly store: Store
 }
@@ -26,7 +24,6 @@ const WAIT_MS = 100
 
 export class HeldImages {
   readonly #ports: Ports
-  readonly #runner: Runner
   readonly #held: Map<ImageId, HeldImage>
   /** To be counted, one after the other. */
   readonly #queue = new Set<ImageId>()
@@ -34,7 +31,6 @@ export class HeldImages {
 
   constructor(ports: Ports) {
     this.#ports = ports
-    this.#runner = new Runner(ports.clock)
     this.#held = new Map(heldIn(ports.store).map((held) => [held.image, held]))
   }
 
@@ -43,14 +39,14 @@ export class HeldImages {
    *
    * @param images Those to count. A peer may hold thousands of others, for recovery points.
    */
-  list(done: (held: ReadonlyMap<ImageId, HeldImage>) => void, images = this.#ports.manifests.list()): void {
+  *list(images = this.#ports.manifests.list()): Routine<ReadonlyMap<ImageId, HeldImage>> {
     this.forgetDeleted()
     for (const image of images)
       if (this.#ports.manifests.has(image) && !this.#isCurrent(image)) this.#queue.add(image)
     if (this.#counting === undefined || this.#counting.outcome !== undefined)
-      this.#counting = new Branch(this.#runner, this.#countQueued())
-    if (this.#counting.outcome !== undefined) return done(this.#held)
-    this.#runner.run(within(WAIT_MS, this.#counting.join()), () => done(this.#held))
+      this.#counting = yield* spawn(this.#countQueued())
+    if (this.#counting.outcome === undefined) yield* within(WAIT_MS, this.#counting.join())
+    return this.#held
   }
 
   /** Counts again. Fails when the manifest is not here, or damaged. */

@@ -12,7 +12,7 @@
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { PUBLICATIONS_MAX, REPUBLISH_MS } from '../../../../protocols/limits.ts'
-import { type Done, ok, refuse } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import { type Gateway, parseListen, type PublicationStatus } from '../../../../migration/torrent/gateway.ts'
 import { buildMetainfo, parseMetainfo, pieceBytesFor } from '../../../../migration/torrent/metainfo.ts'
 import type { ManifestStore } from '../../../../storage/images/chunk-store.ts'
@@ -156,16 +156,15 @@ export class Publications {
     return own.length
   }
 
-  list(done: Done<PublishedNow[]>): void {
-    if (this.#all.size === 0) return done(ok([]))
-    this.#ports.gateway.publications((served) => {
-      const now = served.ok ? served.value : []
-      const of = (each: Publication): PublishedNow => {
-        const found = now.find(({ infoHash }) => infoHash === each.infoHash)
-        const { address = '', peers = 0, uploadedBytes = 0 } = found ?? {}
-        return { ...each, address, peers, uploadedBytes }
-      }
-      done(ok([...this.#all.values()].map(of)))
+  *list(): Routine<PublishedNow[]> {
+    if (this.#all.size === 0) return []
+    const served = yield* attempt(
+      waitFor<PublicationStatus[]>((done) => this.#ports.gateway.publications(done)),
+    )
+    return [...this.#all.values()].map((each) => {
+      const found = served.ok && served.value.find(({ infoHash }) => infoHash === each.infoHash)
+      const { address = '', peers = 0, uploadedBytes = 0 } = found || {}
+      return { ...each, address, peers, uploadedBytes }
     })
   }
 
@@ -212,12 +211,10 @@ export class Publications {
     if (this.#all.size === 0) return
     this.#runner.soon('budget', BUDGET_MS, () => {
       if (!this.#budget.isMetered() && this.#paused.size === 0) return this.#heedBudget()
-      this.list(
-        this.#runner.guard((listed) => {
-          for (const each of listed.ok ? listed.value : []) this.#meter(each)
-          this.#heedBudget()
-        }),
-      )
+      this.#runner.run(this.list(), (listed) => {
+        for (const each of listed.ok ? listed.value : []) this.#meter(each)
+        this.#heedBudget()
+      })
     })
   }
 

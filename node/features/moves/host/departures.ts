@@ -33,10 +33,11 @@ type Departure = {
   readonly to: NonNullable<HolderPromise['to']>
 }
 
+/** It is always due, because no change announces that a grant or promise is written. */
 export const UNKNOWN_VMS: Loop<Context> = {
   name: 'unknown-vms',
   on: 'every-peer',
-  due: ({ moves }) => moves.departures.findUnknown() !== undefined,
+  due: () => true,
   delayMs: 1_000,
   run: ({ moves }) => moves.departures.presentUnknown(),
 }
@@ -110,12 +111,6 @@ export class Departures {
     transport.send(to.host, PROTOCOL, moveMessage.encode(message))
   }
 
-  findUnknown(): Grant | undefined {
-    const { vms, whyCatchingUp } = this.#deps
-    if (!vms.isStarted || whyCatchingUp() !== undefined) return undefined
-    return vms.grants().find((each) => this.#isUnknown(each))
-  }
-
   /** Whether no log has a VM of this host any more, neither here nor at another home. */
   #isUnknown({ vm, epoch }: Grant): boolean {
     const { agreement, whyUnconfirmed, vms } = this.#deps
@@ -130,9 +125,11 @@ export class Departures {
 
   /** A promised VM that is presented stays off until its move is cancelled in the logs. */
   *presentUnknown(): Routine {
-    const { agreement, events, self } = this.#deps
+    const { agreement, events, self, vms, whyCatchingUp } = this.#deps
+    const findUnknown = (): Grant | undefined => vms.grants().find((each) => this.#isUnknown(each))
+    if (!vms.isStarted || whyCatchingUp() !== undefined || findUnknown() === undefined) return
     yield* catchUpWithBoth(this.#deps)
-    const held = this.findUnknown()
+    const held = findUnknown()
     if (held === undefined) return
     const generation = generationOf(agreement.site.state)
     yield* waitFor((done) => presentToSite(agreement, { host: self, generation, held }, done))

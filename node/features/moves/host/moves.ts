@@ -232,6 +232,8 @@ export class Moves {
   }
 
   #tick(): void {
+    // Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first.
+    if (this.#deps.whyCatchingUp() !== undefined) return
     for (const [m, outbound] of this.#outbound) {
       // It is resumed or withdrawn from what the present log and the promise say.
       if (outbound.isTakeLost) {

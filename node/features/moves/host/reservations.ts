@@ -9,7 +9,7 @@
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
-import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import type { Routine } from '../../../base/routine.ts'
 import { refusesVms } from '../../../state/mesh.ts'
 import { hostsOf, logsOf, requestOf } from '../../../placement/hosts.ts'
@@ -44,7 +44,7 @@ export class Reservations {
   }
 
   /** At the site's leader. */
-  reserve(params: Params<'move.reserve'>, done: Done<{ host: PeerId }>): void {
+  *reserve(params: Params<'move.reserve'>): Routine<{ host: PeerId }> {
     const { agreement } = this.#deps
     const { m, vm, name, spec, epoch } = params
     const known = agreement.site.state.reservations[vm]
@@ -58,14 +58,11 @@ export class Reservations {
       known?.m === m && known.lapsed !== true
         ? ({ ok: true, host: known.host } as const)
         : place({ ...requestOf(params), id: vm, isMove: true }, hosts)
-    if (!placed.ok) {
-      return done(failed({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) }))
-    }
+    if (!placed.ok) refuse({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) })
     const { host } = placed
-    agreement.proposeSite(
-      { kind: 'reserve', m, vm, name, spec, host, epoch, ...withDiskSize(agreement.site.state, params) },
-      (outcome) => done(outcome.ok ? ok({ host }) : outcome),
-    )
+    const size = withDiskSize(agreement.site.state, params)
+    yield* proposeSite(this.#deps, { kind: 'reserve', m, vm, name, spec, host, epoch, ...size })
+    return { host }
   }
 
   /** The moves that have a reservation, or had one at the last look. */

@@ -74,7 +74,7 @@ async function storesIn(t: ExecutionContext, prepare: (manifests: string) => voi
   const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
   const manifests = valueOf(await openManifestStore(join(folder, 'manifests')))
   const store = { recovered: () => [], write: () => {} }
-  return { folder, chunks, manifests, held: new HeldImages({ chunks, clock, manifests, store }) }
+  return { folder, chunks, manifests, held: new HeldImages({ chunks, manifests, store }) }
 }
 
 /** Writes the manifest of a disk whose first chunk has content. To import so many takes minutes. */
@@ -112,7 +112,8 @@ test.serial('500 images of 40 GiB are listed at once', async (t) => {
     for (let image = 0; image < 500; image++) writeManifest(folder, size, zeros, image)
   })
   t.is(manifests.list().length, 500)
-  const list = (): Promise<number> => new Promise((resolve) => held.list(({ size }) => resolve(size)))
+  const list = (): Promise<number> =>
+    toPromise<{ size: number }>((done) => new Runner(clock).run(held.list(), done)).then(({ size }) => size)
   for (const what of ['the first list', 'the next list'])
     await inTurns(t, what, async () => {
       const begun = performance.now()

@@ -38,6 +38,7 @@ test('a VM goes back to a snapshot, and forward again to the state that this has
   mesh.done('aa-2', 'vm.restore', { name: 'web', point: before })
   t.true(mesh.count(id) >= latest - (latest - saved) / 4)
   t.like(JSON.parse(mesh.vm('aa-2', id)?.spec ?? ''), { cpus: 2 })
+  mesh.until('the other site reaches the host again', () => tree().length > 0)
   t.deepEqual(tree()[1], [before, 'one', true])
   t.like(mesh.typed('aa-1', 'vm.restore', { name: 'web', point: 'two' }), { failure: { code: 'NO_POINT' } })
 })
