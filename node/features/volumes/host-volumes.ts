@@ -50,7 +50,6 @@ import { volumeDisk } from '../../vm/volume-disks.ts'
 import { Shelf, type Shelved } from './shelf.ts'
 import type { Loop, Rest } from '../../toolkit/loops.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import type { Context } from './context.ts'
 
 type Ports = {
   readonly self: PeerId
@@ -85,7 +84,7 @@ const AT_ONCE = 4
 const LOOK_MS = 2_000
 
 /** The pass with the empty key reads all specs, which is too slow for `due`. Each volume that it chooses gets a pass of its own. */
-export const VOLUME_CHORES: Loop<Context> = {
+export const VOLUME_CHORES: Loop<{ volumes: HostVolumes }> = {
   name: 'volume-chores',
   on: 'every-peer',
   due: ({ volumes }) => ['', ...volumes.busy],

@@ -21,7 +21,6 @@ import { generationOf } from '../../../state/recovery.ts'
 import { deletedUnder } from '../../../state/site.ts'
 import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import type { Context } from '../context.ts'
 
 /** The move itself asks each second for its first minute. After that the new host has been out of reach for long. */
 const ASK_MS = 10_000
@@ -34,7 +33,7 @@ type Departure = {
 }
 
 /** It is always due, because no change announces that a grant or promise is written. */
-export const UNKNOWN_VMS: Loop<Context> = {
+export const UNKNOWN_VMS: Loop<{ moves: { departures: Departures } }> = {
   name: 'unknown-vms',
   on: 'every-peer',
   due: () => true,

@@ -25,8 +25,8 @@ import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine } from '../../../base/routine.ts'
 import { proposeMesh, proposeSite } from '../../../toolkit/logs.ts'
-import type { Context } from '../context.ts'
 import type { MeshCommand } from '../../../state/mesh-machine.ts'
+import type { Context } from '../../../toolkit/context.ts'
 
 /** At the new home. A later command for the VM takes precedence over a forwarded one. */
 export const FORWARDED_COMMANDS = proposing(

@@ -20,13 +20,12 @@ import type { Params } from '../../../rpc/operations.ts'
 import { withDiskSize } from '../../../state/quotas.ts'
 import { whyResting } from '../../../state/sleep.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import type { Context } from '../context.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
 const RESERVATION_MS = 10 * 60_000
 const REASONS_MAX = 64
 
-export const RESERVATION_EXPIRY: Loop<Context> = {
+export const RESERVATION_EXPIRY: Loop<{ moves: { reservations: Reservations } }> = {
   name: 'reservation-expiry',
   on: 'site-leader',
   due: ({ moves }) => moves.reservations.watched(),

@@ -16,11 +16,10 @@ import { isHard } from '../../../vm/placement-rules.ts'
 import type { Dependencies } from './outcome.ts'
 import type { MeshCommand } from '../../../state/mesh-machine.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import type { Context } from '../context.ts'
 
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 
-export const SITE_TIES: Loop<Context> = {
+export const SITE_TIES: Loop<{ moves: { siteTies: SiteTies } }> = {
   name: 'site-ties',
   on: 'site-leader',
   due: ({ moves }) => moves.siteTies.isDue(),

@@ -20,7 +20,7 @@ import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { SNAPSHOTS_MAX } from '../../../../protocols/limits.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
+import type { Context } from '../../../toolkit/context.ts'
 
 type Ports = Pick<CapturerPorts, 'use'> & {
   readonly self: PeerId
@@ -35,7 +35,7 @@ type Ports = Pick<CapturerPorts, 'use'> & {
 const OFFER_MS = 60_000
 
 /** Offers the snapshots of VMs that have left this host, the newest first: it differs least from the disks that have moved. */
-export const SNAPSHOT_OFFERS: Loop<Context> = {
+export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }> = {
   name: 'snapshot-offers',
   on: 'every-peer',
   due: ({ points: { holdings }, vms }) =>

@@ -28,7 +28,6 @@ import type { Stores } from './attachments.ts'
 import type { Capturer } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import type { Loop, Rest } from '../../../toolkit/loops.ts'
-import type { Context } from '../context.ts'
 
 type Ports = Stores & {
   readonly clock: Clock
@@ -47,7 +46,7 @@ const AGAIN_MS = 300_000
 /** The driver does not announce a new kept copy. */
 const REST = { restMs: 1_000 }
 
-export const KEPT_POINTS: Loop<Context> = {
+export const KEPT_POINTS: Loop<{ points: { kept: KeptPoints }; vms: Vms }> = {
   name: 'kept-points',
   on: 'every-peer',
   due: () => true,

@@ -35,7 +35,6 @@ import { revisionOfDisks } from '../../../state/fleet-vms.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, waitFor } from '../../../base/routine.ts'
-import type { Context } from '../context.ts'
 
 type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
@@ -50,7 +49,7 @@ type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
     readonly discard: (images: readonly ImageId[]) => void
   }
 
-export const POINT_EXPIRY: Loop<Context> = {
+export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   name: 'point-expiry',
   on: 'every-peer',
   due: () => true,

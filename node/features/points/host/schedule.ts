@@ -17,7 +17,6 @@ import type { Holdings } from './holdings.ts'
 import { attempt, type Routine, sleep } from '../../../base/routine.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -47,20 +46,21 @@ const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
 const KEEP_MS_MAX = 2 ** 50
 
 /** The pass with the empty key reads all rules, which is too slow for `due`. Each VM that it chooses gets a pass of its own. */
-export const POINT_SCHEDULE: Loop<Context> = {
-  name: 'point-schedule',
-  on: 'every-peer',
-  due: ({ points }) => ['', ...points.schedule.running.keys()],
-  delayMs: 0,
-  *run({ points, vms }, vm) {
-    const capture = points.schedule.running.get(vm)
-    if (capture !== undefined) return yield* capture()
-    yield* sleep(TICK_MS)
-    if (!vms.isStarted) return
-    points.schedule.update()
-    points.sender.update()
-  },
-}
+export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { update(): void } }; vms: Vms }> =
+  {
+    name: 'point-schedule',
+    on: 'every-peer',
+    due: ({ points }) => ['', ...points.schedule.running.keys()],
+    delayMs: 0,
+    *run({ points, vms }, vm) {
+      const capture = points.schedule.running.get(vm)
+      if (capture !== undefined) return yield* capture()
+      yield* sleep(TICK_MS)
+      if (!vms.isStarted) return
+      points.schedule.update()
+      points.sender.update()
+    },
+  }
 
 export class Schedule {
   /** The VMs whose point is being made, each with its work. */
