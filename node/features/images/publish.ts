@@ -33,6 +33,7 @@ export const IMAGE_PUBLISHING = {
         manifest,
         terms,
         progressOf(job, 'hashing'),
+        job.signal,
       )
       const magnet = `magnet:?xt=urn:btih:${infoHash}&dn=${name}&x.pe=${on}`
       return { torrent: shownPath(path), infoHash, address: on, magnet }

@@ -22,7 +22,7 @@ import { key } from '../../../../storage/keyspace.ts'
 import { type Publication, publication } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
-import { attempt, type Routine, Runner, sleep, waitFor } from '../../../base/routine.ts'
+import { attempt, cancellable, type Routine, Runner, sleep, waitFor } from '../../../base/routine.ts'
 import { readManifest } from './stored-chunks.ts'
 
 type Ports = {
@@ -113,13 +113,20 @@ export class Publications {
   }
 
   /** The image must be complete on this peer. */
-  *publish(manifest: Manifest, terms: PublishTerms, onProgress: OnProgress): Routine<PublishedNow> {
+  *publish(
+    manifest: Manifest,
+    terms: PublishTerms,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Routine<PublishedNow> {
     const { gateway } = this.#ports
     const { bytes, image } = manifest
     const where = this.address(terms.listen)
     if (!('listen' in where)) refuse(where)
     const pieceBytes = Math.max(pieceBytesFor(bytes), manifest.chunkBytes)
-    const pieces = yield* waitFor<Uint8Array>((done) => gateway.hash(manifest, pieceBytes, onProgress, done))
+    const pieces = yield* cancellable<Uint8Array>(signal, (done) =>
+      gateway.hash(manifest, pieceBytes, onProgress, done),
+    )
     const torrent = buildMetainfo({ ...terms, bytes, pieceBytes, pieces })
     const { infoHash } = parseMetainfo(torrent)
     const { trackers, private: isPrivate } = terms

@@ -8,13 +8,17 @@ const endless = (...args: unknown[]) => ({
   cancel: () => (args.at(-1) as Done<never>)(failed({ code: 'CANCELLED', what: 'the work' })),
 })
 
-const JOBS = [['image.verify', {}]] as const
+const JOBS = [
+  ['image.verify', {}],
+  ['image.publish', { path: '/base.torrent', listen: '127.0.0.1:6881' }],
+] as const
 
 for (const [method, params] of JOBS)
   test(`job cancel ends ${method} while it reads the image`, (t) => {
     const { ask, node, pass } = formed()
     const { jobs, ports } = node.context
     ports.images.verify = endless
+    ports.gateway.hash = endless
     const { job } = must(ask(method, { name: 'base', ...params })) as { job: string }
     pass(5_000)
     t.is(jobs.get(job)?.state, 'running')
