@@ -1,5 +1,5 @@
 /**
- * Epochs: which grant of a VM is the newer one (DESIGN section 3).
+ * Epochs: which grant of a VM is the newer one (design.md, section 3).
  *
  * `E.s`: the number of the home, after the mesh group's generation, and the number of the placement, after the site
  * group's generation. They are compared from left to right. Invariant: no epoch is used twice.

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 
 // Images ---------------------------------------------------------------------------------------------------------
 
-/** Compresses 1-3 % worse than 64 KiB, with a quarter of the index (measured; DESIGN section 7). */
+/** Compresses 1-3 % worse than 64 KiB, with a quarter of the index (measured; design.md, section 7). */
 export const CHUNK_BYTES = 256 * 1024
 /** Simulated images use small chunks. */
 export const CHUNK_BYTES_MIN = 4 * 1024

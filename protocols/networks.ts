@@ -1,4 +1,4 @@
-/** What logs and messages share about networks that span sites (DESIGN section 13). */
+/** What logs and messages share about networks that span sites (design.md, section 13). */
 import { name, ulid } from './ids.ts'
 import { IPV4, printAddress, rangeOf, SUBNET } from './ipv4.ts'
 import { ADDRESSES_OF_VM_MAX } from './limits.ts'

@@ -1,5 +1,5 @@
 /**
- * Port: a peer's signed, append-only record of its actions, refusals and observations (DESIGN section 10). The store
+ * Port: a peer's signed, append-only record of its actions, refusals and observations (design.md, section 10). The store
  * holds the same facts durably, so losing entries does no harm. Every implementation passes test/contracts/journal.ts.
  */
 import type { PeerId } from '../protocols/ids.ts'

@@ -59,7 +59,7 @@ export function leftMesh(store: Pick<Store, 'recovered'>): string | undefined {
 }
 
 /**
- * `grant/<vm>`: entitles this host to run the VM under that epoch (DESIGN section 3), with all that it needs to start
+ * `grant/<vm>`: entitles this host to run the VM under that epoch (design.md, section 3), with all that it needs to start
  * it alone.
  */
 const grantShape = record(

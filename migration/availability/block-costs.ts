@@ -1,5 +1,5 @@
 /**
- * Estimates the bytes that a transfer by blocks (docs/decisions/0013) would take from one source. It runs the steps of
+ * Estimates the bytes that a transfer by blocks (decision 13) would take from one source. It runs the steps of
  * a download, with the same bases, fingerprints, batches and dictionaries, but the source sends only the size of the
  * blocks (protocols/swarm/cost-messages.ts).
  *

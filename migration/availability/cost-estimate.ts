@@ -25,7 +25,7 @@ export type CostEstimate = {
   readonly contentBytes: number
   /** Their size as they are stored, as far as a reachable peer holds them. */
   readonly frameBytes: number
-  /** Of the chunks, those of which only blocks are sent, as similar images are held here (docs/decisions/0013). */
+  /** Of the chunks, those of which only blocks are sent, as similar images are held here (decision 13). */
   readonly blockChunks: number
   /** Of these, those that no source was asked about in time: they count like the others. */
   readonly guessedChunks: number

@@ -1,5 +1,5 @@
 /**
- * The source's half of a move m (DESIGN sections 3 and 8). The modes differ in what happens to the guest's memory: in a live or
+ * The source's half of a move m (design.md, sections 3 and 8). The modes differ in what happens to the guest's memory: in a live or
  * warm move it crosses while the guest runs (node/drivers/guest-transfer.ts), in a cold one the guest is shut down.
  *
  * Invariant (simulator/checkers/one-owner.ts): a guest runs on at most one host. Once `promise` is synced the source

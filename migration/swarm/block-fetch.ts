@@ -1,5 +1,5 @@
 /**
- * Fetches chunks of one download by blocks (docs/decisions/0013): assembles them from blocks of images that this peer
+ * Fetches chunks of one download by blocks (decision 13): assembles them from blocks of images that this peer
  * holds, and from the missing blocks, which the source sends. For each source:
  *
  *   waiting ──prints-of──▶ printed ──bases searched──▶ planned ──blocks-of──▶ in flight ──▶ assembled

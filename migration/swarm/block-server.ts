@@ -1,5 +1,5 @@
 /**
- * Answers requests for blocks (docs/decisions/0013): a sketch of an image, fingerprints of chunks, deltas.
+ * Answers requests for blocks (decision 13): a sketch of an image, fingerprints of chunks, deltas.
  *
  *   request ──▶ checked ──▶ queued ──▶ in progress ──▶ answered
  *                  └── a chunk is missing here ──▶ `plain`: the chunks must be fetched whole

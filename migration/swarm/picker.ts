@@ -11,7 +11,7 @@
  * chunk is requested or the source has been late for WRITTEN_OFF_MS. In the endgame, when every chunk is requested, an
  * idle source may be asked for a chunk that another source would take twice as long to send.
  *
- * A chunk may also be assembled from blocks (docs/decisions/0013): it is handed to block-fetch.ts and not requested
+ * A chunk may also be assembled from blocks (decision 13): it is handed to block-fetch.ts and not requested
  * whole until that hands it back. The same rules choose its source.
  *
  *   needed ──fetch-blocks──▶ by blocks ──assembled──▶ writing

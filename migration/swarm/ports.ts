@@ -15,7 +15,7 @@ export type SwarmPorts = {
   readonly manifests: ManifestStore
   readonly clock: Clock
   readonly dice: Dice
-  /** For fetching and sending chunks by blocks (docs/decisions/0013); without it they are sent whole. */
+  /** For fetching and sending chunks by blocks (decision 13); without it they are sent whole. */
   readonly blocks?: Blocks
   /** Reserves disk space for the missing content of an image before it is fetched; released when the download ends. */
   readonly reserveRoom?: (image: ImageId, contentBytes: number, done: Done<{ release(): void }>) => void

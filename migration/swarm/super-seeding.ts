@@ -126,7 +126,7 @@ export type Event =
       readonly bits: Uint8Array
     }
   | { readonly kind: 'gained' | 'wanted'; readonly key: number; readonly indexes: readonly number[] }
-  /** The receiver fetches by blocks (docs/decisions/0013). */
+  /** The receiver fetches by blocks (decision 13). */
   | { readonly kind: 'by-blocks'; readonly key: number }
   | { readonly kind: 'gone'; readonly key: number }
   /** This source turned out not to hold the chunk. */

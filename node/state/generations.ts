@@ -1,5 +1,5 @@
 /**
- * Which generation of a site's group is valid when the group was recovered more than once (DESIGN section 3, Loss). Two
+ * Which generation of a site's group is valid when the group was recovered more than once (design.md, section 3, Loss). Two
  * operators who recover the same log on two hosts that are cut off from each other create two groups, each with a
  * leader. Their grants are told apart by epoch, and none of them ends another. When the hosts are connected again, the
  * mesh's log decides: it registers the first generation that is proposed to it.

@@ -1,6 +1,6 @@
 /**
  * The replicated state of the mesh's group: admitted peers, sites, join tokens, and the home and newest move of each VM
- * that ever left the site in which it was created (DESIGN section 3). Its commands are in mesh-commands/.
+ * that ever left the site in which it was created (design.md, section 3). Its commands are in mesh-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
 import { givenUpFields, signers } from './signers.ts'
@@ -136,7 +136,7 @@ const stateShape = record({
     }),
     PEERS_MAX,
   ),
-  /** The newest removals. A removed host keeps the VMs that it holds (DESIGN section 3). */
+  /** The newest removals. A removed host keeps the VMs that it holds (design.md, section 3). */
   removed: optional(
     dictionary(
       record({

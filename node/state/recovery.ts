@@ -1,5 +1,5 @@
 /**
- * What a group has to learn again after `raft recover` (DESIGN section 3, Loss). Its log may lack the newest entries:
+ * What a group has to learn again after `raft recover` (design.md, section 3, Loss). Its log may lack the newest entries:
  * VMs that were placed, moves that were taken. No lost entry ends a grant:
  *
  *   recovered ──every known host is unheard──▶ each host presents its grants, and then reports that these were all

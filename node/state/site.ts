@@ -1,6 +1,6 @@
 /**
  * The replicated state of a site's group: the capacity of its hosts, its VMs with spec, wanted state and placement,
- * names of images, and room that is reserved for VMs on their way here (DESIGN section 3). Its commands are in site-commands/.
+ * names of images, and room that is reserved for VMs on their way here (design.md, section 3). Its commands are in site-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
 import { invitations } from './signers.ts'

@@ -1,5 +1,5 @@
 /**
- * Peers outside a group follow its committed log (docs/decisions/0010): a follower asks for the entries after its
+ * Peers outside a group follow its committed log (decision 10): a follower asks for the entries after its
  * position, and the source answers at once, or holds the request until there are some.
  *
  * Held requests (long polls) are used instead of a stream, because each request contains everything that its answer

@@ -2,7 +2,7 @@
  * The leader's side of replication (Raft section 5.3): it appends entries, sends them, and decides which are committed.
  * Entries are sent before they are durable here; the leader counts itself, like any member, only when they are.
  *
- * A site of two hosts has one voter and one learner (DESIGN section 3). There the leader commits an entry only when
+ * A site of two hosts has one voter and one learner (design.md, section 2). There the leader commits an entry only when
  * every learner that is *in sync* has it as well. A learner falls out of sync when it was silent for an election
  * timeout, did not store the entries of one, or lost its connection. It is in sync again when it has all committed
  * entries, or all that existed an election timeout ago.

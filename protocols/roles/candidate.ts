@@ -1,6 +1,6 @@
 /**
  * A candidate for a vote as the group's leader sees it, and its score. These samples never enter a log; only the
- * decision does (docs/decisions/0010).
+ * decision does (decision 10).
  */
 import type { PeerId } from '../ids.ts'
 

@@ -1,6 +1,6 @@
 /**
  * Chooses the peers of two other sites that keep a copy of a site's log, so that its records survive the loss of the
- * site (DESIGN section 3). Pure.
+ * site (design.md, section 2). Pure.
  *
  * They follow the log (protocols/follow/) and are no members: they never vote, and no commit waits for them. A learner
  * would get two to twenty heartbeats a second over the WAN, and would keep a group with a sole voter from sleeping; a

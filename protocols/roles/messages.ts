@@ -1,5 +1,5 @@
 /**
- * `/godwit/roles/1`: requests between the leader of a group and peers that may vote in it (docs/decisions/0010, "Voters
+ * `/godwit/roles/1`: requests between the leader of a group and peers that may vote in it (decision 10, "Voters
  * are elected"). The answers are samples, and enter no log.
  */
 import { codec } from '../codec.ts'

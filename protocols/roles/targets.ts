@@ -1,5 +1,5 @@
 /**
- * How many voters a group should have, and how they are spread over sites and uplinks (DESIGN section 3). Pure tables
+ * How many voters a group should have, and how they are spread over sites and uplinks (design.md, section 2). Pure tables
  * and choices.
  */
 import type { Candidate } from './candidate.ts'

@@ -1,6 +1,6 @@
 /**
  * Messages between a downloader and a source for chunks that no peer of the downloader's site holds
- * (docs/decisions/0013): only the blocks that the downloader lacks are sent. They use the channel of the chunks
+ * (decision 13): only the blocks that the downloader lacks are sent. They use the channel of the chunks
  * (messages.ts), for the same image:
  *
  *   downloader                                        source

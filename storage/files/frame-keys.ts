@@ -1,5 +1,5 @@
 /**
- * Encrypts stored frames (docs/decisions/0006): AES-256-GCM with one nonce and one tag for each frame, under a key
+ * Encrypts stored frames (decision 6): AES-256-GCM with one nonce and one tag for each frame, under a key
  * derived from a key file. Frames are decrypted when they are read, so no other file knows of it.
  *
  *   payload = 12 bytes nonce, ciphertext, 16 bytes tag; the frame's header is authenticated with it

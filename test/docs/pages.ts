@@ -91,7 +91,8 @@ function errorsPage(): string {
       inline(say(placeholder) ?? ''),
       inline(next?.(withoutNext) ?? next?.(placeholder) ?? ''),
     ]
-    return `| ${cells.join(' | ')} |`
+    // Some texts compute with their fields.
+    return `| ${cells.join(' | ')} |`.replaceAll('NaN', '<n>')
   })
   return `${printed('protocols/error-rules.ts')}
 # Errors

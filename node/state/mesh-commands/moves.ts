@@ -107,7 +107,7 @@ export const MOVES = {
     why: text(300),
     ...begun,
     /**
-     * An operator declares that a destination which has not presented its grants is gone for good: DESIGN section 3,
+     * An operator declares that a destination which has not presented its grants is gone for good: design.md, section 3,
      * (d).
      */
     force: since(FORCED_CANCELS, optional(boolean)),

@@ -34,9 +34,9 @@ const OPEN_COMMANDS = {
   'operators at other machines need signatures': 'operator-admit operator-remove operator-set',
   'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke',
   'the site has no peers': 'site-remove',
-  'networks belong to the mesh: THREATS.md':
+  'networks belong to the mesh: threats.md':
     'network-create network-delete rule-add rule-remove rule-default',
-  'a quota stops no VM: THREATS.md': 'project-create project-set project-delete',
+  'a quota stops no VM: threats.md': 'project-create project-set project-delete',
   'the site checks the signature of what it names': 'fleet-publish fleet-step queue-add',
   'the site keeps its VMs, and its record of the fleet': 'fleet-delete',
   'it keeps a queued command from its site': 'queue-drop',
@@ -49,8 +49,8 @@ const PROTOCOLS = {
   'it reports or measures': 'swim compare reach delay pulse speed kad roles',
   'it reads data': 'swarm holdings cost',
   'it stores a bounded copy that decides nothing': 'copies journal',
-  'networks belong to the mesh: THREATS.md': 'tunnel packets cards',
-  'a peer must be able to learn of its removal: THREATS.md': 'removal',
+  'networks belong to the mesh: threats.md': 'tunnel packets cards',
+  'a peer must be able to learn of its removal: threats.md': 'removal',
 }
 const wordsOf = (table: Record<string, string>): string[] => Object.values(table).join(' ').split(' ')
 

@@ -1,4 +1,4 @@
-/** What a group that was recovered from one member must not forget, and what it must not believe (DESIGN section 3, Loss). */
+/** What a group that was recovered from one member must not forget, and what it must not believe (design.md, section 3, Loss). */
 import test from 'ava'
 import { emptyMesh, homeOf, meshState, type MeshState, takenEpoch } from '../../../node/state/mesh.ts'
 import { type MeshCommand, applyMesh } from '../../../node/state/mesh-machine.ts'
@@ -370,7 +370,7 @@ test('a peer drains until the drain is revoked', (t) => {
   })
 })
 
-// DESIGN section 3, (d): typed, in the owning log, marked unsafe. What a lost take may have given is below what is given here.
+// design.md, section 3, (d): typed, in the owning log, marked unsafe. What a lost take may have given is below what is given here.
 test('mesh: by force an uncertain hand-over is cancelled, and the home gets an epoch above what its destination may hold', (t) => {
   const forced: MeshCommand = { ...(meshCancel(0) as MeshCommand & { kind: 'move-cancel' }), force: true }
   for (const before of [[intend], []]) {
