@@ -1,8 +1,8 @@
-/** Virtual time cannot wait for `import()`. So all features are loaded beforehand, and each peer still has to ask for those that it uses. */
-import { type FeatureRow, FEATURES } from '../node/features/features.ts'
+/** Virtual time cannot wait for `import()`. So a simulated peer gets the module that a row of features.ts names through `require`. */
+import { createRequire } from 'node:module'
 import type { Module } from '../node/ports.ts'
 
-const modules = new Map<unknown, unknown>()
-for (const { load } of Object.values<FeatureRow>(FEATURES)) modules.set(load, await load())
+const require = createRequire(new URL('../node/features/', import.meta.url))
 
-export const preloaded = <T>(module: Module<T>): T => modules.get(module) as T
+export const loadAtOnce = <T>(module: Module<T>): T =>
+  require(/import\(['"](.+)['"]\)/.exec(String(module))?.[1] ?? '') as T

@@ -59,7 +59,7 @@ import type { KnownPlace, SimPlaces } from './places.ts'
 import { whyUnfit } from './start-checks.ts'
 import { simImageFiles } from './image-files.ts'
 import { SimRouters } from './routers.ts'
-import { preloaded } from './features.ts'
+import { loadAtOnce } from './features.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -482,7 +482,7 @@ export class SimHost {
         startSeconds: 0,
         loopDelaySeconds: { mean: 0, p99: 0, max: 0 },
       }),
-      load: (module, done) => void clock.after(0, () => done(ok(preloaded(module)))),
+      load: (module, done) => void clock.after(0, () => done(ok(loadAtOnce(module)))),
       secrets: {
         make: () => Uint8Array.from({ length: 32 }, () => dice.below(256)),
         hash: (secret) => Buffer.from(secret).toString('hex'),

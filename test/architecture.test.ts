@@ -128,7 +128,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/start.ts': 'opens, composes and starts a peer',
   'node/vm/user-data-files.ts': 'reads and writes the user data of VMs',
   'node/observation/proc.ts': 'reads /proc',
-  'simulator/features.ts': 'loads all features before a simulation starts',
+  'simulator/features.ts': 'loads modules',
   'simulator/cli.ts': 'entry point',
   'simulator/terminals.ts': 'runs the real command line',
   'simulator/chain/chain.ts': 'awaits real command lines',

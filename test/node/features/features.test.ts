@@ -1,6 +1,6 @@
 import test from 'ava'
 import { featureFor, type FeatureRow, FEATURES } from '../../../node/features/features.ts'
-import { preloaded } from '../../../simulator/features.ts'
+import { loadAtOnce } from '../../../simulator/features.ts'
 import { REQUEST_NAMES } from '../../../node/rpc/request-permissions.ts'
 
 const rows = Object.entries<FeatureRow>(FEATURES)
@@ -12,16 +12,16 @@ test('each request loads the feature that has its handler', (t) => {
   )
   for (const [name, row] of rows) {
     const routed = REQUEST_NAMES.filter((method) => featureFor(method) === row)
-    t.deepEqual(Object.keys(preloaded(row.load).FEATURE.handlers).sort(), routed.sort(), name)
+    t.deepEqual(Object.keys(loadAtOnce(row.load).FEATURE.handlers).sort(), routed.sort(), name)
   }
 })
 
 test('a feature with loops says when it is used', (t) => {
   for (const [name, { isUsed, load }] of rows)
-    t.is(isUsed !== undefined, preloaded(load).FEATURE.loops !== undefined, name)
+    t.is(isUsed !== undefined, loadAtOnce(load).FEATURE.loops !== undefined, name)
 })
 
 test('a feature names the kinds of jobs that it resumes', (t) => {
   for (const [name, { load, resumes = [] }] of rows)
-    t.deepEqual(Object.keys(preloaded(load).FEATURE.interruptedJobs ?? {}), resumes, name)
+    t.deepEqual(Object.keys(loadAtOnce(load).FEATURE.interruptedJobs ?? {}), resumes, name)
 })
