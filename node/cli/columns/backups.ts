@@ -3,10 +3,9 @@ import type { BackupView } from '../../rpc/operations/backups.ts'
 import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import { localTime } from '../input/times.ts'
-import { bytes, shownAs, view, type View, yesNo } from './column.ts'
+import { bytes, shownAs, view, type Views, yesNo } from './column.ts'
 
-/** By the `kind` of an envelope. */
-export const BACKUPS: Readonly<Record<string, View>> = {
+export const BACKUPS: Views = {
   backup: view<BackupView>('id', [
     'id',
     'name',

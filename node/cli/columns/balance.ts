@@ -1,14 +1,13 @@
 /** Columns of `plan`, `rebalance` and the `policy` commands. */
 import type { BalanceView, PolicyView, ReplayView } from '../../rpc/operations/balance.ts'
 import { humanDuration } from '../output/human.ts'
-import { bytes, count, shownAs, type View, view } from './column.ts'
+import { bytes, count, shownAs, view, type Views } from './column.ts'
 
 const hours = shownAs((value: number) => (value === 0 ? '0' : humanDuration(value * 3_600_000)), {
   right: true,
 })
 
-/** By the `kind` of an envelope. */
-export const BALANCE: Readonly<Record<string, View>> = {
+export const BALANCE: Views = {
   plan: view<BalanceView>('id', ['site', 'id', 'mode']),
   'plan-step': view<BalanceView['steps'][number]>('name', [
     { key: 'step', value: (v) => v.kind },

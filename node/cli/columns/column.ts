@@ -30,6 +30,9 @@ export type View<T = never> = {
   readonly sections?: (item: T) => Readonly<Record<string, readonly (readonly string[])[]>>
 }
 
+/** By the `kind` of an envelope. */
+export type Views = Readonly<Record<string, View>>
+
 export const MIB = 1024 ** 2
 
 /** The name of a field stands for a column that shows it as it is. */
@@ -102,3 +105,5 @@ export const rtt = shownAs((ms: number) => `${ms.toFixed(1)} ms`, { right: true 
   (v: { rttMs: number | null }) => v.rttMs,
 )
 export const list = (texts: readonly string[]): string => texts.join(',')
+
+export const fullName = ({ name, site }: { name: string; site: string }): string => `${site}/${name}`

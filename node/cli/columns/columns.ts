@@ -1,7 +1,7 @@
 /** The columns of each kind of answer. node/rpc/views.ts has the schemas. */
 import { BACKUPS } from './backups.ts'
 import { BALANCE } from './balance.ts'
-import type { View } from './column.ts'
+import type { View, Views } from './column.ts'
 import { EVENTS } from './events.ts'
 import { GROUPS } from './groups.ts'
 import { IMAGES } from './images.ts'
@@ -20,8 +20,7 @@ import { PROJECTS } from './projects.ts'
 import { VOLUMES } from './volumes.ts'
 import { DEVICES } from './devices.ts'
 
-/** By the `kind` of an envelope. */
-const VIEWS: Readonly<Record<string, View>> = {
+const VIEWS: Views = {
   ...VMS,
   ...PLACEMENT_RULES,
   ...POINTS,

@@ -1,6 +1,6 @@
 /** Columns of events. */
 import type { EventView, JournalCheckView, JournalView } from '../../rpc/views.ts'
-import { type Column, count, time, type View, view } from './column.ts'
+import { type Column, count, time, view, type Views } from './column.ts'
 
 /** A link that is cut looks the same from both ends, so it matters which peer saw it. */
 export const eventText = ({ peer, place, site, text }: EventView): string =>
@@ -40,8 +40,7 @@ const check = view<JournalCheckView>(
   ],
 )
 
-/** By the `kind` of an envelope. */
-export const EVENTS: Readonly<Record<string, View>> = {
+export const EVENTS: Views = {
   event,
   journal,
   'journal-check': check,

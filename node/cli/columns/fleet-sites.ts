@@ -1,11 +1,10 @@
 /** What `fleet show` prints. */
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
-import { type View, view } from './column.ts'
+import { view, type Views } from './column.ts'
 
 const print = (value: unknown): string => (value === null ? 'absent' : JSON.stringify(value))
 
-/** By the `kind` of an envelope. */
-export const FLEET_SITES: Readonly<Record<string, View>> = {
+export const FLEET_SITES: Views = {
   'fleet-site': {
     ...view<FleetSite>('name', [
       'name',

@@ -11,7 +11,19 @@ import type {
 } from '../../rpc/views.ts'
 import { describeClock } from '../../base/clock-difference.ts'
 import { humanAge, humanBytes, humanDuration } from '../output/human.ts'
-import { type Column, count, list, mark, rtt, seen, shownAs, type View, view, WIDE, yesNo } from './column.ts'
+import {
+  type Column,
+  count,
+  list,
+  mark,
+  rtt,
+  seen,
+  shownAs,
+  view,
+  type Views,
+  WIDE,
+  yesNo,
+} from './column.ts'
 import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { TRAFFIC } from './traffic.ts'
@@ -47,8 +59,7 @@ function troubled(
 
 const generation = shownAs(printGeneration)
 
-/** By the `kind` of an envelope. */
-export const GROUPS: Readonly<Record<string, View>> = {
+export const GROUPS: Views = {
   status: view<StatusView>('peer', [
     'peer',
     'site',

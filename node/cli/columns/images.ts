@@ -11,16 +11,15 @@ import {
   share,
   shortId,
   time,
-  type View,
   view,
+  type Views,
   WIDE,
   yesNo,
 } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 
-/** By the `kind` of an envelope. */
-export const IMAGES: Readonly<Record<string, View>> = {
+export const IMAGES: Views = {
   image: view<ImageView>('name', [
     'name',
     shortId('id', (v) => v.id),

@@ -1,6 +1,6 @@
 /** Columns of `top` and `history`. */
 import type { LoadView } from '../../rpc/views.ts'
-import { bytes, mark, MIB, rate, seen, shownAs, type View, view } from './column.ts'
+import { bytes, fullName, mark, MIB, rate, seen, shownAs, view, type Views } from './column.ts'
 
 /** A VM or a host over some time. */
 export type LoadLine = {
@@ -48,43 +48,36 @@ const mean = (values: readonly (number | null)[]): number | null => {
   return known.length === 0 ? null : known.reduce((sum, value) => sum + value, 0) / known.length
 }
 
-/** By the `kind` of an envelope. */
-export const LOADS: Readonly<Record<string, View>> = {
-  load: view<LoadView>(
-    ({ name, site }) => `${site}/${name}`,
-    [
-      'kind',
-      'name',
-      'site',
-      { key: 'host', value: (v) => v.host, narrow: 4 },
-      { key: 'state', value: (v) => v.state, narrow: 5 },
-      { ...cpu, text: (v, nowMs) => mark(cpu.text(v, nowMs), v) },
-      { key: 'cpus', right: true, value: (v) => v.cpus, narrow: 6 },
-      percent('mem', (v) => v.memory),
-      bytes('memory', (v) => v.memoryMiB * MIB, { narrow: 7 }),
-      percent('steal', (v) => v.steal, { narrow: 2 }),
-      rate('disk-read', (v) => v.diskReadBytesPerSecond, { narrow: 3 }),
-      rate('disk-written', (v) => v.diskWrittenBytesPerSecond, { narrow: 3 }),
-      rate('received', (v) => v.receivedBytesPerSecond, { narrow: 3 }),
-      rate('sent', (v) => v.sentBytesPerSecond, { narrow: 3 }),
-      { ...seen, narrow: 1 },
-      { key: 'id', wide: true, value: (v) => v.id },
-    ],
-  ),
-  'load-line': view<LoadLine>(
-    ({ name, site }) => `${site}/${name}`,
-    [
-      'kind',
-      'name',
-      'site',
-      percent('cpu', (v) => last(v.cpu)),
-      percent('cpu-mean', (v) => mean(v.cpu)),
-      percent('cpu-max', (v) => most(v.cpu)),
-      percent('mem', (v) => last(v.memory)),
-      { key: 'cpu-over-time', value: (v) => chart(v.cpu), narrow: 1 },
-      { key: 'id', wide: true, value: (v) => v.id },
-    ],
-  ),
+export const LOADS: Views = {
+  load: view<LoadView>(fullName, [
+    'kind',
+    'name',
+    'site',
+    { key: 'host', value: (v) => v.host, narrow: 4 },
+    { key: 'state', value: (v) => v.state, narrow: 5 },
+    { ...cpu, text: (v, nowMs) => mark(cpu.text(v, nowMs), v) },
+    { key: 'cpus', right: true, value: (v) => v.cpus, narrow: 6 },
+    percent('mem', (v) => v.memory),
+    bytes('memory', (v) => v.memoryMiB * MIB, { narrow: 7 }),
+    percent('steal', (v) => v.steal, { narrow: 2 }),
+    rate('disk-read', (v) => v.diskReadBytesPerSecond, { narrow: 3 }),
+    rate('disk-written', (v) => v.diskWrittenBytesPerSecond, { narrow: 3 }),
+    rate('received', (v) => v.receivedBytesPerSecond, { narrow: 3 }),
+    rate('sent', (v) => v.sentBytesPerSecond, { narrow: 3 }),
+    { ...seen, narrow: 1 },
+    { key: 'id', wide: true, value: (v) => v.id },
+  ]),
+  'load-line': view<LoadLine>(fullName, [
+    'kind',
+    'name',
+    'site',
+    percent('cpu', (v) => last(v.cpu)),
+    percent('cpu-mean', (v) => mean(v.cpu)),
+    percent('cpu-max', (v) => most(v.cpu)),
+    percent('mem', (v) => last(v.memory)),
+    { key: 'cpu-over-time', value: (v) => chart(v.cpu), narrow: 1 },
+    { key: 'id', wide: true, value: (v) => v.id },
+  ]),
   'load-at': view<LoadAt>('at', [
     { key: 'time', value: (v) => v.at },
     ...SHARES.map(([measure, key]) => percent<LoadAt>(key, (v) => v[measure])),

@@ -1,7 +1,6 @@
 /** Columns of the `network` commands. */
 import type { NetworkView } from '../../rpc/operations/networks.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
-import { sizeOf } from '../../rpc/budget-text.ts'
 import { printRule, trafficOf } from '../../drivers/network/rule-text.ts'
 import type {
   NetworkChange,
@@ -9,7 +8,10 @@ import type {
   NetworkDetail,
   RuleView,
 } from '../../rpc/operations/network-access.ts'
-import { list, project, rtt, type View, view } from './column.ts'
+import { list, project, rtt, shownAs, view, type Views } from './column.ts'
+import { billed } from './traffic.ts'
+
+const traffic = shownAs(billed)
 
 const change = view<NetworkChange>('network', [
   'network',
@@ -17,8 +19,7 @@ const change = view<NetworkChange>('network', [
   { key: 'applied-by', value: (v) => list(v.applied) },
 ])
 
-/** By the `kind` of an envelope. */
-export const NETWORKS: Readonly<Record<string, View>> = {
+export const NETWORKS: Views = {
   tunnel: view<TunnelView>('peer', [
     'peer',
     'site',
@@ -26,11 +27,9 @@ export const NETWORKS: Readonly<Record<string, View>> = {
     'path',
     'via',
     { key: 'rtt', value: (v) => v.rttMs, text: (v) => (v.rttMs === null ? '-' : `${v.rttMs} ms`) },
-    ...(['sent', 'received', 'udp'] as const).map((key) => ({
-      key,
-      value: (v: TunnelView) => v[`${key}Bytes`],
-      text: (v: TunnelView) => sizeOf(Number(v[`${key}Bytes`].toPrecision(3))),
-    })),
+    traffic('sent', (v) => v.sentBytes),
+    traffic('received', (v) => v.receivedBytes),
+    traffic('udp', (v) => v.udpBytes),
     { key: 'why', isSparse: true, value: (v) => v.why || null },
   ]),
   network: view<NetworkView>('name', [

@@ -1,10 +1,9 @@
 /** Columns of `login` and of the `operator` and `signer` commands. */
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import type { SignerView } from '../../rpc/operations/signers.ts'
-import { seen, time, type View, view } from './column.ts'
+import { seen, time, view, type Views } from './column.ts'
 
-/** By the `kind` of an envelope. */
-export const OPERATORS: Readonly<Record<string, View>> = {
+export const OPERATORS: Views = {
   operator: view<OperatorView>('name', [
     'name',
     time('since', (v) => v.since),

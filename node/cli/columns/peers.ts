@@ -11,6 +11,7 @@ import {
   bytes,
   type Column,
   count,
+  fullName,
   ifReported,
   list,
   mark,
@@ -18,8 +19,8 @@ import {
   rtt,
   seen,
   share,
-  type View,
   view,
+  type Views,
   WIDE,
   yesNo,
 } from './column.ts'
@@ -38,47 +39,42 @@ export const metered: Column<Pick<SiteView, 'budget' | 'metered'>> = {
   text: (v) => (v.budget ? budgetText(v.budget) : v.metered ? 'yes' : 'no'),
 }
 
-const peer = view<PeerView>(
-  ({ name, site }) => `${site}/${name}`,
-  [
-    { key: 'name', value: (v) => v.name, text: (v) => (v.self ? `${v.name}*` : v.name) },
-    'site',
-    {
-      key: 'state',
-      value: (v) => v.state,
-      text: (v) =>
-        [v.state, ...(v.witness ? ['witness'] : []), ...(v.draining ? ['draining'] : [])].join(', '),
-    },
-    { ...rtt, narrow: 2 },
-    { key: 'vms', right: true, value: (v) => v.vms, text: (v) => ifReported(String(v.vms), v) },
-    { key: 'cpus', right: true, value: (v) => v.cpus, text: (v) => ifReported(String(v.cpus), v) },
-    memory,
-    share('cpu', (v) => v.cpuLoad, { narrow: 3 }),
-    share('mem', (v) => v.memoryUsed, { narrow: 4 }),
-    { key: 'driver', value: (v) => v.driver, narrow: 1 },
-    {
-      ...seen,
-      text: (v) => mark(v.self ? seen.text(v) : ifReported(seen.text(v), v, 'never'), v),
-      narrow: 5,
-    },
-    { key: 'id', wide: true, value: (v) => v.id },
-    yesNo('connected', (v) => v.connected, WIDE),
-    { key: 'path', wide: true, value: (v) => v.path },
-    bytes('disk-free', (v) => v.diskFreeBytes, WIDE),
-    { key: 'roles', wide: true, value: (v) => list(v.roles) },
-    yesNo('draining', (v) => v.draining, WIDE),
-    yesNo('wake-tested', (v) => v.wakeTested === true, WIDE),
-    { key: 'version', wide: true, value: (v) => v.version },
-    { key: 'addresses', wide: true, value: (v) => list(v.addresses) },
-    {
-      ...bytes<PeerView>('reserved', (v) => (v.memoryReservedMiB ? v.memoryReservedMiB * MIB : null), WIDE),
-      isSparse: true,
-    },
-  ],
-)
+const peer = view<PeerView>(fullName, [
+  { key: 'name', value: (v) => v.name, text: (v) => (v.self ? `${v.name}*` : v.name) },
+  'site',
+  {
+    key: 'state',
+    value: (v) => v.state,
+    text: (v) => [v.state, ...(v.witness ? ['witness'] : []), ...(v.draining ? ['draining'] : [])].join(', '),
+  },
+  { ...rtt, narrow: 2 },
+  { key: 'vms', right: true, value: (v) => v.vms, text: (v) => ifReported(String(v.vms), v) },
+  { key: 'cpus', right: true, value: (v) => v.cpus, text: (v) => ifReported(String(v.cpus), v) },
+  memory,
+  share('cpu', (v) => v.cpuLoad, { narrow: 3 }),
+  share('mem', (v) => v.memoryUsed, { narrow: 4 }),
+  { key: 'driver', value: (v) => v.driver, narrow: 1 },
+  {
+    ...seen,
+    text: (v) => mark(v.self ? seen.text(v) : ifReported(seen.text(v), v, 'never'), v),
+    narrow: 5,
+  },
+  { key: 'id', wide: true, value: (v) => v.id },
+  yesNo('connected', (v) => v.connected, WIDE),
+  { key: 'path', wide: true, value: (v) => v.path },
+  bytes('disk-free', (v) => v.diskFreeBytes, WIDE),
+  { key: 'roles', wide: true, value: (v) => list(v.roles) },
+  yesNo('draining', (v) => v.draining, WIDE),
+  yesNo('wake-tested', (v) => v.wakeTested === true, WIDE),
+  { key: 'version', wide: true, value: (v) => v.version },
+  { key: 'addresses', wide: true, value: (v) => list(v.addresses) },
+  {
+    ...bytes<PeerView>('reserved', (v) => (v.memoryReservedMiB ? v.memoryReservedMiB * MIB : null), WIDE),
+    isSparse: true,
+  },
+])
 
-/** By the `kind` of an envelope. */
-export const PEERS: Readonly<Record<string, View>> = {
+export const PEERS: Views = {
   'sleep-plan': view<SleepView>('peer', ['peer', 'site'], ({ steps }) => ({ steps })),
   peer,
   site: view<SiteView>('name', [

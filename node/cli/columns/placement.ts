@@ -1,12 +1,12 @@
 /** Columns of `vm explain` and `peer label`. */
 import type { Answer } from '../../rpc/operations.ts'
 import type { HostVerdict } from '../../rpc/operations/placement.ts'
-import { list, type View, view } from './column.ts'
+import { fullName, list, view, type Views } from './column.ts'
 
 const verdictOf = ({ isChosen, score }: HostVerdict): string =>
   isChosen ? 'chosen' : score === null ? 'excluded' : 'possible'
 
-export const PLACEMENT_RULES: Readonly<Record<string, View>> = {
+export const PLACEMENT_RULES: Views = {
   'host-verdict': view<HostVerdict>(
     ({ host, site }) => `${site}/${host}`,
     [
@@ -20,12 +20,9 @@ export const PLACEMENT_RULES: Readonly<Record<string, View>> = {
       },
     ],
   ),
-  'peer-labels': view<Answer<'peer.label'>>(
-    ({ name, site }) => `${site}/${name}`,
-    [
-      'name',
-      'site',
-      { key: 'labels', value: (v) => list(Object.entries(v.labels).map((each) => each.join('='))) },
-    ],
-  ),
+  'peer-labels': view<Answer<'peer.label'>>(fullName, [
+    'name',
+    'site',
+    { key: 'labels', value: (v) => list(Object.entries(v.labels).map((each) => each.join('='))) },
+  ]),
 }

@@ -7,27 +7,19 @@ import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../vm/
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { humanDuration } from '../output/human.ts'
 import { localTime } from '../input/times.ts'
-import { bytes, count, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
+import { bytes, count, list, shownAs, view, type Views, WIDE, yesNo } from './column.ts'
 
 const at = shownAs(localTime)('time', (v: PointView) => v.at)
 const holders = { key: 'holders', value: (v: PointView) => list(v.holders) }
 const size = bytes('size', (v: PointView) => v.bytes, WIDE)
 
-const duration = <T>(key: string, value: (item: T) => number | null) => ({
-  key,
-  value,
-  text: (item: T): string => {
-    const ms = value(item)
-    return ms === null ? '-' : humanDuration(ms)
-  },
-})
+const duration = shownAs(humanDuration)
 
 /** Whether the replica of a synchronous rule is in another site, and so needs points, is not known here. */
 const hasPoints = (rule: Partial<Answer<'site.protect'>>): boolean =>
   (isSynchronous(rule) ? (rule.every ?? rule.remoteRpo) : captureMsOf(rule)) !== undefined
 
-/** By the `kind` of an envelope. */
-export const POINTS: Readonly<Record<string, View>> = {
+export const POINTS: Views = {
   point: view<PointView>('id', [
     'id',
     at,

@@ -1,7 +1,7 @@
 /** Columns of the `project` commands and of `usage`. */
 import type { ProjectDetail, ProjectView, UsageView } from '../../rpc/operations/projects.ts'
 import { humanBytes } from '../output/human.ts'
-import { bytes, type Column, count, list, MIB, shownAs, type View, view } from './column.ts'
+import { bytes, type Column, count, list, MIB, shownAs, view, type View, type Views } from './column.ts'
 
 const project: Column<ProjectView>[] = [
   { key: 'name', value: (v) => v.name },
@@ -34,8 +34,7 @@ const usage = (...keys: readonly ('project' | 'site' | 'vm' | 'id' | 'vms')[]): 
     ],
   )
 
-/** By the `kind` of an envelope. */
-export const PROJECTS: Readonly<Record<string, View>> = {
+export const PROJECTS: Views = {
   project: view<ProjectView>('name', project),
   'project-detail': {
     ...view<ProjectDetail>('name', project),

@@ -1,6 +1,6 @@
 /** Columns of fleets, their sites and their revisions. */
 import type { FleetSiteView, FleetStatus, FleetView, RevisionView } from '../../rpc/operations/rollouts.ts'
-import { list, time, type View, view } from './column.ts'
+import { list, time, view, type Views } from './column.ts'
 
 const why = { key: 'why', wide: true, isSparse: true, value: (v: { why: string }) => v.why || null } as const
 
@@ -31,8 +31,7 @@ const member = view<FleetSiteView>('site', [
   why,
 ])
 
-/** By the `kind` of an envelope. */
-export const ROLLOUTS: Readonly<Record<string, View>> = {
+export const ROLLOUTS: Views = {
   fleet,
   'fleet-member': member,
   'fleet-status': {

@@ -2,7 +2,7 @@
 import type { CapacityView } from '../../rpc/operations/sites.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import { humanBytes } from '../output/human.ts'
-import { count, MIB, time, type View, view, WIDE } from './column.ts'
+import { count, fullName, MIB, time, view, type Views, WIDE } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 const sizeText = ({ resource, size = 0 }: CapacityView): string =>
@@ -45,7 +45,7 @@ const price = (key: string, value: (v: Prices) => number) => ({
   text: (v: Prices) => `${Number(value(v).toPrecision(4))} ${v.unit}`,
 })
 
-export const SITES: Readonly<Record<string, View>> = {
+export const SITES: Views = {
   'site-prices': view<Prices>('site', [
     'site',
     'window',
@@ -55,16 +55,13 @@ export const SITES: Readonly<Record<string, View>> = {
     price('mean', (v) => v.mean),
   ]),
   'hourly-price': view<{ hour: number; price: number }>('hour', ['hour', 'price']),
-  capacity: view<CapacityView>(
-    ({ name, site }) => `${site}/${name}`,
-    [
-      'site',
-      'name',
-      'finding',
-      { key: 'resource', value: (v) => v.resource ?? null },
-      { key: 'figures', value: (v) => FIGURES[v.finding]?.(v) ?? '' },
-      count('full-in-days', (v) => v.fullInDays ?? null, WIDE),
-      { key: 'next', value: (v) => v.next ?? null },
-    ],
-  ),
+  capacity: view<CapacityView>(fullName, [
+    'site',
+    'name',
+    'finding',
+    { key: 'resource', value: (v) => v.resource ?? null },
+    { key: 'figures', value: (v) => FIGURES[v.finding]?.(v) ?? '' },
+    count('full-in-days', (v) => v.fullInDays ?? null, WIDE),
+    { key: 'next', value: (v) => v.next ?? null },
+  ]),
 }

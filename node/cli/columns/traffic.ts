@@ -4,7 +4,7 @@ import type { StatusView } from '../../rpc/views.ts'
 import { sizeOf } from '../../rpc/budget-text.ts'
 import type { Column } from './column.ts'
 
-const billed = (bytes: number): string => sizeOf(Number(bytes.toPrecision(3)))
+export const billed = (bytes: number): string => sizeOf(Number(bytes.toPrecision(3)))
 
 /** The largest first. */
 const partsOf = ({ traffic }: StatusView) =>

@@ -6,69 +6,79 @@ import { describeCopy } from '../../vm/copy-advice.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../output/human.ts'
-import { bytes, list, mark, MIB, project, rate, seen, shownAs, type View, view, WIDE } from './column.ts'
+import {
+  bytes,
+  fullName,
+  list,
+  mark,
+  MIB,
+  project,
+  rate,
+  seen,
+  shownAs,
+  view,
+  type Views,
+  WIDE,
+} from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
 
-const vm = view<VmView>(
-  ({ name, site }) => `${site}/${name}`,
-  [
-    'name',
-    { key: 'site', value: (v) => v.site, narrow: 6 },
-    { key: 'host', value: (v) => v.host, narrow: 7 },
-    { key: 'state', value: (v) => v.state, text: (v) => mark(v.state, v) },
-    { key: 'wanted', value: (v) => v.wanted, narrow: 1 },
-    { key: 'cpus', right: true, value: (v) => sizeOf(v).cpus, narrow: 3 },
-    bytes('memory', (v) => sizeOf(v).memoryMiB * MIB, { narrow: 4 }),
-    {
-      key: 'age',
-      // An older peer does not send it.
-      value: (v) => v.createdAt ?? null,
-      text: (v, nowMs) => (v.createdAt ? humanDuration(nowMs - Date.parse(v.createdAt)) : '-'),
-      narrow: 2,
-    },
-    { ...seen, narrow: 5 },
-    { key: 'why', value: (v) => v.why || (v.health?.why ?? '') },
-    { key: 'id', wide: true, value: (v) => v.id },
-    { key: 'epoch', wide: true, value: (v) => v.epoch },
-    { key: 'job', wide: true, value: (v) => v.job },
-    tenths('cpu-seconds', (v) => v.cpuSeconds, WIDE),
-    bytes('resident', (v) => v.memoryBytes, WIDE),
-    { key: 'host-id', wide: true, value: (v) => v.hostId },
-    {
-      key: 'safe',
-      wide: true,
-      isSparse: true,
-      value: (v) => v.safeAt ?? v.unprotected?.kind ?? null,
-      text: ({ ageMs, safeAt, unprotected }, nowMs) =>
-        [
-          safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago${ageMs > STALE_MS ? ' or later' : ''}`,
-          unprotected?.kind,
-        ]
-          .filter(Boolean)
-          .join(', ') || '-',
-    },
-    {
-      key: 'failover',
-      wide: true,
-      isSparse: true,
-      value: (v) => v.copy?.state ?? null,
-      text: ({ copy }) => (copy === undefined ? '-' : describeCopy(copy)),
-    },
-    { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
-    project,
-    {
-      key: 'runtime',
-      wide: true,
-      isSparse: true,
-      usual: 'qemu',
-      value: (v) => v.runtime ?? 'qemu',
-      text: ({ isolation, runtime = 'qemu' }) => (isolation === 'vm' ? `${runtime}/vm` : runtime),
-    },
-  ],
-)
+const vm = view<VmView>(fullName, [
+  'name',
+  { key: 'site', value: (v) => v.site, narrow: 6 },
+  { key: 'host', value: (v) => v.host, narrow: 7 },
+  { key: 'state', value: (v) => v.state, text: (v) => mark(v.state, v) },
+  { key: 'wanted', value: (v) => v.wanted, narrow: 1 },
+  { key: 'cpus', right: true, value: (v) => sizeOf(v).cpus, narrow: 3 },
+  bytes('memory', (v) => sizeOf(v).memoryMiB * MIB, { narrow: 4 }),
+  {
+    key: 'age',
+    // An older peer does not send it.
+    value: (v) => v.createdAt ?? null,
+    text: (v, nowMs) => (v.createdAt ? humanDuration(nowMs - Date.parse(v.createdAt)) : '-'),
+    narrow: 2,
+  },
+  { ...seen, narrow: 5 },
+  { key: 'why', value: (v) => v.why || (v.health?.why ?? '') },
+  { key: 'id', wide: true, value: (v) => v.id },
+  { key: 'epoch', wide: true, value: (v) => v.epoch },
+  { key: 'job', wide: true, value: (v) => v.job },
+  tenths('cpu-seconds', (v) => v.cpuSeconds, WIDE),
+  bytes('resident', (v) => v.memoryBytes, WIDE),
+  { key: 'host-id', wide: true, value: (v) => v.hostId },
+  {
+    key: 'safe',
+    wide: true,
+    isSparse: true,
+    value: (v) => v.safeAt ?? v.unprotected?.kind ?? null,
+    text: ({ ageMs, safeAt, unprotected }, nowMs) =>
+      [
+        safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago${ageMs > STALE_MS ? ' or later' : ''}`,
+        unprotected?.kind,
+      ]
+        .filter(Boolean)
+        .join(', ') || '-',
+  },
+  {
+    key: 'failover',
+    wide: true,
+    isSparse: true,
+    value: (v) => v.copy?.state ?? null,
+    text: ({ copy }) => (copy === undefined ? '-' : describeCopy(copy)),
+  },
+  { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
+  project,
+  {
+    key: 'runtime',
+    wide: true,
+    isSparse: true,
+    usual: 'qemu',
+    value: (v) => v.runtime ?? 'qemu',
+    text: ({ isolation, runtime = 'qemu' }) => (isolation === 'vm' ? `${runtime}/vm` : runtime),
+  },
+])
 
 /** `access` is missing while the host does not answer. */
 type Detail = {
@@ -100,8 +110,7 @@ type MovePlan = Record<'vm' | 'from' | 'to' | 'host' | 'mode' | 'guest', string>
     ranges?: MoveForecast['ranges'] | null
   }
 
-/** By the `kind` of an envelope. */
-export const VMS: Readonly<Record<string, View>> = {
+export const VMS: Views = {
   vm,
   operation: view<Answer<'vm.plan'>[number]>('vm', ['vm', 'operation', 'why']),
   'vm-detail': view<Detail>(

@@ -4,7 +4,7 @@ import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-
 import type { Entry } from '../files/entry.ts'
 import { humanDuration, humanRange, humanSeconds } from '../output/human.ts'
 import { amountOf, windowOf } from '../output/progress.ts'
-import { bytes, count, rate, seen, time, type View, view, WIDE } from './column.ts'
+import { bytes, count, rate, seen, time, view, type Views, WIDE } from './column.ts'
 
 const job = view<JobView>('id', [
   'id',
@@ -78,10 +78,9 @@ function downtimeOf({
     : '-'
 }
 
-/** By the `kind` of an envelope. */
-export const WORK: Readonly<Record<string, View>> = {
+export const WORK: Views = {
   job,
-  'job-started': view<{ job: string }>('job', [{ key: 'job', value: (v) => v.job }]),
+  'job-started': view<{ job: string }>('job', ['job']),
   difference: view<Entry>(
     ({ kind, name }) => `${kind}/${name}`,
     [
