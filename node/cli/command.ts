@@ -79,6 +79,7 @@ type Question = {
     readonly method: M
     /** As in the row of the operation, which this program does not load: it brings the whole peer with it. */
     readonly kind: KindOf<M>
+    /** By default the command's argument, if it has one, as `name`. */
     readonly params?: (words: Words, values: Values) => object
     /** What to type when the answer takes long. */
     readonly ifSlow?: (words: Words, values: Values) => string | undefined

@@ -32,7 +32,7 @@ import { SITE_RECOVER_COMMAND } from './commands/site-recover.ts'
 import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
 import { BACKUP_COMMANDS } from './commands/backup.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
-import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
+import { VM_FILES } from './commands/vm-files.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
 import { VM_SEAL } from './commands/vm-seal.ts'
@@ -81,7 +81,7 @@ const ROWS: readonly Command[] = [
   ...REPLICA_COMMANDS,
   FAILOVER_COMMAND,
   ...VM_RESTORE_COMMANDS,
-  ...VM_FILES_COMMANDS,
+  VM_FILES,
   ...BACKUP_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,

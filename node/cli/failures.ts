@@ -9,6 +9,8 @@ import { clean, jsonText } from '../base/text.ts'
 export const PARTIAL = 7
 /** Exit status after Ctrl-C. */
 export const INTERRUPTED = 130
+/** A shell adds this to the number of the signal that has ended a program. */
+export const SIGNALLED = 128
 
 /** A failure that arrives as an envelope, as that of a job on another peer. */
 export class Refused extends Error {
@@ -52,9 +54,12 @@ export function printError(envelope: ErrorEnvelope, json: boolean): string {
 export const withoutSystemCall = (message: string): string =>
   message.replace(/^(.+): E[A-Z]+: ([^,]+), \w+ '\1'$/, '$1: $2')
 
-/** Undefined if a peer is too old for the request. */
-export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> =>
+/** Undefined after a failure with one of these codes. */
+export const unless = <T>(codes: readonly Failure['code'][], answer: Promise<T>): Promise<T | undefined> =>
   answer.catch((error: unknown) => {
-    if (failureOf(error).code === 'UNSUPPORTED') return undefined
+    if (codes.includes(failureOf(error).code)) return undefined
     throw error
   })
+
+/** Undefined if a peer is too old for the request. */
+export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> => unless(['UNSUPPORTED'], answer)

@@ -3,7 +3,7 @@
  * at a terminal is asked first.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { agreed, isAtTerminal } from './input/confirmation.ts'
+import { agreed, asksOperator } from './input/confirmation.ts'
 import { humanBytes } from './output/human.ts'
 import { follow, summary } from './waits/job.ts'
 import type { Session } from './session.ts'
@@ -52,8 +52,7 @@ async function pull(session: Session, name: string, notFound: unknown): Promise<
   })
   const cost = `image ${name} is at site ${plan.site}: downloading it sends ${humanBytes(plan.wireBytes)}`
   if (plan.nowhere > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: name, chunks: plan.nowhere })
-  const isAsked = isAtTerminal(session) && !session.has('yes')
-  if (session.has('dryRun') || !isAsked) session.note(cost)
+  if (session.has('dryRun') || !asksOperator(session)) session.note(cost)
   if (session.has('dryRun')) throw notFound
   if (!(await agreed(session, `${cost}. Download it?`))) return 1
   const { job } = await session.get('image.pull', { name })

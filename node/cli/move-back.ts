@@ -1,9 +1,8 @@
 /** `peer drain --undo --move-back`: ends the drain, and moves the VMs that it took away back as one plan. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
-import { START_MS } from './commands/job.ts'
-import { envelopeOf, PARTIAL, unlessOlder } from './failures.ts'
-import { followMoves } from './move-batch.ts'
+import { envelopeOf, PARTIAL } from './failures.ts'
+import { moveSeveral } from './move-batch.ts'
 import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
@@ -49,8 +48,7 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
     return exit
   }
   const moves = { names, to, mode: 'auto' as const, isEager: false }
-  const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
-  return (await followMoves(session, started?.job ?? moves, moveMs)) || exit
+  return (await moveSeveral(session, moves, moveMs)) || exit
 }
 
 /** The site's log says that the VM has left `home`, so a view that has it there is behind. @throws GodwitError */

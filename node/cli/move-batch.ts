@@ -14,14 +14,14 @@ import { tellForecast } from './move-start.ts'
 import type { Session } from './session.ts'
 import { runEach } from './several.ts'
 import { tellChoice } from './output/choice-text.ts'
+import { VMS } from './commands/arguments.ts'
 
-const VM = { name: 'vm', summary: 'VM to move', several: 'at once' } as const
 /** For the leader to record the end of the last move. */
 const END_MS = 3_000
 
-export async function moveSeveral(session: Session, moves: Moves): Promise<number> {
+export async function moveSeveral(session: Session, moves: Moves, timeoutMs: number): Promise<number> {
   const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
-  return followMoves(session, started?.job ?? moves, session.timeoutMs, moves)
+  return followMoves(session, started?.job ?? moves, timeoutMs, moves)
 }
 
 /**
@@ -69,7 +69,7 @@ export async function followMoves(
     for (const { kind, name } of steps)
       if (kind === 'wake') session.note(`${name} is woken first: the VMs need its room.`)
     const names = steps.flatMap(({ kind, typed }) => (kind === undefined ? typed : []))
-    const exit = await runEach(session, VM, (each) => followStep(each, watcher, terms), names)
+    const exit = await runEach(session, VMS, (each) => followStep(each, watcher, terms), names)
     const left = watcher.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
     if (!isKept && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
     return exit

@@ -6,19 +6,17 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open, rm, stat } from 'node:fs/promises'
 import type { Socket } from 'node:net'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { ByteStream, type Parts } from '../../storage/files/byte-stream.ts'
 import { fileFailure, writeWhole } from '../../storage/files/durable.ts'
 import { writeWithHoles } from '../../storage/files/holes.ts'
-import { framed, unframed } from '../../storage/files/pipe-frames.ts'
+import { unframed } from '../../storage/files/pipe-frames.ts'
 import { withFile } from '../../storage/pipe-path.ts'
 import { errorEnvelope } from '../endpoints/control/envelope.ts'
 import { Refused, usage } from './failures.ts'
 import type { Session } from './session.ts'
 import { locate } from './socket-path.ts'
-import { withSocket } from './standard-streams.ts'
+import { sending, withSocket } from './standard-streams.ts'
 
 /** `needs`: a job cannot go on without this command. */
 type Run = (path: string, needs?: 'command') => Promise<number>
@@ -34,11 +32,11 @@ export async function readByPeer(session: Session, file: string, run: Run): Prom
   if (canOpen && !OF_THE_PROCESS.test(file)) return run(file)
   const handle = await opened(file)
   try {
-    const { isFile, size } = await sizeOf(handle, file)
+    const found = await handle.stat()
+    if (found.isDirectory()) usage(`${file} is a folder, not a file`)
     const own = new OwnFault(file)
-    const parts = own.of(contentOf(handle, file))
-    const send = (socket: Socket): Promise<void> => pipeline(Readable.from(framed(parts)), socket)
-    const named = { bytes: isFile ? size : 0, name: file }
+    const send = sending(own.of(contentOf(handle, file)))
+    const named = { bytes: found.isFile() ? found.size : 0, name: file }
     return await own.first(withSocket(session, send, (path) => run(withFile(path, named), 'command')))
   } finally {
     await handle.close()
@@ -146,12 +144,6 @@ async function opened(file: string): Promise<FileHandle> {
       return usage(`${file} is in use: mounted, or part of something that is`)
     throw new GodwitError(failureOf(error), { cause: error })
   }
-}
-
-async function sizeOf(handle: FileHandle, file: string): Promise<{ isFile: boolean; size: number }> {
-  const found = await handle.stat()
-  if (found.isDirectory()) usage(`${file} is a folder, not a file`)
-  return { isFile: found.isFile(), size: found.size }
 }
 
 async function* contentOf(handle: FileHandle, file: string): Parts {

@@ -11,7 +11,7 @@ import type { Answered, ControlClient } from '../endpoints/control/client.ts'
 const UNKNOWN_OPTIONS = /unrecognized keys?: (.+)$/
 const OLDER_CARDS = /nics\.\d+\.kind: .*"bridge"$/
 
-type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
+export type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
 
 /** @returns The answer without the defaults, or what the peer does not know; undefined when `refused` has another reason. */
 export async function askOlder(

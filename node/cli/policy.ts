@@ -8,7 +8,7 @@ import type { WrittenPolicy } from '../placement/policy/schema.ts'
 import type { PolicyView } from '../rpc/operations/balance.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
-import { readBytes } from './input/text-input.ts'
+import { readFileOrStdin } from './input/text-input.ts'
 import { localTime } from './input/times.ts'
 
 export async function show(session: Session): Promise<number> {
@@ -65,13 +65,8 @@ async function read(session: Session): Promise<WrittenPolicy> {
   const file =
     (word && flag ? undefined : (word ?? flag)) ??
     usage('name one file with the policy', 'godwit policy show > policy.yaml')
-  const text = file === '-' ? await session.io.readAll(POLICY_FILE_BYTES_MAX) : readBytes(session.io, file)
-  return must(
-    parsePolicy(
-      text ?? usage(`stdin: longer than ${POLICY_FILE_BYTES_MAX} bytes`),
-      file === '-' ? 'stdin' : file,
-    ),
-  )
+  const text = await readFileOrStdin(session.io, file, POLICY_FILE_BYTES_MAX)
+  return must(parsePolicy(text, file === '-' ? 'stdin' : file))
 }
 
 function versionOf({ words: { version } }: Session): number | undefined {

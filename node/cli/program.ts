@@ -93,10 +93,11 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
-  if (session.names.length > 1 && command.arguments?.at(-1)?.several !== undefined) {
+  const last = command.arguments?.at(-1)
+  if (session.names.length > 1 && last?.several !== undefined) {
     if (command.runSeveral !== undefined) return command.runSeveral(session)
     const { runEach } = await import('./several.ts')
-    return runEach(session, command.arguments?.at(-1), (each) => runOne(each, command))
+    return runEach(session, last, (each) => runOne(each, command))
   }
   return runOne(session, command)
 }
@@ -106,7 +107,8 @@ async function runOne(session: Session, command: Command): Promise<number> {
   const { instead } = command
   const question = instead !== undefined && session.has(instead.option) ? instead : command
   const { kind, method } = question
-  const params = question.params?.(session.words, session.values) ?? {}
+  const [name] = Object.values(session.words)
+  const params = question.params?.(session.words, session.values) ?? (name === undefined ? {} : { name })
   if (session.has('watch')) {
     const { ANSWER_MS, watch } = await import('./output/watch.ts')
     return watch(session, () => session.ask(method, params, ANSWER_MS), kind)

@@ -12,17 +12,12 @@ import type { Session } from './session.ts'
 const HAS_STEPS = 20
 const PLANNING_MS = 60_000
 
-const wishesOf = (session: Session): object => {
-  const moves = session.text('maxMoves')
-  if (moves !== undefined && !/^[1-9]\d{0,8}$/.test(moves))
-    usage(`--max-moves ${moves}: write a number of 1 or more`)
-  return {
-    site: session.text('site'),
-    even: session.has('even'),
-    cold: session.has('cold'),
-    movesMax: moves && Number(moves),
-  }
-}
+const wishesOf = (session: Session): object => ({
+  site: session.text('site'),
+  even: session.has('even'),
+  cold: session.has('cold'),
+  movesMax: session.count('maxMoves'),
+})
 
 export async function plan(session: Session): Promise<number> {
   const [without, added] = [session.list('without'), session.list('addHost').map(addedHost)]

@@ -4,7 +4,7 @@ import { stopOrder } from '../reconcile/stop-order.ts'
 import type { BackupView } from '../rpc/operations/backups.ts'
 import { machineOf } from '../vm/twins.ts'
 import { VM } from './commands/arguments.ts'
-import { finish } from './commands/job.ts'
+import { runJob } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
 import { PARTIAL, usage } from './failures.ts'
 import type { Session } from './session.ts'
@@ -38,8 +38,7 @@ export async function restoreAll(
         `the backups of ${backup.vm} record no site, and several VMs are named ${backup.name}: ${listed(namesakes)}`,
         `godwit backup restore ${path} ${backup.vm} --to SITE`,
       )
-    const { job } = await each.get('backup.restore', { path, name: backup.vm, ...terms, ifGone: true })
-    return finish(each, job)
+    return runJob(each, 'backup.restore', { path, name: backup.vm, ...terms, ifGone: true })
   }
   const exit = await runEach(session, { ...VM, several: 'in turn' }, restore, inStartOrder(wanted))
   const lost = unreadable.filter((record) => !backups.some(({ vm }) => record.includes(vm)))

@@ -2,16 +2,16 @@
 import { existsSync } from 'node:fs'
 import { RULES } from '../../protocols/error-rules.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { Flags } from '../base/config/config-keys.ts'
+import { flagOf, type Flags } from '../base/config/config-keys.ts'
 import { parseDuration } from '../base/duration.ts'
 import type { Answered, ControlClient } from '../endpoints/control/client.ts'
 import { type Envelope, envelope, type ErrorEnvelope, errorEnvelope } from '../endpoints/control/envelope.ts'
 import { must, type Outcome } from '../../protocols/outcome.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
-import type { Io, Values, Words } from './invocation.ts'
+import { FORMATS, type Io, type Values, type Words } from './invocation.ts'
 import { Refused, usage } from './failures.ts'
-import { type Output, parseFormat, formatNames, render } from './output/formats.ts'
+import { type Output, parseFormat, render } from './output/formats.ts'
 import { withTypedSites } from './output/hints.ts'
 import { askOlder } from './older-peer.ts'
 import { locate } from './socket-path.ts'
@@ -129,7 +129,7 @@ export class Session implements Typed {
     if (text === undefined) return undefined
     return /^[1-9]\d{0,8}$/.test(text)
       ? Number(text)
-      : usage(`--${name} ${text}: write a number of 1 or more`)
+      : usage(`--${flagOf(name)} ${text}: write a number of 1 or more`)
   }
 
   word(name: string): string {
@@ -343,7 +343,7 @@ export class Session implements Typed {
 function outputOf(io: Io, values: Values): Output {
   const text = typeof values['output'] === 'string' ? values['output'] : 'table'
   const parsed =
-    parseFormat(values['json'] === true ? 'json' : text) ?? usage(`-o ${text}: use ${formatNames}`)
+    parseFormat(values['json'] === true ? 'json' : text) ?? usage(`-o ${text}: use ${FORMATS.join(', ')}`)
   const columns = typeof values['columns'] === 'string' ? values['columns'] : undefined
   const dull = values['color'] === false || (io.env['NO_COLOR'] ?? '') !== '' || io.env['TERM'] === 'dumb'
   const width = io.stdoutTty && columns === undefined ? io.columns : undefined

@@ -20,11 +20,10 @@ type Run = {
 
 export async function runEach(
   session: Session,
-  argument: ArgumentRow | undefined,
+  argument: ArgumentRow,
   run: (session: Session) => Promise<number>,
   names: readonly string[] = session.names,
 ): Promise<number> {
-  if (argument === undefined) return run(session)
   const runs: (Run | undefined)[] = names.map(() => undefined)
   const rest = [...names.entries()]
   let interrupted = false

@@ -17,14 +17,14 @@ import { pipePath, withFile } from '../../storage/pipe-path.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
 import { remoteOf } from './socket-path.ts'
+import type { Parts } from '../../storage/files/byte-stream.ts'
 
 /** Calls `run` with the path under which the peer reads this command's standard input. */
 export function withInput(session: Session, run: (path: string) => Promise<number>): Promise<number> {
   if (session.io.stdinTty) usage('standard input is a terminal: godwit image import NAME - < FILE')
   const input = fstatSync(0)
-  const send = (socket: Socket): Promise<void> => pipeline(Readable.from(framed(process.stdin)), socket)
   const bytes = input.isFile() ? input.size : 0
-  return withSocket(session, send, (path) => run(withFile(path, { bytes })))
+  return withSocket(session, sending(process.stdin), (path) => run(withFile(path, { bytes })))
 }
 
 /** Calls `run` with the path under which the peer writes to this command's standard output. */
@@ -36,6 +36,8 @@ export function withOutput(session: Session, run: (path: string) => Promise<numb
   }
   return withSocket(session, receive, run)
 }
+
+export const sending = (parts: Parts) => (socket: Socket) => pipeline(Readable.from(framed(parts)), socket)
 
 /** Calls `run` with the path under which the peer reaches `serve`. */
 export async function withSocket(

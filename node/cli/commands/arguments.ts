@@ -9,3 +9,6 @@ export const VM = {
 export const VMS = { ...VM, several: 'at once' } as const
 
 export const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
+
+export const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' } as const
+export const PEER_OR_SELF = { ...PEER, summary: 'name, site/name or id; self for this peer' } as const

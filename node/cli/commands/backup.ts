@@ -6,14 +6,14 @@ import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
-import { agreed, isAtTerminal, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { agreed, asksOperator, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { changeRule } from '../spec-change.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
-import { watch } from '../output/watch.ts'
+import { readText } from '../input/text-input.ts'
+import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
 import { finish, runJob } from './job.ts'
 import { checkKeep } from './keep-flag.ts'
@@ -204,7 +204,7 @@ async function open(session: Session, path: string, writes: boolean): Promise<An
   }
   const opened = await session.get('backup.open', {
     path,
-    key: file && textOf(readBytes(io, file), file),
+    key: file && readText(io, file),
     login: isBucket ? login : undefined,
     plain: session.has('plain'),
     isNew: session.has('new'),
@@ -275,13 +275,10 @@ async function setRule(
 async function list(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
   await open(session, path, false)
-  const read = async (): Promise<{ value: unknown; asOf: string; warnings: string[] }> => {
+  return showOrWatch(session, 'backup', async () => {
     const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
     return { asOf, value: value.backups, warnings: value.unreadable.map((name) => `${name} is damaged`) }
-  }
-  if (session.has('watch')) return watch(session, read, 'backup')
-  await session.show('backup', await read())
-  return 0
+  })
 }
 
 async function restoreBackup(session: Session): Promise<number> {
@@ -305,7 +302,7 @@ async function restoreBackup(session: Session): Promise<number> {
   await checkSiteIsHeeded(session, path)
   const order = { path, name: session.word('vm'), ...terms }
   // A job can neither ask the operator nor sign.
-  const needsCommand = (isAtTerminal(session) && !session.has('yes')) || keyFileOf(session) !== undefined
+  const needsCommand = asksOperator(session) || keyFileOf(session) !== undefined
   const started = needsCommand ? undefined : await unlessOlder(session.get('backup.recover', order))
   if (started !== undefined) return finishRecovery(session, started.job)
   const { job } = await session.get('backup.restore', order)

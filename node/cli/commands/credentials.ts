@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
+import { readText, textOf } from '../input/text-input.ts'
 
 /** A token is a few hundred characters. */
 const TOKEN_BYTES_MAX = 8 * 1024
@@ -32,7 +32,7 @@ type Wanted = {
 export async function readToken(session: Session, wanted: Wanted): Promise<string> {
   const { io } = session
   const file = session.text('tokenFile')
-  const given = file !== undefined ? textOf(readBytes(io, file), file) : io.env['GODWIT_TOKEN']
+  const given = file !== undefined ? readText(io, file) : io.env['GODWIT_TOKEN']
   const text = given ?? (await fromInput(session, wanted))
   if (text === undefined || text.length > TOKEN_BYTES_MAX)
     throw new GodwitError({ code: 'TOKEN_REFUSED', why: 'malformed' })

@@ -1,8 +1,7 @@
 /** Commands for the USB and PCI devices of hosts. */
 import type { Command } from '../command.ts'
 import { watch } from '../output/watch.ts'
-
-const PARTIAL = 7
+import { PARTIAL } from '../failures.ts'
 
 export const DEVICE_COMMANDS: readonly Command[] = [
   {

@@ -3,7 +3,7 @@ import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
-import { FLEET, resumeRollout } from './rollouts.ts'
+import { FLEET, steer } from './rollouts.ts'
 
 type Order = Params<'fleet.order'>['order']
 
@@ -18,10 +18,9 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     options: [SITE],
     examples: [['fleet show till --site shop-17', 'with both values of each conflict']],
     timeout: '20s',
-    async run(session) {
-      await session.print('fleet-site', 'fleet.site', named(session))
-      return 0
-    },
+    method: 'fleet.site',
+    kind: 'fleet-site',
+    params: ({ fleet }, { site }) => ({ name: fleet, site }),
   },
   {
     ...ORDER,
@@ -40,9 +39,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     ],
     examples: [['fleet resume till --site shop-17', 'it takes the current revision in its next hours']],
     run: (session) =>
-      session.text('site') === undefined
-        ? resumeRollout(session, session.word('fleet'))
-        : order(session, 'resume'),
+      session.text('site') === undefined ? steer(session, 'resume') : order(session, 'resume'),
   },
   {
     ...ORDER,
@@ -75,18 +72,10 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
   },
 ]
 
-function named(session: Session): Params<'fleet.site'> {
-  const site = session.text('site')
-  return { name: session.word('fleet'), ...(site !== undefined && { site }) }
-}
-
 async function order(session: Session, verb: Order, question?: string): Promise<number> {
-  const [params, dryRun] = [named(session), session.has('dryRun')]
-  if (
-    question !== undefined &&
-    !dryRun &&
-    !(await confirmed(session, `fleet ${verb} ${params.name}`, question))
-  )
+  const params = { name: session.word('fleet'), site: session.text('site') }
+  const dryRun = session.has('dryRun')
+  if (question !== undefined && !(await confirmed(session, `fleet ${verb} ${params.name}`, question)))
     return 1
   const before = verb === 'reset' ? (await session.get('fleet.site', params)).changes : []
   const { changes, site } = await session.print('fleet-site', 'fleet.order', {

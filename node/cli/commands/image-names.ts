@@ -42,7 +42,7 @@ async function remove(session: Session): Promise<number> {
     session.names.length === 1
       ? `Remove image ${name}${name.includes('~') ? '' : ', with its older versions'}?`
       : `Remove images ${names}?`
-  if (!dryRun && !(await confirmed(session, `image rm ${names}`, question))) return 1
+  if (!(await confirmed(session, `image rm ${names}`, question))) return 1
   await session.print('image-removed', 'image.remove', { name, dryRun })
   if (dryRun) session.note('these would be removed')
   return 0

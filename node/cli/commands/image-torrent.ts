@@ -62,6 +62,5 @@ export const IMAGE_PUBLISH: readonly Command[] = [
     timeout: '30s',
     method: 'image.unpublish',
     kind: 'image-unpublished',
-    params: ({ image }) => ({ name: image }),
   },
 ]

@@ -103,7 +103,6 @@ export const IMAGE_COMMANDS: readonly Command[] = [
     timeout: '30s',
     method: 'image.show',
     kind: 'image',
-    params: ({ image }) => ({ name: image }),
   },
   ...IMAGE_NAMES,
   {

@@ -1,6 +1,5 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Answered } from '../../endpoints/control/client.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
@@ -8,7 +7,7 @@ import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd, summary } from '../waits/job.ts'
 import type { Session } from '../session.ts'
-import { watch } from '../output/watch.ts'
+import { showOrWatch } from '../output/watch.ts'
 import { tellChoice } from '../output/choice-text.ts'
 
 const JOB = {
@@ -47,7 +46,6 @@ export const JOB_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'job.show',
     kind: 'job',
-    params: ({ job }) => ({ name: job }),
   },
   {
     name: 'job watch',
@@ -84,8 +82,8 @@ export const JOB_COMMANDS: readonly Command[] = [
   },
 ]
 
-async function list(session: Session): Promise<number> {
-  const read = async (): Promise<Answered & { warnings?: string[] }> => {
+function list(session: Session): Promise<number> {
+  return showOrWatch(session, 'job', async () => {
     const answered = await unlessOlder(session.ask('job.list-all', {}))
     if (answered === undefined) return session.ask('job.list', {})
     const { jobs, missing, omitted } = answered.value
@@ -94,10 +92,7 @@ async function list(session: Session): Promise<number> {
       ...(omitted > 0 ? [`${omitted} older jobs are left out`] : []),
     ]
     return { ...answered, value: jobs, warnings }
-  }
-  if (session.has('watch')) return watch(session, read, 'job')
-  await session.show('job', await read())
-  return 0
+  })
 }
 
 /** The name of a VM or image means its running job, so that would not be found once it has ended. */

@@ -37,7 +37,6 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     timeout: '20s',
     method: 'network.show',
     kind: 'network-detail',
-    params: ({ network }) => ({ name: network }),
   },
   {
     name: 'network check',
@@ -154,10 +153,9 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     timeout: '2m',
     async run(session) {
       const [network, laptop] = [session.word('network'), session.word('laptop')]
-      const isWanted =
-        session.has('dryRun') ||
-        (await confirmed(session, `network leave ${network} ${laptop}`, `Remove ${laptop} from ${network}?`))
-      return isWanted ? changeNetwork(session, 'network.leave', { laptop }) : 1
+      const question = `Remove ${laptop} from ${network}?`
+      if (!(await confirmed(session, `network leave ${network} ${laptop}`, question))) return 1
+      return changeNetwork(session, 'network.leave', { laptop })
     },
   },
   {
@@ -207,7 +205,6 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     timeout: '20s',
     method: 'network.rule.list',
     kind: 'network-rule',
-    params: ({ network }) => ({ name: network }),
   },
   {
     name: 'network rule remove',

@@ -85,8 +85,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
     timeout: '2m',
     async run(session) {
       const [name, dryRun] = [session.word('network'), session.has('dryRun')]
-      if (!dryRun && !(await confirmed(session, `network delete ${name}`, `Delete network ${name}?`)))
-        return 1
+      if (!(await confirmed(session, `network delete ${name}`, `Delete network ${name}?`))) return 1
       const network = await session.print('network', 'network.delete', {
         name,
         force: session.has('force'),

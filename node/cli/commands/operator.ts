@@ -87,7 +87,6 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'operator.remove',
     kind: 'operator',
-    params: ({ operator }) => ({ name: operator }),
   },
 ]
 

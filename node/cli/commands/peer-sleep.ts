@@ -4,8 +4,8 @@ import { DRY_RUN } from '../input/confirmation.ts'
 import { follow } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { DETACH, finish, JOB_TIMEOUT, showStarted } from './job.ts'
+import { PEER_OR_SELF } from './arguments.ts'
 
-const PEER = { name: 'peer', summary: 'name, site/name or id; self for this peer', complete: 'peer' } as const
 /** Until the job exists. */
 const START_MS = 60_000
 
@@ -16,7 +16,7 @@ export const SLEEP_COMMANDS: readonly Command[] = [
     about:
       'Its VMs move to other hosts of its site, which also take over its votes and the data that only it has. Then it runs the ' +
       'sleep.command of its own configuration. A policy puts a host to sleep only after a wake of it has succeeded.',
-    arguments: [PEER],
+    arguments: [PEER_OR_SELF],
     options: [
       { flags: '--test', summary: 'wake it again at once, to prove that this works' },
       DRY_RUN,
@@ -34,7 +34,7 @@ export const SLEEP_COMMANDS: readonly Command[] = [
     name: 'peer wake',
     summary: 'Wake a host that sleeps',
     about: 'Peers of its site send Wake-on-LAN packets, or run their sleep.wakeCommand, until it answers.',
-    arguments: [PEER],
+    arguments: [PEER_OR_SELF],
     options: [DRY_RUN, DETACH],
     examples: [
       ['peer wake crane', 'and wait until it can take VMs'],

@@ -13,9 +13,8 @@ import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import { SLEEP_COMMANDS } from './peer-sleep.ts'
+import { PEER, PEER_OR_SELF } from './arguments.ts'
 
-const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' } as const
-const PEER_OR_SELF = { ...PEER, summary: 'name, site/name or id; self for this peer' } as const
 const FORCE = {
   flags: '--force',
   summary:
@@ -57,7 +56,6 @@ export const PEER_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'peer.show',
     kind: 'peer',
-    params: ({ peer }) => ({ name: peer }),
   },
   {
     name: 'peer drain',

@@ -2,7 +2,7 @@
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { VM } from './arguments.ts'
+import { PEER_OR_SELF, VM } from './arguments.ts'
 import { readSpec } from './vm-create.ts'
 import { labelsIn } from './vm-flags.ts'
 
@@ -47,7 +47,7 @@ export const PEER_LABEL: Command = {
     'They count at once, and stay after a restart. Of this command and the configuration, the one that changed a key last decides. ' +
     'A VM whose rule the change breaks is named in a warning, and stays where it is.',
   arguments: [
-    { name: 'peer', summary: 'name, site/name or id; self for this peer', complete: 'peer' },
+    PEER_OR_SELF,
     { name: 'label', summary: 'key=value sets one, key- removes one', optional: true, isList: true },
   ],
   options: [DRY_RUN],

@@ -3,7 +3,7 @@ import type { ProjectDetail } from '../../rpc/operations/projects.ts'
 import { isAbove } from '../columns/projects.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { PARTIAL, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { momentOf } from '../input/times.ts'
 
@@ -14,7 +14,6 @@ const QUOTA = [
   { flags: '--disk <size>', summary: 'their disks at each site: 100GiB, or none' },
   DRY_RUN,
 ]
-const PARTIAL = 7
 
 export const PROJECT_COMMANDS: readonly Command[] = [
   {
@@ -78,8 +77,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
     timeout: '2m',
     async run(session) {
       const [name, dryRun] = [session.word('project'), session.has('dryRun')]
-      if (!dryRun && !(await confirmed(session, `project delete ${name}`, `Delete project ${name}?`)))
-        return 1
+      if (!(await confirmed(session, `project delete ${name}`, `Delete project ${name}?`))) return 1
       await session.print('project-detail', 'project.delete', { name, force: session.has('force'), dryRun })
       session.note(`project ${name} ${dryRun ? 'would be' : 'was'} deleted`)
       return 0

@@ -1,7 +1,6 @@
 /** `raft recover` and `raft snapshot restore`, on the data folder of a stopped peer. */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { confirmed, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
@@ -17,12 +16,7 @@ export async function recoverGroup(session: Session): Promise<number> {
 export async function restoreGroup(session: Session): Promise<number> {
   const typed = session.word('file')
   const path = resolve(session.io.cwd, typed)
-  let bytes: Uint8Array
-  try {
-    bytes = readFileSync(path)
-  } catch (error) {
-    throw new GodwitError(failureOf(error), { cause: error })
-  }
+  const bytes = readFileSync(path)
   const { prepareRestore } = await import('../../cluster/data-folder/offline.ts')
   return perform(session, `raft snapshot restore ${typed}`, (config) => prepareRestore(config, bytes, path))
 }

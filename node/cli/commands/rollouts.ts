@@ -1,5 +1,4 @@
 /** Commands that show and steer the rollouts of fleets. */
-import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
@@ -62,7 +61,6 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'fleet.history',
     kind: 'revision',
-    params: ({ fleet }) => ({ name: fleet }),
   },
   {
     name: 'fleet pause',
@@ -72,7 +70,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     options: [DRY_RUN],
     examples: [['fleet pause till', 'until fleet resume till']],
     timeout: '30s',
-    run: (session) => steer(session, session.word('fleet'), 'pause'),
+    run: (session) => steer(session, 'pause'),
   },
   {
     name: 'fleet promote',
@@ -85,7 +83,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     ],
     examples: [['fleet promote till', 'when a pilot stays cut off']],
     timeout: '30s',
-    run: (session) => steer(session, session.word('fleet'), session.has('all') ? 'finish' : 'promote'),
+    run: (session) => steer(session, session.has('all') ? 'finish' : 'promote'),
   },
   {
     name: 'fleet rollback',
@@ -120,7 +118,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
       const name = session.word('fleet')
       const dryRun = session.has('dryRun')
       const question = `Delete fleet ${name} and its revisions?`
-      if (!dryRun && !(await confirmed(session, `fleet delete ${name}`, question))) return 1
+      if (!(await confirmed(session, `fleet delete ${name}`, question))) return 1
       await session.print('fleet', 'fleet.delete', { name, dryRun })
       session.note(`fleet ${name} ${dryRun ? 'would be' : 'was'} deleted`)
       return 0
@@ -128,16 +126,10 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
   },
 ]
 
-export const resumeRollout = (session: Session, name: string): Promise<number> =>
-  steer(session, name, 'resume')
-
 const DONE = { pause: 'paused', resume: 'resumed', promote: 'promoted', finish: 'made stable' } as const
 
-async function steer(
-  session: Session,
-  name: string,
-  step: Exclude<Params<'fleet.steer'>['step'], 'withdraw'>,
-): Promise<number> {
+export async function steer(session: Session, step: keyof typeof DONE): Promise<number> {
+  const name = session.word('fleet')
   const dryRun = session.has('dryRun')
   const { candidate, stable } = await session.print('fleet', 'fleet.steer', { name, step, dryRun })
   session.note(`revision ${candidate ?? stable} of ${name} ${dryRun ? 'would be' : 'was'} ${DONE[step]}`)

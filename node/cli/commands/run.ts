@@ -3,7 +3,7 @@ import { CONTAINER } from '../../vm/runtimes.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
+import { readText } from '../input/text-input.ts'
 import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
 import { commonKeys, create, vmCreate } from './vm-create.ts'
 import { nicsOf, withForwards } from './vm-flags.ts'
@@ -74,7 +74,7 @@ async function privateVariables(session: Session): Promise<{ userData: string } 
   if (files.length === 0) return undefined
   const { envFileFault } = await import('../../vm/env-file.ts')
   const texts = files.map((file) => {
-    const text = textOf(readBytes(session.io, file), file)
+    const text = readText(session.io, file)
     const fault = envFileFault(text)
     return fault === undefined ? text : usage(`${file}: ${fault}`)
   })

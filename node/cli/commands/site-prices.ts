@@ -3,7 +3,7 @@ import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
+import { readText } from '../input/text-input.ts'
 import { retryOnConflict } from '../spec-change.ts'
 
 export const SITE_PRICES: Command = {
@@ -42,7 +42,7 @@ async function prices(session: Session): Promise<number> {
   if (file === undefined && session.text('unit') !== undefined) usage('--unit needs --file')
   if (file !== undefined) {
     const { hourlyPrices } = await import('../input/price-table.ts')
-    const hourly = hourlyPrices(textOf(readBytes(session.io, file), file), file)
+    const hourly = hourlyPrices(readText(session.io, file), file)
     if (session.has('dryRun')) {
       await session.showItem(
         'hourly-price',

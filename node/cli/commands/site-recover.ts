@@ -10,8 +10,9 @@ import { exitOf, follow } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
 import { showStarted } from './job.ts'
-import { bridgesOf } from './vm-move.ts'
+import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
 import { DETACH } from './vm-restore.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 export const SITE_RECOVER_COMMAND: Command = {
   name: 'site recover',
@@ -31,11 +32,7 @@ export const SITE_RECOVER_COMMAND: Command = {
       flags: '--drill',
       summary: 'start copies without a network, check them, and delete them; the site may be up',
     },
-    {
-      flags: '--map-bridge <here=there>',
-      summary: 'join another bridge at the destination: br1=lan',
-      repeat: true,
-    },
+    MAP_BRIDGE,
     DRY_RUN,
     YES_AT_TERMINAL,
     DETACH,
@@ -64,10 +61,7 @@ async function recover(session: Session): Promise<number> {
   const count = plan.vms.filter(({ state }) => state === 'ready').length
   // In every other case the peer refuses the command or takes no VM, so there is nothing to confirm.
   const isAsked = force && plan.first === '' && count > 0
-  if (
-    isAsked &&
-    !(await agreed(session, `Take ${count === 1 ? '1 VM' : `${count} VMs`} from ${plan.site} to ${plan.to}?`))
-  )
+  if (isAsked && !(await agreed(session, `Take ${many(count, 'VM')} from ${plan.site} to ${plan.to}?`)))
     return 1
   const started = await session.get('site.recover', { ...order, force })
   if (session.has('detach')) return showStarted(session, started)

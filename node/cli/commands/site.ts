@@ -4,7 +4,7 @@ import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { watch } from '../output/watch.ts'
+import { showOrWatch } from '../output/watch.ts'
 
 export const SITE_COMMANDS: readonly Command[] = [
   {
@@ -88,15 +88,12 @@ export const SITE_COMMANDS: readonly Command[] = [
 
 async function witness(session: Session): Promise<number> {
   const [site, peer] = [session.word('site'), session.words['peer'] ?? '']
-  const isShown = peer === '' && !session.has('remove')
   if (peer !== '' && session.has('remove'))
     usage('--remove takes no peer', `godwit site witness ${site} --remove`)
-  if (session.has('watch')) {
-    if (!isShown) usage('--watch only shows the witnesses', `godwit site witness ${site} --watch`)
-    return watch(session, () => session.ask('site.witnesses', { name: site }), 'witness')
-  }
-  if (isShown) await session.print('witness', 'site.witnesses', { name: site })
-  else await session.print('witness', 'site.witness', { name: site, ...(peer !== '' && { peer }) })
+  if (peer === '' && !session.has('remove'))
+    return showOrWatch(session, 'witness', () => session.ask('site.witnesses', { name: site }))
+  if (session.has('watch')) usage('--watch only shows the witnesses', `godwit site witness ${site} --watch`)
+  await session.print('witness', 'site.witness', { name: site, ...(peer !== '' && { peer }) })
   return 0
 }
 
@@ -117,8 +114,7 @@ async function remove(session: Session): Promise<number> {
   const name = session.word('site')
   const params = { name, force: session.has('force') }
   const dryRun = session.has('dryRun')
-  if (!dryRun && !(await confirmed(session, `site remove ${name}`, `Remove site ${name} from the mesh?`)))
-    return 1
+  if (!(await confirmed(session, `site remove ${name}`, `Remove site ${name} from the mesh?`))) return 1
   const site = await session.print('site', 'site.remove', { ...params, dryRun })
   session.note(`site ${site.name} ${dryRun ? 'would be' : 'was'} removed`)
   return 0

@@ -80,7 +80,6 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'token.revoke',
     kind: 'token',
-    params: ({ token }) => ({ name: token }),
   },
 ]
 

@@ -4,14 +4,14 @@ import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
-import { agreed, DRY_RUN, isAtTerminal, YES } from '../input/confirmation.ts'
+import { agreed, asksOperator, DRY_RUN, YES } from '../input/confirmation.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { enqueueCreation, QUEUE_FLAGS } from '../queue.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../waits/start.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
+import { readBytes, readText } from '../input/text-input.ts'
 import {
   cpusOf,
   labelsOf,
@@ -36,6 +36,7 @@ import type { Nic } from './nic-flag.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 import { SETTING_FLAG, settingsOf } from './setting-flag.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
+import { ANSWER_MS } from '../waits/wait.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -148,9 +149,6 @@ export const vmCreate: Command = {
   run: async (session) => create(session, await specOf(session)),
 }
 
-/** One answer of the leader over a slow link. */
-const AGREE_MS = 30_000
-
 export async function create(session: Session, spec: object): Promise<number> {
   const startIt = session.values['start'] !== false
   const dryRun = session.has('dryRun')
@@ -168,7 +166,7 @@ export async function create(session: Session, spec: object): Promise<number> {
   if (!(await agreesToDownloads(session, { ...order, spec }))) return 1
   const answered = await withImages(session, spec, (wanted) => {
     begun = session.io.nowMs()
-    return session.ask('vm.create', { spec: wanted, ...order }, AGREE_MS)
+    return session.ask('vm.create', { spec: wanted, ...order }, ANSWER_MS)
   })
   if (typeof answered === 'number') return answered
   const { choice, host, name, site } = answered.value
@@ -217,11 +215,10 @@ const downloadsOf = ({ downloads = [], site }: Answer<'vm.create'>): string[] =>
 
 /** Those of another site, whose host fetches the images once it has the VM. */
 async function agreesToDownloads(session: Session, order: object): Promise<boolean> {
-  if (!isAtTerminal(session) || session.has('yes') || session.has('dryRun') || !(await mayBeAway(session)))
-    return true
+  if (!asksOperator(session) || session.has('dryRun') || !(await mayBeAway(session))) return true
   // The command itself reports a refusal.
   const lines = await session
-    .get('vm.create', { ...order, dryRun: true }, AGREE_MS)
+    .get('vm.create', { ...order, dryRun: true }, ANSWER_MS)
     .then(downloadsOf, () => [])
   return lines.length === 0 || agreed(session, `${lines.join('; ')}. Create the VM?`)
 }
@@ -233,7 +230,7 @@ async function withKeys(session: Session, spec: Partial<Pick<NewSpec, 'cloudInit
   const keys = files.flatMap((file) => {
     // The key itself, as other programs take it.
     const isKey = /\sAAAA|PRIVATE KEY/.test(file)
-    const read = keysIn(isKey ? file : textOf(readBytes(session.io, file), file))
+    const read = keysIn(isKey ? file : readText(session.io, file))
     return 'why' in read ? usage(`${isKey ? '--ssh-key' : file}: ${read.why}`) : read
   })
   const merged = withSshKeys(spec.cloudInit?.userData, keys)

@@ -15,7 +15,7 @@ import type { Command } from '../command.ts'
 import { isAtTerminal, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../input/text-input.ts'
+import { readText } from '../input/text-input.ts'
 import { VM } from './arguments.ts'
 import { withSlots } from './vm-disk-flags.ts'
 import { sendChanges } from './vm-machine.ts'
@@ -55,7 +55,7 @@ async function edit(session: Session): Promise<number> {
   const folder = earlier === undefined ? await mkdtemp(join(tmpdir(), 'godwit-edit-')) : undefined
   const file = resolve(io.cwd, earlier ?? join(folder ?? '', `${spec.name}.yaml`))
   if (folder !== undefined) await writeFile(file, await textFor(shown, digestOf(spec)))
-  const read = (): string => textOf(readBytes(io, file), file)
+  const read = (): string => readText(io, file)
   const ifDigest = READ_AS.exec(read())?.[1] ?? digestOf(spec)
   const apply = async (): Promise<number> => {
     await runEditor(session, editor, file)

@@ -1,6 +1,5 @@
 /** Flags of `vm create` and `vm set` that become parts of a spec. */
 import { gunzipSync } from 'node:zlib'
-import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { SPEC_OPTIONS, type SpecOption, wordsOf } from '../../vm/spec-options.ts'
 import { userDataFor } from '../../vm/user-data-format.ts'
@@ -164,8 +163,7 @@ function unpacked(bytes: Uint8Array, file: string): Uint8Array {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) return bytes
   try {
     return gunzipSync(bytes, { maxOutputLength: SPEC_BYTES_MAX })
-  } catch (error) {
-    if (error instanceof GodwitError) throw error
+  } catch {
     return usage(`${file}: damaged gzip, or more than ${SPEC_BYTES_MAX} bytes once unpacked`)
   }
 }

@@ -16,6 +16,12 @@ import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './arguments.ts'
 import { tellChoice } from '../output/choice-text.ts'
 
+export const MAP_BRIDGE = {
+  flags: '--map-bridge <here=there>',
+  summary: 'join another bridge at the destination: br1=lan',
+  repeat: true,
+}
+
 export const vmMove: Command = {
   name: 'vm move',
   aliases: ['mv', 'migrate'],
@@ -41,11 +47,7 @@ export const vmMove: Command = {
       choices: ['auto', 'live', 'warm', 'cold'],
       otherwise: 'auto',
     },
-    {
-      flags: '--map-bridge <here=there>',
-      summary: 'join another bridge at the destination: br1=lan',
-      repeat: true,
-    },
+    MAP_BRIDGE,
     {
       flags: '--cutover-window <from-until>',
       summary:
@@ -106,7 +108,7 @@ function termsOf(session: Session): Omit<Moves, 'names' | 'isEager'> {
 
 async function several(session: Session): Promise<number> {
   const moves = { ...termsOf(session), names: [...session.names], isEager: session.has('detach') }
-  if (!session.has('dryRun')) return moveSeveral(session, moves)
+  if (!session.has('dryRun')) return moveSeveral(session, moves, session.timeoutMs)
   const { steps } = await (await import('../own-plan.ts')).draft(session, moves)
   return runEach(
     session,

@@ -4,6 +4,7 @@ import { YES } from '../input/confirmation.ts'
 import { VMS } from './arguments.ts'
 import { QUEUE_FLAGS } from '../queue.ts'
 
+const KILL = { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }
 const HOST_AWAY =
   'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'
 
@@ -42,10 +43,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     summary: 'Shut down a VM and keep it off, also after a reboot of its host',
     about: HOST_AWAY,
     arguments: [VMS],
-    options: [
-      { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' },
-      ...QUEUE_FLAGS,
-    ],
+    options: [KILL, ...QUEUE_FLAGS],
     examples: [
       ['vm stop web', 'ask the guest to shut down, and wait until it has'],
       ['vm stop web --kill', 'when the guest does not react'],
@@ -64,7 +62,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     summary: 'Shut down a VM and start it again; start it if it is off',
     about: 'A changed spec takes effect. To restart the guest without that, use `godwit vm reset`.',
     arguments: [VMS],
-    options: [{ flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }],
+    options: [KILL],
     examples: [
       ['vm restart web', 'ask the guest to shut down, and start it again'],
       ['vm restart web --kill', 'when the guest does not react'],
@@ -85,7 +83,6 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     timeout: '30s',
     method: 'vm.reset',
     kind: 'vm',
-    params: ({ vm }) => ({ name: vm }),
   },
   {
     name: 'vm pause',
@@ -96,7 +93,6 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     timeout: '30s',
     method: 'vm.pause',
     kind: 'vm',
-    params: ({ vm }) => ({ name: vm }),
   },
   {
     name: 'vm resume',
@@ -106,6 +102,5 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     timeout: '30s',
     method: 'vm.resume',
     kind: 'vm',
-    params: ({ vm }) => ({ name: vm }),
   },
 ]

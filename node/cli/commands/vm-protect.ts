@@ -113,11 +113,10 @@ async function protectSite(session: Session): Promise<number> {
   checkKeep(session)
   const before = await session.get('site.protect', { changes: {} })
   const changes = session.has('off') ? null : withImpliedKeys(before, typed)
-  const answered = await session.ask('site.protect', { changes })
-  await session.show('protection', answered)
-  if (isSynchronous(answered.value) && !isSynchronous(before))
+  const after = await session.print('protection', 'site.protect', { changes })
+  if (isSynchronous(after) && !isSynchronous(before))
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
-  noteCopy(session, 'VMs without a rule of their own', before, answered.value)
+  noteCopy(session, 'VMs without a rule of their own', before, after)
   return 0
 }
 

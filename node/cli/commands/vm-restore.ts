@@ -5,7 +5,7 @@ import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../input/confirmation.t
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../input/times.ts'
-import { watch } from '../output/watch.ts'
+import { showOrWatch } from '../output/watch.ts'
 import { VM } from './arguments.ts'
 import { runJob } from './job.ts'
 
@@ -99,12 +99,12 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
 }
 
-export async function listPoints(
+export function listPoints(
   session: Session,
   kind: 'point' | 'snapshot',
   arrange = (points: readonly PointView[]): readonly PointView[] => points,
 ): Promise<number> {
-  const read = async (): Promise<{ value: unknown; asOf: string; warnings: string[] }> => {
+  return showOrWatch(session, kind, async () => {
     const { asOf, value } = await session.ask('point.list', {
       name: session.word('vm'),
       snapshots: kind === 'snapshot',
@@ -113,8 +113,5 @@ export async function listPoints(
     const warnings =
       missing.length > 0 ? [`points may be missing; not heard from: ${missing.join(', ')}`] : []
     return { asOf, value: arrange(points), warnings }
-  }
-  if (session.has('watch')) return watch(session, read, kind)
-  await session.show(kind, await read())
-  return 0
+  })
 }

@@ -1,14 +1,13 @@
 /** Commands for volumes. `--volume` attaches one (volume-flag.ts). */
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, nameInQuestion, YES } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { PARTIAL, usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { withUnit } from './vm-disk-flags.ts'
 import { watch } from '../output/watch.ts'
 
 const VOLUME = { name: 'volume', summary: 'name of the volume; site/name for another site' } as const
-const PARTIAL = 7
 
 export const VOLUME_COMMANDS: readonly Command[] = [
   {
@@ -77,10 +76,7 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     async run(session) {
       const [typed, dryRun] = [session.word('volume'), session.has('dryRun')]
       const volume = await nameInQuestion(session, 'volume', typed)
-      if (
-        !dryRun &&
-        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${volume} and its data?`))
-      )
+      if (!(await confirmed(session, `volume delete ${typed}`, `Delete volume ${volume} and its data?`)))
         return 1
       await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })
       session.note(`volume ${typed} ${dryRun ? 'would be' : 'was'} deleted`)

@@ -37,10 +37,11 @@ export function secretSealer(
   return async ({ folder, project, secrets, site, userData }) => {
     const names = userData === undefined ? Object.keys(secrets) : secretNamesIn(userData)
     if (names.length === 0) return undefined
+    const cwd = resolve(session.io.cwd, folder)
     const values = new Map<string, string>()
     for (const [name, source] of Object.entries(secrets).filter(([each]) => names.includes(each))) {
-      const key = JSON.stringify([folder, source])
-      const value = read.get(key) ?? valueOf(source, folder, session.io.env)
+      const key = JSON.stringify([cwd, source])
+      const value = read.get(key) ?? valueOf(source, cwd, session.io.env)
       read.set(key, value)
       const origin = source.file ?? source.env ?? source.exec?.[0]
       values.set(

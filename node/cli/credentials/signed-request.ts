@@ -4,8 +4,7 @@ import { failed, type Outcome } from '../../../protocols/outcome.ts'
 import type { Answered, ControlClient } from '../../endpoints/control/client.ts'
 import type { Challenge } from '../../rpc/operations/signers.ts'
 import { signed } from './signing-key.ts'
-
-type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
+import type { Request } from '../older-peer.ts'
 
 /** `peer remove` from another machine meets five. */
 const CHALLENGES_MAX = 8

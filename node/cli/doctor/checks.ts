@@ -73,7 +73,7 @@ type NetworkFacts = {
   readonly firewalls: readonly Firewall[] | undefined
 }
 
-type Found = Omit<Finding, 'check'>
+export type Found = Omit<Finding, 'check'>
 type Check = {
   readonly name: string
   /** As a phrase, for the manual. */
@@ -81,10 +81,10 @@ type Check = {
   readonly judge: (facts: Facts) => readonly Found[]
 }
 
-const ok = (found: string): Found => ({ state: 'ok', found, next: '' })
-const skipped = (found: string): Found => ({ state: 'skipped', found, next: '' })
-const warning = (found: string, next: string): Found => ({ state: 'warning', found, next })
-const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
+export const ok = (found: string): Found => ({ state: 'ok', found, next: '' })
+export const skipped = (found: string): Found => ({ state: 'skipped', found, next: '' })
+export const warning = (found: string, next: string): Found => ({ state: 'warning', found, next })
+export const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
 
 const GIB = 1024 ** 3
 const size = (bytes: number): string =>

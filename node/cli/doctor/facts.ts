@@ -3,7 +3,6 @@ import { lookup } from 'node:dns/promises'
 import { existsSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
-import { GodwitError } from '../../../protocols/errors.ts'
 import type { DialBack, PeerView, StatusView } from '../../rpc/views.ts'
 import type { Config } from '../../base/config/config.ts'
 import type { Facts } from './checks.ts'
@@ -20,7 +19,7 @@ import { takes } from '../../vm/forwards.ts'
 import type { Session } from '../session.ts'
 import { within } from '../../endpoints/control/deadline.ts'
 import { networkFacts } from './networks.ts'
-import { unlessOlder } from '../failures.ts'
+import { unless, unlessOlder } from '../failures.ts'
 import { mainArch, mainProgram } from '../../drivers/qemu/architectures.ts'
 import { programAt } from '../../drivers/program/calls.ts'
 import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
@@ -35,7 +34,7 @@ const MEMORY_TYPES = new Set([0x01021994, 0x858458f6])
 
 export async function factsOf(session: Session, config: Config): Promise<Facts> {
   const { dataDir } = config
-  const known = await askPeer(session)
+  const known = await unless(['DAEMON_UNREACHABLE'], askPeer(session))
   const missing = missingTools([mainProgram(), ...GUEST_TOOLS])
   const [accelerator, qemu, isClockSynchronised, names] = await Promise.all([
     acceleratorOf(config, known?.status),
@@ -94,17 +93,11 @@ type Known = {
   readonly peers: readonly PeerView[]
 }
 
-/** Undefined if no peer runs here. */
-async function askPeer(session: Session): Promise<Known | undefined> {
-  try {
-    const status = await session.get('status')
-    const peers = await session.get('peer.list')
-    // A peer that was not restarted after an upgrade does not know the question.
-    return { status, peers, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
-  } catch (error) {
-    if (error instanceof GodwitError && error.failure.code === 'DAEMON_UNREACHABLE') return undefined
-    throw error
-  }
+async function askPeer(session: Session): Promise<Known> {
+  const status = await session.get('status')
+  const peers = await session.get('peer.list')
+  // A peer that was not restarted after an upgrade does not know the question.
+  return { status, peers, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
 }
 
 async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {

@@ -5,21 +5,19 @@
  *   whatever happens: cancel the job ─▶ delete the VM ─▶ delete the copies that its moves have kept ─▶ remove the image
  */
 import { randomBytes } from 'node:crypto'
-import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { framed } from '../../../storage/files/pipe-frames.ts'
 import { withFile } from '../../../storage/pipe-path.ts'
 import type { JobView, PeerView, VmView } from '../../rpc/views.ts'
 import { Wait } from '../waits/wait.ts'
-import type { Finding } from './checks.ts'
+import { type Finding, type Found, ok, problem, skipped, warning } from './checks.ts'
 import { type Beat, lastBeat, tinyGuestDisk } from './tiny-guest.ts'
-import { envelopeOf, failureOfJob, usage } from '../failures.ts'
+import { envelopeOf, failureOfJob, unless, usage } from '../failures.ts'
 import { humanBytes, humanSeconds } from '../output/human.ts'
 import type { Session } from '../session.ts'
-import { withSocket } from '../standard-streams.ts'
+import { sending, withSocket } from '../standard-streams.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
+import { fullName } from '../columns/column.ts'
 
 /** One answer over a slow link, or a proposal that waits for an election. */
 const ANSWER_MS = 20_000
@@ -32,8 +30,6 @@ const REMOVAL_MS = 30_000
 /** Of one host, which the VM leaves twice at most. */
 const COPIES_MAX = 2
 const MEMORY = '32MiB'
-
-type Found = Omit<Finding, 'check'>
 
 /** @throws GodwitError when `typed` names no other peer. Nothing was made then. */
 export async function tryMove(
@@ -57,8 +53,6 @@ export async function tryMove(
   const findings = trial.found.map((found) => ({ check: 'move', ...found }))
   return { findings, isInterrupted: trial.interrupts > 0 }
 }
-
-const placeOf = ({ name, site }: PeerView): string => `${site}/${name}`
 
 class Trial {
   readonly found: Found[] = []
@@ -89,42 +83,35 @@ class Trial {
 
   async run(): Promise<void> {
     const [here, there] = [this.#here, this.#there]
-    let step = `start a guest on ${placeOf(here)}`
+    let step = `start a guest on ${fullName(here)}`
     try {
       this.#session.note(`starting the tiny guest ${this.#name}`)
       await this.#import()
       await this.#create()
       let beat = await this.#counts(here)
       for (const to of [there, here]) {
-        step = `move a running guest to ${placeOf(to)}`
-        this.#session.note(`moving it to ${placeOf(to)}`)
+        step = `move a running guest to ${fullName(to)}`
+        this.#session.note(`moving it to ${fullName(to)}`)
         const { standstillMs, wireBytes } = await this.#move(to, 'live', to === here ? there : here)
         beat = await this.#counts(to, beat)
         const paused = standstillMs === null ? '' : `downtime ${humanSeconds(standstillMs)}, `
-        const found = `a guest moved live to ${placeOf(to)}, and kept running: ${paused}${humanBytes(wireBytes)} sent`
-        this.found.push({ state: 'ok', found, next: '' })
+        const found = `a guest moved live to ${fullName(to)}, and kept running: ${paused}${humanBytes(wireBytes)} sent`
+        this.found.push(ok(found))
       }
       this.found.push(await this.#accelerator())
     } catch (error) {
-      if (this.interrupts > 0)
-        return void this.found.push({ state: 'skipped', found: 'it was interrupted', next: '' })
+      if (this.interrupts > 0) return void this.found.push(skipped('it was interrupted'))
       const { message, next } = envelopeOf(error, here.name)
       // The VM is gone before anybody can type a command for it.
       const advice = next.includes(this.#name) || next.includes(this.#vm) ? '' : next
       const found = `could not ${step}: ${message}`
-      this.found.push({
-        state: 'problem',
-        found,
-        next: advice || `godwit doctor on ${placeOf(there)}; godwit events`,
-      })
+      this.found.push(problem(found, advice || `godwit doctor on ${fullName(there)}; godwit events`))
     }
   }
 
   async #import(): Promise<void> {
     const disk = tinyGuestDisk()
-    const send = (socket: Socket): Promise<void> =>
-      pipeline(Readable.from(framed(Readable.from([disk]))), socket)
-    await withSocket(this.#session, send, async (path) => {
+    await withSocket(this.#session, sending(Readable.from([disk])), async (path) => {
       await this.#perform('image.import', {
         name: this.#name,
         format: 'raw',
@@ -152,7 +139,7 @@ class Trial {
   /** Waits until the guest counts on that host. @param before What it printed before its move. */
   async #counts(host: PeerView, before?: Beat): Promise<Beat> {
     const beatAfter = (earlier: Beat | undefined): Promise<Beat> =>
-      this.#until(`a line of the guest on ${placeOf(host)}`, BEAT_MS, async () => {
+      this.#until(`a line of the guest on ${fullName(host)}`, BEAT_MS, async () => {
         if ((await this.#show())?.hostId !== host.id) return undefined
         const beat = lastBeat((await this.#ask('vm.logs', { name: this.#vm, lines: 10 })).lines)
         if (beat !== undefined && before !== undefined && beat.boot !== before.boot)
@@ -170,9 +157,9 @@ class Trial {
   /** A running guest moves only between hosts with the same accelerator. */
   async #accelerator(): Promise<Found> {
     const { driver } = await this.#ask('peer.show', { name: this.#here.id })
-    if (driver === 'kvm') return { state: 'ok', found: 'it ran with KVM on both hosts', next: '' }
+    if (driver === 'kvm') return ok('it ran with KVM on both hosts')
     const found = 'it ran without KVM on both hosts, so moves with KVM are not proved'
-    return { state: 'warning', found, next: 'get KVM to work on both hosts, then check again' }
+    return warning(found, 'get KVM to work on both hosts, then check again')
   }
 
   /** Each step is tried, whatever has become of the others. */
@@ -195,7 +182,7 @@ class Trial {
       } catch (error) {
         if (failureOf(error).code === 'NOT_FOUND') continue
         const { message } = envelopeOf(error, this.#here.name)
-        this.found.push({ state: 'warning', found: `${what} is left: ${message}`, next })
+        this.found.push(warning(`${what} is left: ${message}`, next))
       }
     }
   }
@@ -243,32 +230,18 @@ class Trial {
   #ended(id: string, limitMs: number): Promise<JobView> {
     return this.#until(`job ${id}`, limitMs, async () => {
       // Another site reports a new job a moment later.
-      const job = await this.#askUnless(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], 'job.show', { name: id })
+      const job = await unless(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], this.#ask('job.show', { name: id }))
       return job?.state === 'running' ? undefined : job
     })
   }
 
   async #show(): Promise<VmView | undefined> {
-    return (await this.#askUnless(['NOT_FOUND'], 'vm.show', { name: this.#vm }))?.vm
+    return (await unless(['NOT_FOUND'], this.#ask('vm.show', { name: this.#vm })))?.vm
   }
 
   /** The move before may still be ending at its source. */
   #askWhenFree<M extends Method>(method: M, params: object): Promise<Answer<M> | undefined> {
-    return this.#askUnless(['BUSY'], method, params)
-  }
-
-  /** Undefined after a failure with one of these codes. */
-  async #askUnless<M extends Method>(
-    codes: readonly string[],
-    method: M,
-    params: object,
-  ): Promise<Answer<M> | undefined> {
-    try {
-      return await this.#ask(method, params)
-    } catch (error) {
-      if (codes.includes(failureOf(error).code)) return undefined
-      throw error
-    }
+    return unless(['BUSY'], this.#ask(method, params))
   }
 
   async #ask<M extends Method>(method: M, params: object): Promise<Answer<M>> {

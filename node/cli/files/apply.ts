@@ -3,7 +3,6 @@
  *
  * Invariant: nothing changes before every document has been planned, and no plan deletes anything but a network's rule.
  */
-import { GodwitError } from '../../../protocols/errors.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
 import { secretSealer } from '../credentials/secrets.ts'
@@ -13,6 +12,7 @@ import type { Entry } from './entry.ts'
 import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from './kind.ts'
 import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
 import { printEntries } from './report.ts'
+import { errorEnvelope } from '../../endpoints/control/envelope.ts'
 
 type Described = Wanted & { readonly kind: KindName; readonly source: Source }
 type Planned = { readonly entry: Entry; readonly plan: Plan }
@@ -77,13 +77,8 @@ async function planAll(session: Session, isApply: boolean): Promise<Planned[]> {
   const checkIndex = Number.parseInt(digestOf(read).slice(0, 10), 16)
   const expected = session.text('checkIndex')
   if (Number(expected ?? checkIndex) !== checkIndex) {
-    const stale = envelopeOf(
-      new GodwitError({
-        code: 'STALE',
-        what: 'the check index',
-        expected: `${expected}`,
-        found: `${checkIndex}`,
-      }),
+    const stale = errorEnvelope(
+      { code: 'STALE', what: 'the check index', expected: `${expected}`, found: `${checkIndex}` },
       '',
     )
     const message = 'what these files describe has changed in the mesh since the diff, so nothing was applied'

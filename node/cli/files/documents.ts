@@ -8,7 +8,7 @@ import { type Path, readYaml, type YamlDocument } from '../../base/config/yaml.t
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
 import { usage } from '../failures.ts'
 import type { Io } from '../invocation.ts'
-import { BYTES_MAX, readBytes } from '../input/text-input.ts'
+import { BYTES_MAX, readFileOrStdin } from '../input/text-input.ts'
 
 /** `folder`: where its paths start, as the operator would type it. */
 export type Source = YamlDocument & { readonly folder: string }
@@ -29,9 +29,7 @@ export async function readDocuments(io: Io, paths: readonly string[]): Promise<S
   const sources: Source[] = []
   for (const path of new Set(paths.flatMap((each) => filesIn(io, each)))) {
     const file = path === '-' ? 'stdin' : path
-    const text =
-      (path === '-' ? await io.readAll(BYTES_MAX) : readBytes(io, path)) ??
-      usage(`stdin: longer than ${BYTES_MAX} bytes`)
+    const text = await readFileOrStdin(io, path)
     const terms = { bytesMax: BYTES_MAX, aliases: SPEC_ALIASES, synonyms: SYNONYMS, hasDottedKeys: true }
     for (const document of must(readYaml({ code: 'SPEC_INVALID', file, text, ...terms }, DOCUMENTS_MAX)))
       if (document.value !== null) sources.push({ ...document, folder: dirname(path) })

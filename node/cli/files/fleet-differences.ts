@@ -1,5 +1,4 @@
 /** How a fleet's files differ from a revision, and from what its sites have. */
-import { failureOf } from '../../../protocols/errors.ts'
 import { listed } from '../../base/text.ts'
 import type { Draft } from '../../features/fleets/rules/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
@@ -8,6 +7,7 @@ import type { Session } from '../session.ts'
 import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
+import { unless } from '../failures.ts'
 
 /** Envelopes and waves do not count: they differ each time. */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
@@ -94,10 +94,7 @@ export async function driftOf(
 
 /** Undefined if the site does not have the fleet. */
 export const fleetAt = (session: Session, name: string, site: string): Promise<FleetSite | undefined> =>
-  session.get('fleet.site', { name, site }, ANSWER_MS).catch((error: unknown) => {
-    if (['NOT_FOUND', 'UNSUPPORTED'].includes(failureOf(error).code)) return undefined
-    throw error
-  })
+  unless(['NOT_FOUND', 'UNSUPPORTED'], session.get('fleet.site', { name, site }, ANSWER_MS))
 
 const at = (site: string, found: readonly Difference[]): Difference[] =>
   found.map((each) => ({ ...each, sites: [site] }))

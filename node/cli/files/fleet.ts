@@ -1,5 +1,4 @@
 /** The document of a fleet: a draft of its next revision, which is published if it differs from the one in force. */
-import { resolve } from 'node:path'
 import { failureOf } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
@@ -260,11 +259,7 @@ async function undoneRevision(
     : undefined
 }
 
-async function sealedRows(
-  { seal, session }: World,
-  { project, sites, source }: Written,
-): Promise<Draft['sites']> {
-  const folder = resolve(session.io.cwd, source.folder)
+async function sealedRows({ seal }: World, { project, sites, source }: Written): Promise<Draft['sites']> {
   const rows = new Map<string, SiteRow>()
   for (const {
     name,
@@ -275,7 +270,7 @@ async function sealedRows(
       site: name,
       project,
       secrets,
-      folder,
+      folder: source.folder,
       userData: spec.cloudInit?.userData ?? '',
     }).catch((error: Error) => {
       if (failureOf(error).code !== 'USAGE') throw error

@@ -1,5 +1,4 @@
 /** `vm create --template`: the spec of one VM from a fleet's document. The VM does not belong to the fleet. */
-import { resolve } from 'node:path'
 import { valueAt } from '../../base/config/yaml.ts'
 import { sealedSpec } from '../../features/fleets/rules/render.ts'
 import { columnKey } from '../../features/fleets/rules/template.ts'
@@ -50,14 +49,13 @@ export async function fromTemplate(
         : usage(`${column}: ${why}`, `add --param ${column}=VALUE`),
   })
   const whole = (await complete({ ...spec, name: session.words['name'] ?? fleet })) as NewSpec
-  const folder = resolve(session.io.cwd, source.folder)
   return sealedSpec(
     whole,
     await secretSealer(session)({
       site,
       project,
       secrets,
-      folder,
+      folder: source.folder,
       userData: whole.cloudInit?.userData ?? '',
     }),
   )

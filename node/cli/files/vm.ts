@@ -1,5 +1,4 @@
 /** The document of a VM: a spec, and where it is created. What is applied to an existing one: node/vm/applied-spec.ts. */
-import { resolve } from 'node:path'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { checkValue } from '../../base/config/yaml.ts'
@@ -172,9 +171,9 @@ async function create(
     start,
   } = written
   const { name, project = 'default' } = rest
-  const folder = resolve(session.io.cwd, source.folder)
   const sealed =
-    cloudInit && (await world.seal({ site, project, secrets, folder, userData: cloudInit.userData }))
+    cloudInit &&
+    (await world.seal({ site, project, secrets, folder: source.folder, userData: cloudInit.userData }))
   const spec = {
     ...rest,
     applied,

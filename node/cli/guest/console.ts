@@ -8,7 +8,7 @@ import { clean } from '../../base/text.ts'
 import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { openTerminal, type Terminal } from './terminal.ts'
-import { askForTicket, lostPeer, mayReturn, PASSING, type Ticket, visit } from './visit.ts'
+import { asFailure, askForTicket, lostPeer, mayReturn, PASSING, type Ticket, visit } from './visit.ts'
 import { INTERRUPTED } from '../failures.ts'
 
 /** Ctrl-], as in telnet and virsh. */
@@ -216,12 +216,6 @@ class Visitor {
     const end = this.#terminal.isTty ? '\r\n' : '\n'
     if (!this.#session.has('quiet')) this.#session.io.err(`${end}${clean(text)}${end}`)
   }
-}
-
-/** @throws anything else, which is a bug. */
-function asFailure(error: unknown): GodwitError {
-  if (error instanceof GodwitError) return error
-  throw error
 }
 
 const hasEnded = ({ failure }: GodwitError): boolean =>

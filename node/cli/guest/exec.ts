@@ -1,7 +1,7 @@
 /** `godwit vm exec`: a command in a guest, through its QEMU agent. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
-import { INTERRUPTED, usage } from '../failures.ts'
+import { INTERRUPTED, SIGNALLED, usage } from '../failures.ts'
 import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, visit } from './visit.ts'
@@ -13,8 +13,6 @@ type End = Result | { readonly failure: GodwitError | undefined } | { readonly i
 /** A script may have a standard input that never ends. */
 const WAITING_MS = 3_000
 const WAITING = 'waiting for the end of standard input; a command that needs none: add </dev/null'
-/** As a shell counts the end by a signal. */
-const SIGNALLED = 128
 
 /** @param words The command and its arguments. A single word with blanks is a line for the guest's shell. */
 export async function runExec(session: Session, words: readonly string[]): Promise<number> {

@@ -7,7 +7,7 @@ import { GUEST_FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { type Splice, splice } from '../../drivers/guest-access/splice.ts'
 import { envelopeOf, INTERRUPTED, printError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { askForTicket, lostPeer, PASSING, type Ticket, visit } from './visit.ts'
+import { askForTicket, lostPeer, PASSING, type Ticket, untilInterrupted, visit } from './visit.ts'
 
 /** Between attempts while the VM moves, or a peer restarts. */
 const AGAIN_MS = 250
@@ -40,10 +40,7 @@ export async function runForward(session: Session): Promise<number> {
   if (session.isText) session.io.out(`${at}\n`)
   else await session.showItem('forward', { vm: ticket.vm, address, port: listening, guestPort: port })
   session.note(`${at} leads to port ${port} of ${ticket.vm}; Ctrl-C ends it`)
-  const ended = Promise.withResolvers<void>()
-  const ignore = session.io.onInterrupt(() => ended.resolve())
-  await Promise.race([ended.promise, session.io.stopped()])
-  ignore()
+  await untilInterrupted(session)
   server.close()
   return INTERRUPTED
 }

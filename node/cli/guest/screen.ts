@@ -5,7 +5,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import type { GuestStream } from '../../../protocols/guest/stream.ts'
 import { envelopeOf, INTERRUPTED, printError } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { askForTicket, lostPeer, visit } from './visit.ts'
+import { askForTicket, lostPeer, untilInterrupted, visit } from './visit.ts'
 
 const VIEWERS_MAX = 8
 /** Viewers count displays from here. */
@@ -18,11 +18,7 @@ export async function runScreen(session: Session): Promise<number> {
   const port = await listen(server)
   session.io.out(`127.0.0.1:${port}\n`)
   session.note(`screen of ${vm} on ${host}: open vnc://127.0.0.1:${port} in a VNC viewer; Ctrl-C ends it`)
-  const ended = Promise.withResolvers<void>()
-  const ignore = session.io.onInterrupt(() => ended.resolve())
-  void session.io.stopped().then(() => ended.resolve())
-  await ended.promise
-  ignore()
+  await untilInterrupted(session)
   server.close()
   return INTERRUPTED
 }

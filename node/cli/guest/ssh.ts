@@ -3,12 +3,9 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { constants } from 'node:os'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { usage } from '../failures.ts'
+import { SIGNALLED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { askForTicket } from './visit.ts'
-
-/** As a shell counts the end by a signal. */
-const SIGNALLED = 128
 
 export async function runSsh(session: Session): Promise<number> {
   const [, user, name] = /^(?:(.+)@)?([^@]+)$/.exec(session.word('vm')) ?? usage('write VM or USER@VM')

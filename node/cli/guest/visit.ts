@@ -80,7 +80,20 @@ export async function lostPeer(session: Session, { host }: Ticket): Promise<Godw
     await session.ask('job.list', {}, 2_000)
     return new GodwitError({ code: 'PEER_UNREACHABLE', peer: host, afterMs: 0 })
   } catch (error) {
-    if (error instanceof GodwitError) return error
-    throw error
+    return asFailure(error)
   }
+}
+
+/** @throws anything else, which is a bug. */
+export function asFailure(error: unknown): GodwitError {
+  if (error instanceof GodwitError) return error
+  throw error
+}
+
+/** Waits for Ctrl-C, or for a signal that stops this process. */
+export async function untilInterrupted({ io }: Session): Promise<void> {
+  const interrupted = Promise.withResolvers<void>()
+  const ignore = io.onInterrupt(() => interrupted.resolve())
+  await Promise.race([interrupted.promise, io.stopped()])
+  ignore()
 }

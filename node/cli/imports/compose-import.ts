@@ -9,7 +9,7 @@ import { whyNoSubnet } from '../../drivers/network/subnets.ts'
 import { usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
 import type { Session } from '../session.ts'
-import { BYTES_MAX, readBytes, textOf } from '../input/text-input.ts'
+import { BYTES_MAX, readFileOrStdin, readText } from '../input/text-input.ts'
 import { commentsFor, leftComments, withName } from './report.ts'
 
 export async function importCompose(session: Session): Promise<number> {
@@ -19,14 +19,12 @@ export async function importCompose(session: Session): Promise<number> {
   const subnet = session.text('subnet')
   const why = subnet && whyNoSubnet(subnet)
   if (why) usage(`--subnet: ${why}`)
-  const text =
-    (file === '-' ? await io.readAll(BYTES_MAX) : readBytes(io, file)) ??
-    usage(`stdin: longer than ${BYTES_MAX} bytes`)
+  const text = await readFileOrStdin(io, file)
   const [document] = must(readYaml({ code: 'SPEC_INVALID', file, text, bytesMax: BYTES_MAX }, 1))
   const cwd = resolve(io.cwd, folder)
   const files = {
     isFile: (path: string) => existsSync(resolve(cwd, path)) && statSync(resolve(cwd, path)).isFile(),
-    read: (path: string) => textOf(readBytes({ cwd }, path), path),
+    read: (path: string) => readText({ cwd }, path),
   }
   const variables = variablesOf(
     session,
@@ -69,7 +67,7 @@ function variablesOf({ io }: Session, file: string | undefined): Variables {
   }
   if (file === undefined) return shell
   try {
-    const values = readEnvFile(textOf(readBytes(io, file), file), file, shell)
+    const values = readEnvFile(readText(io, file), file, shell)
     return { ...shell, get: (name) => shell.get(name) ?? values.get(name) }
   } catch (error) {
     throw withName(error, file)

@@ -11,9 +11,9 @@ export const YES_AT_TERMINAL = {
 } as const
 export const DRY_RUN = { flags: '--dry-run', summary: 'show what would be done, without doing it' } as const
 
-/** False if the operator says no. @throws GodwitError USAGE without a terminal and without `--yes`. */
-export function confirmed(session: Session, command: string, question: string): Promise<boolean> {
-  return session.once(question, () => confirm(session, command, question))
+/** False if the operator says no. A dry run needs no answer. @throws GodwitError USAGE without a terminal and without `--yes`. */
+export async function confirmed(session: Session, command: string, question: string): Promise<boolean> {
+  return session.has('dryRun') || session.once(question, () => confirm(session, command, question))
 }
 
 /** `confirmed` with a question about VMs, which names their sites. */
@@ -36,7 +36,7 @@ export async function nameInQuestion(
   kind: 'vm' | 'volume',
   typed: string,
 ): Promise<string> {
-  if (typed.includes('/') || session.has('yes') || !isAtTerminal(session)) return typed
+  if (typed.includes('/') || !asksOperator(session)) return typed
   const params = { name: typed }
   const shown: Promise<{ name: string; site: string }> =
     kind === 'vm' ? session.get('vm.show', params).then(({ vm }) => vm) : session.get('volume.show', params)
@@ -54,12 +54,14 @@ async function confirm(session: Session, command: string, question: string): Pro
 
 /** For what a script may do without `--yes`: only an operator at a terminal is asked. False if the operator says no. */
 export async function agreed(session: Session, question: string): Promise<boolean> {
-  if (session.has('yes') || !isAtTerminal(session) || (await isYes(session, question))) return true
+  if (!asksOperator(session) || (await isYes(session, question))) return true
   session.note('nothing was changed')
   return false
 }
 
 export const isAtTerminal = ({ io }: Session): boolean => io.stdinTty && io.stderrTty
+
+export const asksOperator = (session: Session): boolean => isAtTerminal(session) && !session.has('yes')
 
 export async function isYes(session: Session, question: string): Promise<boolean> {
   session.io.err(`${clean(question)} [y/N] `)

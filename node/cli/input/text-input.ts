@@ -63,3 +63,11 @@ export function textOf(bytes: Uint8Array, file: string): string {
   if (typeof text === 'string') return text
   return usage(`${file}:${text.line}:${text.column}: ${text.why}`)
 }
+
+export const readText = (io: Pick<Io, 'cwd'>, file: string): string => textOf(readBytes(io, file), file)
+
+/** The file `-` is standard input. */
+export async function readFileOrStdin(io: Io, file: string, stdinBytesMax = BYTES_MAX): Promise<Uint8Array> {
+  if (file !== '-') return readBytes(io, file)
+  return (await io.readAll(stdinBytesMax)) ?? usage(`stdin: longer than ${stdinBytesMax} bytes`)
+}

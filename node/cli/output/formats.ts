@@ -30,8 +30,6 @@ export function parseFormat(text: string): { format: Format; header: boolean } |
   return { format, header: suffix === undefined }
 }
 
-export const formatNames = FORMATS.join(', ')
-
 export async function render(envelope: Envelope, output: Output): Promise<string> {
   const { format, header, columns: names } = output
   const { item, items, kind } = envelope

@@ -32,9 +32,7 @@ export async function table(
     .map((row) =>
       row
         .map(({ shown, text }, n) => {
-          const space = ' '.repeat(
-            Math.max(0, Math.min(widths[kept[n] ?? 0] ?? 0, limits[kept[n] ?? 0] ?? 0) - text.length),
-          )
+          const space = ' '.repeat(Math.max(0, (limits[kept[n] ?? 0] ?? 0) - text.length))
           return isRight[n] === true ? space + shown : shown + space
         })
         .join(GAP)

@@ -31,6 +31,17 @@ export function watch(
   })
 }
 
+/** Prints a list once, or with --watch until Ctrl-C. */
+export async function showOrWatch(
+  session: Session,
+  kind: string,
+  read: () => Promise<Answered>,
+): Promise<number> {
+  if (session.has('watch')) return watch(session, read, kind)
+  await session.show(kind, await read())
+  return 0
+}
+
 /** How a command asks again and again. */
 type Polling = {
   /** For the message of a timeout. */
