@@ -75,11 +75,11 @@ export function listener(serving: Serving): RequestListener {
 
 function app({ log, peer }: Serving): OpenAPIHono {
   const app = new OpenAPIHono()
-  const fail = (c: Context, failure: Failure): Response =>
-    sendJson(c, errorEnvelope(failure, ''), STATUS_OF[failure.code] ?? 500)
 
-  app.use('*', guard(fail))
-  health(app)
+  app.use('*', guard())
+  // server.ts answers these two; they are here for the OpenAPI document.
+  app.openAPIRegistry.registerPath(plain('/healthz', 'the process answers'))
+  app.openAPIRegistry.registerPath(plain('/readyz', 'the peer is ready; 503 before that, and while it stops'))
 
   const streams = new EventStreams()
   for (const [name, row] of Object.entries(OPERATIONS)) {
@@ -154,8 +154,11 @@ function app({ log, peer }: Serving): OpenAPIHono {
 const sendJson = (c: Context, value: object, status: 200 | 400 | 404 | 500 | 503 | 504): Response =>
   c.body(jsonText(value), status, { 'content-type': 'application/json' })
 
+const fail = (c: Context, failure: Failure): Response =>
+  sendJson(c, errorEnvelope(failure, ''), STATUS_OF[failure.code] ?? 500)
+
 /** Refuses writes, and requests above REQUESTS_MAX. */
-function guard(fail: (c: Context, failure: Failure) => Response) {
+function guard() {
   let inProgress = 0
   return async (c: Context, next: Next): Promise<Response | undefined> => {
     if (c.req.method !== 'GET' && c.req.method !== 'HEAD') {
@@ -171,12 +174,6 @@ function guard(fail: (c: Context, failure: Failure) => Response) {
     for (const [name, value] of Object.entries(HEADERS)) c.header(name, value)
     return undefined
   }
-}
-
-/** Answered by server.ts; here for the OpenAPI document. */
-function health(app: OpenAPIHono): void {
-  app.openAPIRegistry.registerPath(plain('/healthz', 'the process answers'))
-  app.openAPIRegistry.registerPath(plain('/readyz', 'the peer is ready; 503 before that, and while it stops'))
 }
 
 const json = (description: string, schema: z.ZodType) => ({

@@ -29,7 +29,7 @@ const FILE_BYTES_MAX = 1024 * 1024
 
 export function keepCertificate({ files, problem, use }: Ports): { stop(): void } {
   let seen = ''
-  let current: { readonly certificate: X509Certificate; readonly path: string } | undefined
+  let current: X509Certificate | undefined
   let reported = ''
   const look = (): void => {
     let wrong = ''
@@ -38,14 +38,13 @@ export function keepCertificate({ files, problem, use }: Ports): { stop(): void 
       if (version !== seen) {
         const pair = readPair(files)
         use(pair)
-        current = { certificate: new X509Certificate(pair.cert), path: files.certFile }
+        current = new X509Certificate(pair.cert)
         seen = version
       }
     } catch (error) {
       wrong = describeFailure(failureOf(error))
     }
-    if (wrong === '' && current !== undefined)
-      wrong = outOfDate(current.certificate, current.path, Date.now())
+    if (wrong === '' && current !== undefined) wrong = outOfDate(current, files.certFile, Date.now())
     if (wrong === reported) return
     reported = wrong
     problem(wrong)
