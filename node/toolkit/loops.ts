@@ -10,6 +10,7 @@
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { attempt, type Routine, routineOf, type Runner, sleep, spawn } from '../base/routine.ts'
@@ -156,9 +157,7 @@ class RunningLoop<C extends Peer> {
     this.#busy.add(key)
     yield* sleep(pauseMs)
     const changes = this.#changes
-    // In a branch of its own a bug becomes a failure.
-    const pass = yield* spawn(this.#pass(key))
-    const outcome = yield* attempt(pass.join())
+    const outcome = yield* attemptIsolated(this.#pass(key))
     const spinMs = pauseMs === 0 ? SPIN_MS : 0
     if (outcome.ok) {
       const { failure, restMs } = outcome.value ?? { restMs: spinMs }
@@ -215,8 +214,14 @@ class RunningLoop<C extends Peer> {
   }
 }
 
+/** Like `attempt`, but a bug is reported and returned as the failure INTERNAL. */
+export function* attemptIsolated<T>(routine: Routine<T>): Routine<Outcome<T>> {
+  const branch = yield* spawn(routine)
+  return yield* attempt(branch.join())
+}
+
 /** A bug that repeats writes a stack to the journal at each pass. */
-const AFTER_BUG_MS = 30_000
+export const AFTER_BUG_MS = 30_000
 /** For work that becomes due without a reported change. */
 const LOOK_MS = 5_000
 /** Between two passes of a loop without a delay while nothing changes. It would otherwise take a whole CPU. */

@@ -19,7 +19,7 @@ type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupR
 
 type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; failure?: Failure | undefined }
 
-export type Turn = {
+type Turn = {
   why: string
   drillWhy: string
   /** The rule by which `notBeforeMs` was set. */
@@ -27,6 +27,15 @@ export type Turn = {
   notBeforeMs: number
   drillNotBeforeMs: number
   failures: number
+}
+
+export type DueTurn = {
+  readonly vm: VmId
+  readonly rule: BackupRule
+  readonly turn: Turn
+  readonly sinceMs: number
+  readonly expiresMs: number
+  isRunning: boolean
 }
 
 /** Between two questions of a host, and a fifth of the schedule's interval at most. */
@@ -46,17 +55,16 @@ const AT_ONCE = 2
 /** A question may come this late, as over a slow link, and its turn still keeps its place in the queue. */
 const LATE_MS = 10_000
 
-const everyMsOf = ({ every }: BackupRule): number => parseSpan(every)?.ms ?? Infinity
-const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, everyMsOf(rule) / 5)
+export const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
+const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, msOf(rule.every) / 5)
 
 export class BackupTurns {
   readonly #clock: Clock
   readonly #events: Events
   readonly #asking = new Map<string, Asking>()
   readonly #turns = new Map<string, Turn>()
-  readonly #running = new Set<Turn>()
-  /** Turns that are due, the longest waiting first. One expires when its host stops asking. */
-  readonly #queue = new Map<Turn, { sinceMs: number; expiresMs: number }>()
+  /** Turns that run or are due, the oldest first. One that waits expires when its host stops asking. */
+  readonly #queue = new Map<string, DueTurn>()
   readonly #sweeps = new Map<string, { sweptMs: number; hasWaste: boolean }>()
   #isDrilling = false
 
@@ -107,7 +115,7 @@ export class BackupTurns {
   #answered(asking: Asking, outcome: Outcome<Whys>): void {
     const { name, rule, vm } = asking.wanted
     const nowMs = this.#clock.nowMs()
-    const everyMs = everyMsOf(rule)
+    const everyMs = msOf(rule.every)
     const before = asking.whys
     asking.nextMs = nowMs + askMsOf(rule)
     asking.failure = outcome.ok ? undefined : outcome.failure
@@ -121,7 +129,7 @@ export class BackupTurns {
       this.#events.record('backup-resumed', { vm, name, place: rule.to })
   }
 
-  turnOf(vm: VmId, place: string): Turn {
+  #turnOf(vm: VmId, place: string): Turn {
     const key = `${vm} ${place}`
     const fresh = {
       why: '',
@@ -138,44 +146,44 @@ export class BackupTurns {
     return turn
   }
 
-  /** Undefined unless it is time to look at the place. Call the result with the time until something is due. */
-  begin(turn: Turn, rule: BackupRule): Done<number> | undefined {
-    const text = JSON.stringify(rule)
-    const isDue = text !== turn.rule || this.#clock.nowMs() >= turn.notBeforeMs
-    if (!isDue || this.#running.has(turn) || !this.#queueUp(turn, rule)) return undefined
-    this.#queue.delete(turn)
-    this.#running.add(turn)
-    return (outcome) => {
-      this.#running.delete(turn)
-      const everyMs = everyMsOf(rule)
-      const waitMs = outcome.ok
-        ? outcome.value
-        : Math.min(everyMs, backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++))
-      turn.rule = text
-      turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
-      if (outcome.ok) Object.assign(turn, { why: '', failures: 0 })
-      else if (outcome.failure.code !== 'CANCELLED') turn.why = describeFailure(outcome.failure).slice(0, 500)
-    }
+  /** Queues the turn if it is time to look at the place. Returns the failures of earlier turns. */
+  request(vm: VmId, rule: BackupRule): Whys {
+    const { drill, every, to } = rule
+    const nowMs = this.#clock.nowMs()
+    const turn = this.#turnOf(vm, to)
+    const key = `${vm} ${to}`
+    const { isRunning = false, sinceMs = nowMs } = this.#queue.get(key) ?? {}
+    const expiresMs = nowMs + askMsOf(rule) + LATE_MS
+    if (this.#queue.has(key) || JSON.stringify(rule) !== turn.rule || nowMs >= turn.notBeforeMs)
+      this.#queue.set(key, { vm, rule, turn, sinceMs, expiresMs, isRunning })
+    const isStarved = !isRunning && nowMs - sinceMs > msOf(every)
+    // A backup may never end, as on a network disk that hangs.
+    const isLate = isStarved || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, msOf(every))
+    const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
+    return { backup: turn.why || whyLate, drill: drill === undefined ? '' : turn.drillWhy }
   }
 
-  /** Returns whether there is room for this turn, and for all that have waited longer. */
-  #queueUp(turn: Turn, rule: BackupRule): boolean {
-    const nowMs = this.#clock.nowMs()
-    const sinceMs = this.#queue.get(turn)?.sinceMs ?? nowMs
-    this.#queue.set(turn, { sinceMs, expiresMs: nowMs + askMsOf(rule) + LATE_MS })
-    for (const [other, { expiresMs }] of this.#queue) if (expiresMs < nowMs) this.#queue.delete(other)
-    return this.#running.size + [...this.#queue.keys()].indexOf(turn) < AT_ONCE
+  /** The keys of the turns that run or may begin. */
+  admitted(): string[] {
+    for (const [key, { expiresMs, isRunning }] of this.#queue)
+      if (!isRunning && expiresMs < this.#clock.nowMs()) this.#queue.delete(key)
+    return [...this.#queue.keys().take(AT_ONCE)]
   }
 
-  /** Also for one that never ends, as on a network disk that hangs, or never gets its turn. */
-  whyNoBackup(turn: Turn, rule: BackupRule): string {
-    const { every, to } = rule
-    const nowMs = this.#clock.nowMs()
-    const waitedMs = nowMs - (this.#queue.get(turn)?.sinceMs ?? nowMs)
-    const isLate = waitedMs > everyMsOf(rule) || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, everyMsOf(rule))
-    return (
-      turn.why || (isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : '')
-    )
+  begin(key: string): DueTurn {
+    return Object.assign(this.#queue.get(key) as DueTurn, { isRunning: true })
+  }
+
+  /** @param outcome The time until something is due. */
+  end({ rule, turn, vm }: DueTurn, outcome: Outcome<number>): void {
+    this.#queue.delete(`${vm} ${rule.to}`)
+    const waitMs = outcome.ok
+      ? outcome.value
+      : Math.min(msOf(rule.every), backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++))
+    turn.rule = JSON.stringify(rule)
+    turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
+    if (outcome.ok) Object.assign(turn, { why: '', failures: 0 })
+    else if (outcome.failure.code !== 'CANCELLED') turn.why = describeFailure(outcome.failure).slice(0, 500)
   }
 
   /** An operator has given this place new credentials or a new disk. */
@@ -195,7 +203,7 @@ export class BackupTurns {
   }
 
   drilled(vm: VmId, place: string, why: string): void {
-    this.turnOf(vm, place).drillWhy = why
+    this.#turnOf(vm, place).drillWhy = why
   }
 
   /** The first backup after a start sweeps, because it is not known what was deleted before. */

@@ -7,7 +7,7 @@ import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL, endInterruptedDrill } from './drill.ts'
 import { BACKUP_RESTORE } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
-import { BACKUP_REQUESTS, BACKUP_SCHEDULE } from './schedule.ts'
+import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 import type { Context } from './context.ts'
 
@@ -20,6 +20,6 @@ export const FEATURE = {
     ...BACKUP_SCHEDULE,
     ...BACKUP_UPKEEP,
   },
-  loops: [BACKUP_REQUESTS],
+  loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS],
   interruptedJobs: { drill: endInterruptedDrill, 'site-drill': endInterruptedDrill },
 } satisfies Feature<Context>

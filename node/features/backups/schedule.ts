@@ -8,25 +8,26 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { attempt, ownRunner, type Routine, spawn, suspend } from '../../base/routine.ts'
+import { attempt, ownRunner, type Routine, sleep, spawn } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
-import type { Loop } from '../../toolkit/loops.ts'
+import { attemptIsolated, type Loop } from '../../toolkit/loops.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
-import { DEFAULT_BACKUP_KEEP, parseSpan } from '../../vm/protection.ts'
+import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import { reportingTo } from '../points/point-jobs.ts'
 import { lastScheduled, overdue, scheduleAfter } from './backup-expiry.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
-import type { Turn } from './backup-turns.ts'
+import { type DueTurn, msOf } from './backup-turns.ts'
 import { capture, describeBackup, write } from './create.ts'
 import { drill } from './drill.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
+const JOB_LOOK_MS = 200
 /** Between two looks at the place while a drill runs, or waits for another. */
 const DRILL_LOOK_MS = 60_000
 
@@ -67,12 +68,11 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
 export const BACKUP_SCHEDULE = {
   /** Answers at once, with the failures of earlier turns. */
   'backup.tend'(context, { params: { name: vm, rule } }) {
-    const { backupTurns: turns } = context
-    const turn = turns.turnOf(vm, rule.to)
-    const subject = { vm, rule, turn, repository: repositoryAt(context, rule.to) }
-    const endTurn = turns.begin(turn, rule)
-    if (endTurn !== undefined) context.bugs.runner('backup.tend').run(tend(context, subject), endTurn)
-    return { backup: turns.whyNoBackup(turn, rule), drill: rule.drill === undefined ? '' : turn.drillWhy }
+    // A peer without backups refuses before it queues anything.
+    repositoryAt(context, rule.to)
+    const whys = context.backupTurns.request(vm, rule)
+    context.loops.wake(SCHEDULED_BACKUPS.name)
+    return whys
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {
@@ -81,16 +81,22 @@ export const BACKUP_SCHEDULE = {
   },
 } satisfies Handlers
 
-type Subject = {
-  readonly vm: VmId
-  readonly rule: BackupRule
-  readonly turn: Turn
-  readonly repository: ReturnType<typeof repositoryAt>
+/** Runs on the peer that has the place. A failure goes to the VM's host, which reports it. */
+export const SCHEDULED_BACKUPS: Loop<Context> = {
+  name: 'scheduled-backups',
+  on: 'every-peer',
+  due: ({ backupTurns }) => backupTurns.admitted(),
+  delayMs: 0,
+  *run(context, key) {
+    const subject = context.backupTurns.begin(key)
+    context.backupTurns.end(subject, yield* attemptIsolated(tend(context, subject)))
+  },
 }
 
 /** Makes a backup or starts a drill if one is due. @returns The time until it should look again. */
-function* tend(context: Context, subject: Subject): Routine<number> {
-  const { repository, rule, turn, vm } = subject
+function* tend(context: Context, subject: DueTurn): Routine<number> {
+  const { rule, turn, vm } = subject
+  const repository = repositoryAt(context, rule.to)
   const { backups } = yield* repository.list(vm)
   const last = lastScheduled(backups)
   const backupInMs = dueInMs(context, last?.storedMs, rule.every)
@@ -112,43 +118,43 @@ function dueInMs({ ports }: Context, lastMs: number | undefined, every: string):
   return ageMs < 0 ? 0 : Math.max(0, msOf(every) - ageMs)
 }
 
-const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
-
 /** Waits for the end of the job, and fails with it. */
-function* runBackupJob(context: Context, subject: Subject, earlier: readonly Backup[]): Routine<JobResult> {
+function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Backup[]): Routine {
   const vm = yield* requireVm(context, subject.vm)
-  const outcome = yield* suspend<Outcome<JobResult>>((ended, runner) => {
-    const work = (job: Job) => reportingTo(ended, backUp(context, job, subject, earlier))
-    runner.run(startVmJob(context, 'backup', vm, work), (started) => started.ok || ended(started))
-  })
-  return must(outcome)
+  const backup: { end?: Outcome<JobResult> } = {}
+  yield* startVmJob(context, 'backup', vm, (job) =>
+    reportingTo((end) => (backup.end = end), backUp(context, job, subject, earlier)),
+  )
+  while (backup.end === undefined) yield* sleep(JOB_LOOK_MS)
+  must(backup.end)
 }
 
 function* backUp(
   context: Context,
   job: Job,
-  subject: Subject,
+  subject: DueTurn,
   earlier: readonly Backup[],
 ): Routine<JobResult> {
   const { every, keep = DEFAULT_BACKUP_KEEP, to } = subject.rule
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
   const point = yield* capture(context, job, subject.vm)
   const made = yield* write(context, job, to, { point, schedule })
-  const pruned = yield* attempt(prune(context, job, subject, overdue([...earlier, made])))
+  const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))
   if (pruned.ok) return describeBackup(made, to)
   const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`
   refuse({ code: 'BACKUP_PLACE', place: to, why })
 }
 
-function* prune(context: Context, job: Job, { repository, rule }: Subject, old: readonly Backup[]): Routine {
+function* prune(context: Context, job: Job, place: string, old: readonly Backup[]): Routine {
   const { backupTurns: turns } = context
+  const repository = repositoryAt(context, place)
   yield* repository.forget(old)
-  if (!turns.isSweepDue(rule.to, old.length > 0)) return
+  if (!turns.isSweepDue(place, old.length > 0)) return
   const freedBytes = yield* repository.sweep(taskOf(job))
-  if (freedBytes !== undefined) turns.swept(rule.to)
+  if (freedBytes !== undefined) turns.swept(place)
 }
 
-function* startDrill(context: Context, subject: Subject, backup: Backup, everyMs: number): Routine {
+function* startDrill(context: Context, subject: DueTurn, backup: Backup, everyMs: number): Routine {
   const { rule, turn, vm } = subject
   const endDrill = context.backupTurns.beginDrill(turn, everyMs)
   if (endDrill === undefined) return

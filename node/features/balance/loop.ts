@@ -17,7 +17,7 @@ import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Advice } from '../../state/policies.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
-import type { Loop } from '../../toolkit/loops.ts'
+import { attemptIsolated, type Loop } from '../../toolkit/loops.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context } from './context.ts'
@@ -48,10 +48,11 @@ export const BALANCING: Loop<Context> = {
   *run(context) {
     const { clock } = context.ports
     const startedMs = clock.nowMs()
-    if (planInProgress(context) === undefined) yield* round(context)
+    // A round that fails has cost as much as any other, so it is not repeated sooner.
+    const outcome = yield* attemptIsolated(round(context))
     lastRound(context).tookMs = clock.nowMs() - startedMs
     // The delay covers the remaining time.
-    return { restMs: nextStepInMs(context) - SETTLE_MS }
+    return { restMs: nextStepInMs(context) - SETTLE_MS, failure: outcome.ok ? undefined : outcome.failure }
   },
   end(context) {
     lastRound(context).tookMs = undefined
@@ -66,6 +67,7 @@ function nextStepInMs({ agreement, ports }: Context): number {
 }
 
 function* round(context: Context): Routine {
+  if (planInProgress(context) !== undefined) return
   const { site } = context.agreement
   const policy = policyOf(site.state)
   const { coldMoves: movesCold, mode, planner, sleep } = policy

@@ -22,7 +22,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { catchUp } from '../../toolkit/logs.ts'
-import type { Loop, Rest } from '../../toolkit/loops.ts'
+import { attemptIsolated, type Loop, type Rest } from '../../toolkit/loops.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
 import { createNew } from '../vms/creation.ts'
@@ -297,8 +297,7 @@ function* startChore(own: Memory, key: string, work: Routine, pauseMs = 0): Rout
 }
 
 function* runChore({ loops }: Context, chore: Chore, work: Routine, pauseMs: number): Routine {
-  // In a branch of its own a bug becomes a failure.
-  const outcome = yield* attempt((yield* spawn(work)).join())
+  const outcome = yield* attemptIsolated(work)
   // Another entry was first.
   const failure = outcome.ok || outcome.failure.code === 'STALE' ? undefined : outcome.failure
   chore.failures = failure ? chore.failures + 1 : 0

@@ -6,14 +6,14 @@ import { RULES } from '../../../protocols/error-rules.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, routineOf } from '../../base/routine.ts'
+import { type Routine, routineOf } from '../../base/routine.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { recordEnd } from '../../toolkit/jobs/jobs.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
-import type { Loop } from '../../toolkit/loops.ts'
+import { attemptIsolated, type Loop } from '../../toolkit/loops.ts'
 import { showVm } from '../vms/list.ts'
 import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
@@ -70,17 +70,17 @@ function* advance(context: Context, queued: Queued): Routine<unknown> {
   return yield* end(context, queued, unmet === undefined ? verdict.fault : faultOf(unmet))
 }
 
-/** Carries the command out, or records why it has failed. */
+/** Carries the command out, or records why it has failed. A bug fails it too, or it would hold up all later commands. */
 function* decide(context: Context, queued: Queued): Routine<unknown> {
   const { agreement } = context
   const { id } = queued
   const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
   // A new leader may not have applied the entries of the last one yet.
   yield* catchUp(context, 'site')
-  const order = yield* attempt(routineOf(readOrder, context, queued))
+  const order = yield* attemptIsolated(routineOf(readOrder, context, queued))
   // A command that no signer has signed leaves nothing in the site's log.
   if (!order.ok && !hasVerdict()) return yield* end(context, queued, faultOf(order.failure))
-  const outcome = yield* attempt(carryOut(context, must(order)))
+  const outcome = yield* attemptIsolated(carryOut(context, must(order)))
   if (hasVerdict() || agreement.site.role !== 'leader') return must(outcome)
   // After a power cut the hosts of a site return one by one.
   if (!outcome.ok && mayPass(outcome.failure) && hasTime(context, `verdict ${id}`)) refuse(outcome.failure)

@@ -11,13 +11,14 @@
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine, sleep, spawn, suspend, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine, sleep, suspend, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
+import { attemptIsolated } from '../../toolkit/loops.ts'
 import { findDue, handOver } from '../hosts/hand-over.ts'
 import { namesOf } from '../hosts/sole-copies.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
@@ -68,9 +69,8 @@ export function* foresee(context: Context, does: SleepJob['does']): Routine<stri
 
 export function* depart(context: Context, record: SleepRecord): Routine {
   const { turn } = record
-  // In a branch of its own a bug becomes a failure, so the host does not stay `leaving`.
-  const preparation = yield* spawn(prepare(context, record))
-  const prepared = yield* attempt(preparation.join())
+  // The host must not stay `leaving` after a bug.
+  const prepared = yield* attemptIsolated(prepare(context, record))
   if (!prepared.ok)
     return yield* commitInTurn(context, turn, { to: 'awake', why: reasonOf(prepared.failure) })
   if (!isInTurn(context, turn + 1) || ownRecord(context)?.state !== 'stopping') return

@@ -157,9 +157,12 @@ function* wakeIfNeeded(context: Context): Routine {
   if (lost.length === 0) return
   const why = `no other host has room for the VMs of ${listed(lost.map(({ name }) => name))}`
   const lostIds = lost.map(({ id }) => id)
-  const standIn = yield* findStandIn(context, lostIds)
-  if (standIn !== undefined) yield* wake(standIn, why)
-  yield* sleep(PLAN_MS)
+  try {
+    const standIn = yield* findStandIn(context, lostIds)
+    if (standIn !== undefined) yield* wake(standIn, why)
+  } finally {
+    yield* sleep(PLAN_MS)
+  }
 }
 
 /** Once for each loss of the majority, by the first peer that is left. */

@@ -13,6 +13,7 @@ import type { JobView } from '../../../rpc/views.ts'
 import { isOver, type Plan, type Step, type StepChange } from '../../../state/plans.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import { endOf } from '../../../toolkit/jobs/jobs.ts'
+import { AFTER_BUG_MS, attemptIsolated } from '../../../toolkit/loops.ts'
 import { MOVE } from './move-steps.ts'
 import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
 import { type Asker, type Measured, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
@@ -96,7 +97,7 @@ export class PlanRunner {
     memory.isBusy = true
     runner.run(this.#perform(action, { rpc: rpcFor(plan), plan, step, at, memory, newId }), (pauseMs) => {
       memory.isBusy = false
-      memory.dueMs = runner.nowMs() + (pauseMs.ok ? pauseMs.value : RETRY_MS)
+      memory.dueMs = runner.nowMs() + (pauseMs.ok ? pauseMs.value : AFTER_BUG_MS)
     })
   }
 
@@ -104,7 +105,7 @@ export class PlanRunner {
   *#perform(action: Action, turn: Turn): Routine<number> {
     const { at, memory, plan } = turn
     const { job, state } = turn.step
-    const acted = yield* attempt(this.#act(action, turn))
+    const acted = yield* attemptIsolated(this.#act(action, turn))
     if (!acted.ok && (yield* this.#prepareRetry(turn, acted.failure))) return RETRY_MS
     memory.silentMs = undefined
     const change = acted.ok ? acted.value : refused(acted.failure)

@@ -243,3 +243,18 @@ long('the VMs of a lost site start where they were sealed for, and the others af
   sealAgain(late)
   mesh.until('it starts by itself', () => mesh.whereRuns(late).length > 0)
 })
+
+test('a bug fails its command, and holds up no later one', (t) => {
+  const mesh = new Shop(1, ['till'])
+  const { agreement, ports } = mesh.context('bb-1')
+  const propose = agreement.proposeSite.bind(agreement)
+  // A bug in the journal would end the simulation.
+  ports.events.record = () => {}
+  agreement.proposeSite = (command, ...rest) =>
+    command.kind === 'vm-delete' ? assert.fail('planted') : propose(command, ...rest)
+  mesh.cut()
+  const jobs = [mesh.queue('vm.delete', 'till'), mesh.queue('vm.stop', 'till')]
+  mesh.cluster.network.heal()
+  mesh.drained()
+  t.deepEqual(mesh.results(jobs), ['INTERNAL', 'done'])
+})
