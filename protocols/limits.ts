@@ -440,9 +440,9 @@ export const REVISIONS_KEPT = 20
 /** Of a revision. The mesh's log has their ids. */
 export const FLEET_IMAGES_MAX = 16
 /** Sites that hold a revision and its images before it is published, so that two of them may be lost. */
-export const KEEPERS = 3
-/** Peers that may fail to become a keeper, each within seconds. Then the revision has fewer. */
-export const KEEPERS_TRIED_MAX = 8
+export const REVISION_HOLDERS = 3
+/** Peers that may fail to become a holder, each within seconds. Then the revision has fewer. */
+export const HOLDERS_TRIED_MAX = 8
 /** Sites that the mesh's log names as the reason for a pause or a withdrawal. */
 export const STOPPED_BY_MAX = 3
 /** Of an upload. In base64 it fits into a request to the control socket. */

@@ -5,7 +5,7 @@ import { imageId, name, peerId } from '../../protocols/ids.ts'
 import {
   FLEET_IMAGES_MAX,
   FLEETS_MAX,
-  KEEPERS,
+  REVISION_HOLDERS,
   REVISIONS_KEPT,
   SITES_MAX,
   STOPPED_BY_MAX,
@@ -29,7 +29,7 @@ export const publishedFields = {
   file: diskImage,
   waves: integer(0, WAVES_MAX),
   /** These peers keep the file and the images. */
-  keepers: list(peerId, KEEPERS),
+  keepers: list(peerId, REVISION_HOLDERS),
   images: list(imageId, FLEET_IMAGES_MAX),
   /** By the wall clock of the peer that published it. */
   atMs: integer(0, 2 ** 48),

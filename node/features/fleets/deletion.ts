@@ -1,4 +1,4 @@
-/** `fleet delete`: frees the name of a fleet that has no VMs any more. Each site then drops its own record (site-fleets.ts). */
+/** `fleet delete`: frees the name of a fleet that has no VMs any more. Each site then drops its own record (site-deletion.ts). */
 import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'

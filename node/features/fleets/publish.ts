@@ -7,7 +7,7 @@ import type { DiskImage } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { KEEPERS, KEEPERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
+import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
@@ -93,12 +93,12 @@ function* publish(
   const { state } = agreement.mesh
   const self = config.identity.peer
   const images = Object.values(revision.images)
-  const others = keepersFor(context, revision, without)
-  const keepers = [self, ...others]
-  const totalBytes = keepers.length * images.reduce((sum, { bytes }) => sum + bytes, file.bytes)
+  const others = chooseHolders(context, revision, without)
+  const holders = [self, ...others]
+  const totalBytes = holders.length * images.reduce((sum, { bytes }) => sum + bytes, file.bytes)
   const answer = (more: Partial<Answer<'fleet.publish'>>): Answer<'fleet.publish'> => ({
     isPublished: false,
-    keepers: keepers.map((peer) => uniqueNameOf(context, peer)),
+    keepers: holders.map((peer) => uniqueNameOf(context, peer)),
     doneBytes: 0,
     totalBytes,
     refusals: [],
@@ -110,7 +110,7 @@ function* publish(
     number,
     file,
     waves,
-    keepers,
+    keepers: holders,
     images: images.map(({ image }) => image),
     atMs: Math.round(ports.clock.wallMs()),
     ...(restores !== undefined && { restores }),
@@ -130,7 +130,7 @@ function* publish(
 }
 
 /** One peer each of other sites: unmetered ones first, and then those that need the images soonest. */
-function keepersFor(context: Context, { fleet, sites }: Revision, without: readonly PeerId[]): PeerId[] {
+function chooseHolders(context: Context, { fleet, sites }: Revision, without: readonly PeerId[]): PeerId[] {
   const { state } = context.agreement.mesh
   const [metered, heard] = [meteredSites(state.peers), heardOf(context, fleet)]
   const waveOf = (site: string): number =>
@@ -144,18 +144,18 @@ function keepersFor(context: Context, { fleet, sites }: Revision, without: reado
         compare(a.name, b.name),
     )
     .flatMap(({ id }) => connectedOf(context, id).find((peer) => !without.includes(peer)) ?? [])
-    .slice(0, Math.min(KEEPERS - 1, KEEPERS_TRIED_MAX - without.length))
+    .slice(0, Math.min(REVISION_HOLDERS - 1, HOLDERS_TRIED_MAX - without.length))
 }
 
-/** The images come from the sites whose catalogs name them, or from the peers that keep earlier revisions. */
+/** The images come from the sites whose catalogs name them, or from the holders of earlier revisions. */
 function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
   if (revisionsOf(context).lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   const holders = yield* parallel(Object.entries(images), function* ([name, { image }]) {
-    const { keepers = [] } = earlier.findLast((each) => each.images.includes(image)) ?? {}
+    const earlierHolders = earlier.findLast((each) => each.images.includes(image))?.keepers ?? []
     const site = name.slice(0, name.indexOf('/') + 1)
     const named = yield* attempt(searchImage(context, `${site}${image}`))
-    return [...(named.ok ? holdersOf(context, named.value.site) : []), ...keepers]
+    return [...(named.ok ? holdersOf(context, named.value.site) : []), ...earlierHolders]
   })
   return yield* keep(context, file, [...new Set(holders.flat())], true)
 }

@@ -1,7 +1,7 @@
 /**
  * The revisions of fleets on this peer: fetched when they are first needed, checked, and kept while the mesh's log lists them.
  *
- * The peers in a revision's `keepers` also keep its images. They fetch them before the log has it, so until then a lease holds them.
+ * A revision's *holders* (`keepers` in the log) also keep its images. They fetch them before the log has it, so until then a lease holds them.
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'

@@ -1,7 +1,7 @@
 /** Operations that publish revisions of fleets, and that show and steer their rollouts. */
 import { z } from 'zod'
 import { SITE_STATES, type SiteFleetState } from '../../../protocols/fleets.ts'
-import { KEEPERS_TRIED_MAX, REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../../protocols/limits.ts'
+import { HOLDERS_TRIED_MAX, REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../../protocols/limits.ts'
 import { CONTACTS } from '../../state/fleet-judge.ts'
 import { flag, IMAGE_ID, listOf, named, type Rows, typedName } from './row.ts'
 
@@ -126,7 +126,7 @@ export const ROLLOUT_OPERATIONS = {
       file,
       newest: number,
       stable: number,
-      without: z.array(typedName).max(KEEPERS_TRIED_MAX).default([]),
+      without: z.array(typedName).max(HOLDERS_TRIED_MAX).default([]),
     }),
     answer: z.object({
       isPublished: z.boolean(),

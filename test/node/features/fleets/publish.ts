@@ -51,5 +51,5 @@ export function publish(
     if (answer.isPublished) return revision
     without.push(...answer.refusals.map(({ id }) => id))
   }
-  return assert.fail('its keepers do not fetch the revision')
+  return assert.fail('its holders do not fetch the revision')
 }

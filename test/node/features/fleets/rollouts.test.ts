@@ -81,9 +81,9 @@ test.serial('a revision larger than a request is kept at three sites, and can be
   t.regex(await fleet('pause till'), /^0 /)
   t.regex(await fleet('status till --wait --timeout 10s'), /^5 .*paused/)
   const [first] = mesh.value<Answer<'fleet.history'>>('bb-1', 'fleet.history', { name: 'till' })
-  const [image, keepers] = [first?.images[0] ?? '', first?.keepers ?? []]
-  t.is(keepers.length, 3)
-  for (const peer of keepers)
+  const [image, holders] = [first?.images[0] ?? '', first?.keepers ?? []]
+  t.is(holders.length, 3)
+  for (const peer of holders)
     t.true(
       mesh
         .context(peer)
