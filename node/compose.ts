@@ -226,7 +226,8 @@ export class Node {
         this.#images.start()
         this.#upkeep.start()
         this.#groups.whenLed(() => {
-          if (this.#state === 'starting') this.#becomeReady()
+          if (this.#state === 'starting') this.#state = 'ready'
+          this.#loops.update()
           done()
         })
       })
@@ -250,11 +251,6 @@ export class Node {
   readonly ask = (method: string, params: unknown, done: Done<unknown>): void => {
     if (this.#state !== 'stopped') return this.#network.rpc.answer(method, params, done)
     done(failed({ code: 'STOPPING', peer: this.context.config.identity.peerName }))
-  }
-
-  #becomeReady(): void {
-    this.#state = 'ready'
-    this.#loops.update()
   }
 
   #end(done: () => void): void {

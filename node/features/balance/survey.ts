@@ -14,7 +14,7 @@ import { advisedSteps, jobSteps } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import type { Plan } from '../../state/plans.ts'
 import type { AdvisedStep } from '../../state/policies.ts'
-import { store } from '../moves/plans/plans.ts'
+import { openPlans, store } from '../moves/plans/plans.ts'
 import { runSearch } from '../placement/search.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import { type Costs, readCosts } from '../moves/costs.ts'
@@ -77,10 +77,8 @@ function coldNotice({ hosts }: Snapshot, wanted: readonly AdvisedStep[], { whyCo
 }
 
 /** The job whose destinations another plan would not know of. */
-export const planInProgress = ({ agreement }: Context): Plan | undefined =>
-  Object.values(agreement.site.state.plans ?? {}).find(
-    ({ drains, endedMs, kind }) => endedMs === undefined && (kind === 'rebalance' || drains !== undefined),
-  )
+export const planInProgress = (context: Context): Plan | undefined =>
+  openPlans(context).find(({ drains, kind }) => kind === 'rebalance' || drains !== undefined)
 
 /** `policy`: its version, if no operator has asked for the steps. */
 export function* startSteps(

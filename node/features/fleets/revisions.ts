@@ -17,7 +17,7 @@ import { readBytes } from '../points/host/attachments.ts'
 import type { Context } from './context.ts'
 import { readRevision, type RevisionFile } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
-import { refusesRevision } from './rules/signed.ts'
+import { refusesUnsigned } from './rules/signed.ts'
 
 type Located = Pick<ListedRevision, 'file'> & { readonly keepers: readonly PeerId[] }
 type Lease = {
@@ -152,7 +152,8 @@ class Revisions {
 
   #trusted({ revision, signature }: RevisionFile): Revision {
     const { config } = this.#context
-    refuseIf(refusesRevision(config, revision, signature))
+    const what = `revision ${revision.number} of ${revision.fleet}`
+    refuseIf(refusesUnsigned(config, what, 'revision', revision, signature))
     return revision.mesh === config.identity.mesh ? revision : refuseInvalid('one of this mesh')
   }
 

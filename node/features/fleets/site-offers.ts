@@ -5,7 +5,7 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import { candidateOf, type ListedRevision, type MeshFleet } from '../../state/mesh-fleets.ts'
 import type { Head } from '../../state/site-fleets.ts'
 import { revisionsOf } from './revisions.ts'
-import { offered, rowOf } from './rules/offer.ts'
+import { offered } from './rules/offer.ts'
 import { termsOf } from './rules/render.ts'
 import type { Terms } from './rules/revision.ts'
 import type { Context } from './context.ts'
@@ -48,9 +48,11 @@ type Row = { readonly wave: number | undefined; readonly terms: Outcome<Terms | 
 function* readRow(context: Context, listed: ListedRevision): Routine<Row | undefined> {
   const { siteName } = context.config.identity
   const { revision } = yield* revisionsOf(context).load(listed)
-  const row = rowOf(revision, siteName)
-  if (row === undefined) return undefined
+  const isListed = Object.hasOwn(revision.sites, siteName)
+  const rows = isListed ? revision.sites : revision.pruned
+  if (!Object.hasOwn(rows, siteName)) return undefined
+  const wave = rows[siteName]?.wave
   const trusted = yield* attempt(revisionsOf(context).get(listed))
-  if (!trusted.ok) return { wave: row.wave, terms: trusted }
-  return { wave: row.wave, terms: row.isPruned ? ok(undefined) : termsOf(trusted.value, siteName) }
+  if (!trusted.ok) return { wave, terms: trusted }
+  return { wave, terms: isListed ? termsOf(trusted.value, siteName) : ok(undefined) }
 }

@@ -38,10 +38,8 @@ export function survey(context: Context, fleet: MeshFleet): Survey {
   const [listed, candidate] = [leadingOf(fleet), candidateOf(fleet)]
   const revision = listed && revisionsOf(context).peek(listed)
   const heard = heardOf(context, fleet.name)
-  const [rows, pruned] = [
-    new Map(Object.entries(revision?.sites ?? {})),
-    new Map(Object.entries(revision?.pruned ?? {})),
-  ]
+  const rows = new Map(Object.entries(revision?.sites ?? {}))
+  const pruned = new Map(Object.entries(revision?.pruned ?? {}))
   const names = new Set([
     ...rows.keys(),
     ...pruned.keys(),

@@ -12,7 +12,7 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
@@ -67,7 +67,7 @@ export const DRAIN_AND_REMOVE = {
   *'peer.remove'(context, { params: { name, force, dryRun } }) {
     const peer = yield* findCurrentPeer(context, name)
     const listed = yield* findListed(context, peer)
-    if (!force) refuseIf(whyInUse(context, peer, listed))
+    if (!force) checkUnused(context, peer, listed)
     if (!force && !dryRun) return yield* drainAndRemove(context, peer, listed)
     const stored = yield* listSoleCopies(context, peer)
     if (!force) return removalView(context, peer, listed, stored)
@@ -200,22 +200,13 @@ function* waitForHandOver(
   }
 }
 
-/** Why a peer is removed only by force. */
-function whyInUse(
-  context: Context,
-  { id }: FoundPeer,
-  { remains, vms, volumes }: Listed,
-): Failure | undefined {
+/** Refuses a peer that is removed only by force. */
+function checkUnused(context: Context, { id }: FoundPeer, { remains, vms, volumes }: Listed): void {
   const peer = uniqueNameOf(context, id)
-  if (vms.length > 0) return { code: 'PEER_IN_USE', peer, vms: vms.slice(0, NAMED_MAX) }
-  if (volumes[0] !== undefined) return refusal(volumes[0], 'kept', peer)
-  if (remains.length === 0) return undefined
-  return {
-    code: 'LAST_COPIES',
-    peer,
-    copies: remains.slice(0, 8),
-    why: 'no other host that answers has that data',
-  }
+  if (vms.length > 0) refuse({ code: 'PEER_IN_USE', peer, vms: vms.slice(0, NAMED_MAX) })
+  if (volumes[0] !== undefined) refuse(refusal(volumes[0], 'kept', peer))
+  const why = 'no other host that answers has that data'
+  if (remains.length > 0) refuse({ code: 'LAST_COPIES', peer, copies: remains.slice(0, 8), why })
 }
 
 function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Routine<RemovalView> {
@@ -235,7 +226,7 @@ function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Rou
 }
 
 function* removeDrained(context: Context, peer: FoundPeer, listed: Listed): Routine<RemovalView> {
-  refuseIf(whyInUse(context, peer, yield* findListed(context, peer)))
+  checkUnused(context, peer, yield* findListed(context, peer))
   const stored = yield* waitForHandOver(context, peer, 'removal')
   const view = removalView(context, peer, listed, stored)
   yield* endAdmission(context, peer, { orphans: 0, idle: true })

@@ -4,10 +4,9 @@
  * Invariant: a drained host confirms nothing, so two hosts that leave together do not count on each other.
  */
 import { compareHomes } from '../../../protocols/epoch.ts'
-import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { contentOf } from '../../../protocols/points.ts'
 import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -37,7 +36,7 @@ export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStore
   const away = refusesVms(agreement.mesh.state, self) || whyResting(agreement.site.state, self)
   if (away) refuse({ code: 'USAGE', why: `it ${away}` })
   if ('point' in what && points.holdings.has(what.point.vm, what.point.id)) return { isStored: true }
-  refuseIf(refusalOf(context, offer))
+  checkOffer(context, offer)
   const id = 'point' in what ? what.point.id : what.image
   const arrivals = arrivalsAt(context)
   let arrival = arrivals.get(from)
@@ -56,21 +55,21 @@ export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStore
 const isLeaving = ({ agreement: { mesh, site } }: Context, host: PeerId): boolean =>
   sleepStateOf(site.state, host) === 'leaving' || mesh.state.peers[host]?.draining === true
 
-function refusalOf(context: Context, { from, what }: Offer): Failure | undefined {
+function checkOffer(context: Context, { from, what }: Offer): void {
   const { mesh, site } = context.agreement
-  const stale = (of: string, expected: string, found: string): Failure => ({
-    code: 'STALE',
-    what: of,
-    expected,
-    found,
-  })
-  if (!isLeaving(context, from)) return stale('the host', 'leaving', sleepStateOf(site.state, from))
-  if (!('point' in what)) return undefined
+  if (!isLeaving(context, from))
+    refuse({ code: 'STALE', what: 'the host', expected: 'leaving', found: sleepStateOf(site.state, from) })
+  if (!('point' in what)) return
   const { epoch, name, vm } = what.point
   if (compareHomes(epoch, homeOf(mesh.state, vm).epoch) > 0)
-    return stale(`the epoch of ${name}`, 'one that a log has', 'a later one')
-  const isFull = context.points.holdings.of(vm).length >= REPLICAS_KEPT_MAX
-  return isFull ? { code: 'PEER_BUSY', peer: 'the heir', what: `points of ${name}` } : undefined
+    refuse({
+      code: 'STALE',
+      what: `the epoch of ${name}`,
+      expected: 'one that a log has',
+      found: 'a later one',
+    })
+  if (context.points.holdings.of(vm).length >= REPLICAS_KEPT_MAX)
+    refuse({ code: 'PEER_BUSY', peer: 'the heir', what: `points of ${name}` })
 }
 
 function* download(

@@ -25,7 +25,7 @@ import { votesOf } from '../mesh/raft-handlers.ts'
 import { showPlans } from '../../toolkit/jobs/plan-view.ts'
 import { planMoves } from '../moves/plans/plans.ts'
 import { whyNoRoom } from '../placement/sleep-placement.ts'
-import { dutyOf, whyBound } from './duties.ts'
+import { dutyOf, listing, whyBound } from './duties.ts'
 import { type Change, commitStep, recordOf } from './records.ts'
 import { type Fault, LOOK_MS } from './signals.ts'
 import { awakePeers, whyStaysAwake } from '../placement/site-needs.ts'
@@ -55,16 +55,14 @@ export function* foresee(context: Context, does: SleepJob['does']): Routine<stri
   if (byHook.length + byPacket.length === 0) stayAwake(context, NO_WAKER)
   const soleCopies = yield* findDue(context, 'sleep')
   const names = (peers: PeerId[]): string[] => peers.map((peer) => nameOfPeer(context, peer))
-  const step = (words: string, things: string[]): string[] =>
-    things.length > 0 ? [`${words} ${listed(things)}`] : []
   return [
-    ...step('move', vms),
-    ...step('hand over', namesOf(soleCopies)),
-    ...step('give up its vote in', votesOf(context, self).votes),
-    ...step(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
-    ...step('rely on the sleep.wakeCommand of', names(byHook)),
+    listing('move', vms),
+    listing('hand over', namesOf(soleCopies)),
+    listing('give up its vote in', votesOf(context, self).votes),
+    listing(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
+    listing('rely on the sleep.wakeCommand of', names(byHook)),
     'run its sleep.command',
-  ]
+  ].filter((step) => step !== undefined)
 }
 
 export function* depart(context: Context, record: SleepRecord): Routine {

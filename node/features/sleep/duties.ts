@@ -13,7 +13,7 @@ import type { Context } from './context.ts'
 
 type Duty = (context: Context, self: PeerId) => string | undefined
 
-const any = (words: string, things: readonly string[]): string | undefined =>
+export const listing = (words: string, things: readonly string[]): string | undefined =>
   things.length > 0 ? `${words} ${listed(things)}` : undefined
 
 const hasMesh = ({ agreement: { mesh } }: Context): boolean =>
@@ -22,7 +22,7 @@ const hasMesh = ({ agreement: { mesh } }: Context): boolean =>
 /** Waiting does not end these. */
 const BONDS: readonly Duty[] = [
   ({ copies }, self) =>
-    any(
+    listing(
       'it is the witness of',
       copies.all().flatMap(({ name, state }) => (state.witness === self ? [name] : [])),
     ),
@@ -34,17 +34,17 @@ const BONDS: readonly Duty[] = [
 
 const DUTIES: readonly Duty[] = [
   ({ agreement, vms }, self) =>
-    any('it is still needed for', [
+    listing('it is still needed for', [
       ...new Set([...vmsNeeding(agreement.site.state, self), ...vms.grants().map(({ name }) => name)]),
     ]),
   ({ agreement }, self) =>
-    any('no other host has taken over volume', heldBy(agreement.site.state, self).volumes),
+    listing('no other host has taken over volume', heldBy(agreement.site.state, self).volumes),
   ({ jobs }) =>
-    any(
+    listing(
       'it is busy with',
       jobs.list().flatMap(({ id, state }) => (state === 'running' ? [`job ${id}`] : [])),
     ),
-  (context, self) => any('no other peer has taken over its vote in', votesOf(context, self).votes),
+  (context, self) => listing('no other peer has taken over its vote in', votesOf(context, self).votes),
   (context) => {
     const awake = awakePeers(context)
     const holds = isQuorum(context.agreement.site.status().configuration, (member) =>
@@ -61,7 +61,7 @@ const DUTIES: readonly Duty[] = [
         relayed.length > 0 && relayed.every((address) => address.includes(`/${self}/p2p-circuit`))
       return isOnly && observation.liveness.reaches(id)
     })
-    return any(
+    return listing(
       'it is the only relay of',
       dependent.map(({ name }) => name),
     )
@@ -84,7 +84,7 @@ const MESH_DUTIES: readonly Duty[] = [
             isAround(copy.name) &&
             !context.following.followed(copy.name).isDismissed),
       )
-    return any(
+    return listing(
       'no other peer has taken over its copy of the log of',
       kept.map(({ name }) => name),
     )

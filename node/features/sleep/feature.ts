@@ -8,8 +8,6 @@ import type { Context } from './context.ts'
 import { SLEEP_LOOPS } from './watch.ts'
 
 export const FEATURE = {
-  handlers: {
-    ...SLEEP_ORDERS,
-  },
+  handlers: SLEEP_ORDERS,
   loops: SLEEP_LOOPS,
 } satisfies Feature<Context>

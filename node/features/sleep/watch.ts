@@ -182,11 +182,8 @@ function isDrained(context: Context, host: PeerId): boolean {
 }
 
 /** The commands that bring the mesh's log in line with the site's. */
-function unpublished(context: Context) {
-  const {
-    agreement: { mesh, site },
-    config,
-  } = context
+function unpublished({ agreement, config }: Context) {
+  const { mesh, site } = agreement
   return admittedOf(mesh.state.peers, config.identity.site).flatMap(({ peer }) => {
     const level = site.state.sleep?.[peer]?.sleeper?.level ?? site.level
     const sleep = isResting(site.state, peer) ? { isAsleep: isAsleep(site.state, peer), level } : undefined

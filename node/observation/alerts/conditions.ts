@@ -54,21 +54,21 @@ const placeOf = ({ name, site }: Peer): string => `${site}/${name}`
 const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
 const ownOf = ({ peers, site }: Facts): Peer[] => peers.filter((peer) => peer.site === site)
 
-const unprotected =
-  (kind: 'late' | 'paused', say: (vm: string) => string) =>
+/** A rule about each VM of this site. `say` gets its full name, and returns a text if the condition holds. */
+const eachVm =
+  (say: (vm: Facts['vms'][number], name: string) => string | false | undefined) =>
   ({ site, vms }: Facts): Found[] =>
-    vms.flatMap(({ name, unprotected: how }) =>
-      how?.kind === kind ? [[`${site}/${name}`, `${say(`${site}/${name}`)}: ${how.why}`]] : [],
-    )
+    vms.flatMap((vm) => {
+      const name = `${site}/${vm.name}`
+      const text = say(vm, name)
+      return text ? [[name, text]] : []
+    })
 
-const copyFault =
-  (state: CopyMark['state'], say: (vm: string) => string) =>
-  ({ site, vms }: Facts): Found[] =>
-    vms.flatMap((vm) =>
-      copyFaultOf(vm) === state
-        ? [[`${site}/${vm.name}`, `${say(`${site}/${vm.name}`)}: ${vm.copy?.why}`]]
-        : [],
-    )
+const unprotected = (kind: 'late' | 'paused', say: (vm: string) => string) =>
+  eachVm(({ unprotected: how }, name) => how?.kind === kind && `${say(name)}: ${how.why}`)
+
+const copyFault = (state: CopyMark['state'], say: (vm: string) => string) =>
+  eachVm((vm, name) => copyFaultOf(vm) === state && `${say(name)}: ${vm.copy?.why}`)
 
 /** A warning is not resolved when it gets worse, so `states` has the worse ones too. */
 /** `spentAs`: how the rule words a budget that is used up, so that two alerts do not say the same. */
@@ -78,12 +78,8 @@ const budgetIn =
     sites.flatMap(({ budget, name }) => {
       if (budget === undefined || !states.includes(budget.state)) return []
       const then = `beyond it bulk data waits until ${minuteOf(budget.renewsAt)}, or for godwit site overdraw ${name}`
-      return [
-        [
-          name,
-          `site ${budgetSentence(name, budget.state === 'spent' ? { ...budget, state: spentAs } : budget)}; ${then}`,
-        ],
-      ]
+      const worded = budget.state === 'spent' ? { ...budget, state: spentAs } : budget
+      return [[name, `site ${budgetSentence(name, worded)}; ${then}`]]
     })
 
 const rules = {
@@ -119,14 +115,10 @@ const rules = {
   'budget-low': budgetIn(['short', 'low', 'spent'], 'low'),
   'budget-spent': budgetIn(['spent'], 'spent'),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
-  'backup-failed': ({ site, vms }: Facts): Found[] =>
-    vms.flatMap(({ backupFault: fault, name }) =>
-      fault ? [[`${site}/${name}`, `a ${fault.kind} of VM ${site}/${name} has failed: ${fault.why}`]] : [],
-    ),
-  'vm-unhealthy': ({ site, vms }: Facts): Found[] =>
-    vms.flatMap(({ health, name }) =>
-      isIll(health) ? [[`${site}/${name}`, `VM ${site}/${name} is unhealthy: ${health?.why}`]] : [],
-    ),
+  'backup-failed': eachVm(
+    ({ backupFault: fault }, vm) => fault && `a ${fault.kind} of VM ${vm} has failed: ${fault.why}`,
+  ),
+  'vm-unhealthy': eachVm(({ health }, vm) => isIll(health) && `VM ${vm} is unhealthy: ${health?.why}`),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
   'copy-out-of-sync': copyFault('out-of-sync', (vm) => `the copy of VM ${vm} is out of sync`),
   'vm-not-armed': copyFault('in-sync', (vm) => `VM ${vm} is not armed`),
@@ -140,12 +132,9 @@ const rules = {
       .flatMap(({ sites }) => sites)
       .filter((site) => cannotUpdate(site) || site.contact === 'outdated')
       .map(({ fleet, id, site, why }) => [id, `site ${site} cannot update fleet ${fleet}: ${why}`]),
-  'vm-taken-over': ({ site, vms }: Facts): Found[] =>
-    vms.flatMap(({ host, name, takeover }) =>
-      takeover
-        ? [[`${site}/${name}`, `${host} has taken over VM ${site}/${name} from ${takeover.from}`]]
-        : [],
-    ),
+  'vm-taken-over': eachVm(
+    ({ host, takeover }, vm) => takeover && `${host} has taken over VM ${vm} from ${takeover.from}`,
+  ),
 } as const
 
 /** The limit that turns a rule off, and the one that says how long it has to last. The others have their limit in the rule of a VM. */

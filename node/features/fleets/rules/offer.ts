@@ -1,19 +1,6 @@
 /** Which revision the mesh offers a site. It follows from the state alone, so a site that was away skips all that came in between. Pure. */
 import { candidateOf, type ListedRevision, type MeshFleet, stableOf } from '../../../state/mesh-fleets.ts'
 import type { Head } from '../../../state/site-fleets.ts'
-import type { Revision } from './revision.ts'
-
-type Rows = Pick<Revision, 'pruned' | 'sites'>
-
-export const rowOf = (
-  { pruned, sites }: Rows,
-  site: string,
-): { readonly wave?: number | undefined; readonly isPruned: boolean } | undefined =>
-  Object.hasOwn(sites, site)
-    ? { wave: sites[site]?.wave, isPruned: false }
-    : Object.hasOwn(pruned, site)
-      ? { wave: pruned[site]?.wave, isPruned: true }
-      : undefined
 
 /** Undefined: the site keeps its target. @param wave That of the site in the candidate. */
 export function offered(

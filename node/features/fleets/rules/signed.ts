@@ -2,20 +2,10 @@
 import type { Failure } from '../../../../protocols/errors.ts'
 import { type Purpose, whyUnsigned } from '../../../../protocols/signatures.ts'
 import type { NodeConfig } from '../../../base/config/node-config.ts'
-import type { Revision } from './revision.ts'
-
-type Host = Pick<NodeConfig, 'identity' | 'signers'>
-
-export const refusesRevision = (
-  host: Host,
-  revision: Revision,
-  signature: string | undefined,
-): Failure | undefined =>
-  refusesUnsigned(host, `revision ${revision.number} of ${revision.fleet}`, 'revision', revision, signature)
 
 /** The caller checks all that the value says besides its mesh, and that it is used once. */
 export function refusesUnsigned(
-  { identity, signers = [] }: Host,
+  { identity, signers = [] }: Pick<NodeConfig, 'identity' | 'signers'>,
   what: string,
   purpose: Purpose,
   value: { readonly mesh: string },

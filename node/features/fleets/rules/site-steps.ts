@@ -10,7 +10,6 @@ import type { DiskState } from '../../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { FleetReport, SiteFleetState } from '../../../../protocols/fleets.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
-import type { Outcome } from '../../../../protocols/outcome.ts'
 import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
 import { fleetOfVm, type Head, type Member, type SiteFleet } from '../../../state/site-fleets.ts'
 import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
@@ -265,11 +264,10 @@ function updating(scene: Scene, target: Target, placed: Placed): Progress {
   if (wait !== undefined) return wait
   if (vm.move !== undefined) return { state: 'waiting', why: `${vm.name} is being moved` }
   const point = facts.pointOf(vm)
-  return unlessBlocked(
-    updated(placed, target, facts.newId(), point ?? [], (name) => recordNamed(scene.site, name)),
-    (entry) =>
-      point === undefined ? { kind: 'point', vm, spec: entry.change.spec ?? vm.spec } : commit(entry),
-  )
+  const entry = updated(placed, target, facts.newId(), point ?? [], (name) => recordNamed(scene.site, name))
+  if (!entry.ok) return { state: 'blocked', why: describeFailure(entry.failure) }
+  if (point !== undefined) return { state: 'updating', step: commit(entry.value) }
+  return { state: 'updating', step: { kind: 'point', vm, spec: entry.value.change.spec ?? vm.spec } }
 }
 
 /** The member is in the log before its VM, so a new leader creates no second one. */
@@ -320,8 +318,3 @@ function waiting({ facts, fleet }: Scene, hours: Pick<Target, 'window'> | undefi
   if (facts.isPaused) return { state: 'waiting', why: 'its rollout does not go on' }
   return facts.isConfirmed ? undefined : { state: 'waiting', step: { kind: 'confirm' } }
 }
-
-const unlessBlocked = <T>(outcome: Outcome<T>, step: (value: T) => Step): Progress =>
-  outcome.ok
-    ? { state: 'updating', step: step(outcome.value) }
-    : { state: 'blocked', why: describeFailure(outcome.failure) }

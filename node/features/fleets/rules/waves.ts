@@ -1,7 +1,6 @@
 /** Makes the next revision of a draft: gives it its number, and each site whose VMs change a wave. */
-import { GodwitError } from '../../../../protocols/errors.ts'
 import { FLEET_IMAGES_MAX } from '../../../../protocols/limits.ts'
-import { must } from '../../../../protocols/outcome.ts'
+import { must, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
 import { amountOf } from '../../../state/fleet-judge.ts'
 import { termsOf } from './render.ts'
@@ -29,6 +28,8 @@ type Row = Pick<SiteRow, 'values'> & { readonly name: string }
 
 const AMOUNT = /^(\d{1,5}|(\d{1,2}(\.\d{1,3})?|100) ?%)$/
 
+const usage = (why: string): never => refuse({ code: 'USAGE', why })
+
 /** @throws GodwitError USAGE */
 export function planRevision(
   { base, candidate, stable }: Published,
@@ -37,16 +38,9 @@ export function planRevision(
   const { maxFailed, waves } = must(rolloutOf(draft.template))
   const rows = Object.entries(draft.sites).map(([name, row]) => ({ name, ...row }))
   const mistake = mistakeIn({ maxFailed, waves }, rows)
-  if (mistake)
-    throw new GodwitError({
-      code: 'USAGE',
-      why: `fleet ${draft.fleet}: ${mistake.path.join('.')}: ${mistake.why}`,
-    })
+  if (mistake) usage(`fleet ${draft.fleet}: ${mistake.path.join('.')}: ${mistake.why}`)
   if (Object.keys(draft.images).length > FLEET_IMAGES_MAX)
-    throw new GodwitError({
-      code: 'USAGE',
-      why: `fleet ${draft.fleet} has more than ${FLEET_IMAGES_MAX} images`,
-    })
+    usage(`fleet ${draft.fleet} has more than ${FLEET_IMAGES_MAX} images`)
   const changed = rows.filter(({ name }) => {
     const [before, after] = [stable && termsOf(stable, name), must(termsOf(draft, name))]
     return !before?.ok || effectOf(before.value) !== effectOf(after) || base.ahead.includes(name)
@@ -123,13 +117,11 @@ export function mistakeIn(
 
 function selectorOf(rule: string): (row: Pick<SiteRow, 'values'>) => boolean {
   const at = rule.indexOf('=')
-  const [column, value] = [
-    columnKey(rule.slice(0, at)),
-    rule
-      .slice(at + 1)
-      .trim()
-      .toLowerCase(),
-  ]
+  const column = columnKey(rule.slice(0, at))
+  const value = rule
+    .slice(at + 1)
+    .trim()
+    .toLowerCase()
   return ({ values }) => Object.hasOwn(values, column) && values[column]?.toLowerCase() === value
 }
 

@@ -72,7 +72,7 @@ export const OBSOLETE_PLANS: Loop<Context> = {
   },
 }
 
-const openPlans = ({ agreement }: Context): Plan[] =>
+export const openPlans = ({ agreement }: Context): Plan[] =>
   Object.values(agreement.site.state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
 
 /** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain, and so does a sleep that is undone. */
@@ -132,11 +132,8 @@ export function* store(context: Context, draft: PlanDraft): Routine<{ job: strin
   if (draft.drains !== undefined) yield* tryToCatchUp(context, 'site')
   const placed = yield* withDestinations(context, draft)
   const plan = fits(context, placed) ? placed : draft
-  const { site } = context.agreement
-  if (site.level < PLANS || !fits(context, plan)) refuse(NOT_KEPT)
-  const same = Object.values(site.state.plans ?? {}).find(
-    ({ drains, endedMs }) => drains !== undefined && drains === plan.drains && endedMs === undefined,
-  )
+  if (context.agreement.site.level < PLANS || !fits(context, plan)) refuse(NOT_KEPT)
+  const same = openPlans(context).find(({ drains }) => drains !== undefined && drains === plan.drains)
   // The command was typed again, as after a closed terminal.
   if (same?.terms === plan.terms && !same.isCancelled) return { job: same.id }
   if (same !== undefined) refuse({ code: 'BUSY', vm: plan.subject, by: `drain ${same.id}` })
