@@ -6,7 +6,7 @@ import type { Clock } from '../../../protocols/clock.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { JournalPosition } from '../../../protocols/journal/messages.ts'
 import { NEWS_ENTRIES_MAX } from '../../../protocols/limits.ts'
-import { type Done, must, type Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Journal, JournalCopies, JournalEntry, JournalQuery } from '../../../storage/journal.ts'
 import { setNewest } from '../collections.ts'
@@ -39,8 +39,8 @@ type NewsQuery = {
   /** Keys of the journals that are asked for; absent: all. */
   readonly only?: ReadonlySet<string> | undefined
 }
-export type News = {
-  readonly events: readonly PeerEvent[]
+export type News<Event = PeerEvent> = {
+  readonly events: readonly Event[]
   readonly positions: Positions
   /** False: there is more. */
   readonly isWhole: boolean
@@ -117,9 +117,10 @@ export class EventHistory {
     return this.#ports.transport.connected().includes(peer) ? undefined : this.#copied.get(peer)
   }
 
-  /** Calls `done` once `copied` is complete. */
-  load(done: () => void): void {
-    this.#withRecent(done)
+  /** Reads the journals at the first call. After it `copied` is complete. */
+  load(): Routine<RecentEvents> {
+    this.#loading ??= new Branch(this.#runner, this.#readRecent())
+    return this.#loading.join()
   }
 
   /** Peers of whose journals this one has copies. */
@@ -128,13 +129,9 @@ export class EventHistory {
   }
 
   /** The newest events that match, in the order in which they happened. */
-  find(query: EventQuery, done: Done<PeerEvent[]>): void {
-    this.#runner.run(this.#find(query), done)
-  }
-
-  *#find(query: EventQuery): Routine<PeerEvent[]> {
+  *find(query: EventQuery): Routine<PeerEvent[]> {
     const { limit, sinceMs, wanted } = query
-    const recent = yield* this.#loaded()
+    const recent = yield* this.load()
     const found = inOrder(recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)))
     const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
     if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return found.slice(-limit)
@@ -149,7 +146,7 @@ export class EventHistory {
     const name = `${sinceMs} ${limit} ${key}`
     const known = this.#older.get(name)
     if (known !== undefined) return known
-    const journals = yield* this.#read(limit, { sinceMs, wanted })
+    const journals = yield* this.#read(limit, { sinceMs }, wanted)
     const older = inOrder(journals.flat()).slice(-limit)
     if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
     return older
@@ -159,12 +156,8 @@ export class EventHistory {
    * What the journals here have after these positions, each in its order; not always all of it. Journals that end there, and those that have
    * less than the follower knows, cost nothing.
    */
-  news(positions: Positions, query: NewsQuery, done: (news: News) => void): void {
-    this.#runner.run(this.#news(positions, query), (news) => done(must(news)))
-  }
-
-  *#news(positions: Positions, { limit, only, wanted }: NewsQuery): Routine<News> {
-    const recent = yield* this.#loaded()
+  *news(positions: Positions, { limit, only, wanted }: NewsQuery): Routine<News> {
+    const recent = yield* this.load()
     const peers = [this.#ports.transport.self, ...this.#copied.keys()]
     const lists: PeerEvent[][] = []
     const next = new Map(positions)
@@ -214,21 +207,20 @@ export class EventHistory {
   }
 
   /** Of a follower that has seen this event, and what came here before it. */
-  positionsAfter(id: string, done: (positions: Positions) => void): void {
-    this.#withRecent((recent) => {
-      const all = recent.all()
-      const last = all.findIndex((event) => event.id === id)
-      const seen = positionIn(id)
-      const positions = new Map([[OTHERS, afterTime(seen.atMs)]])
-      if (last >= 0)
-        for (const [at, event] of all.entries()) {
-          const key = journalKey(event.peer)
-          if (at <= last) positions.set(key, positionOf(event))
-          else if (!positions.has(key)) positions.set(key, afterTime(event.entry.atMs - 1))
-        }
-      positions.set(id.slice(id.lastIndexOf('-') + 1), seen)
-      done(positions)
-    })
+  *positionsAfter(id: string): Routine<Positions> {
+    const recent = yield* this.load()
+    const all = recent.all()
+    const last = all.findIndex((event) => event.id === id)
+    const seen = positionIn(id)
+    const positions = new Map([[OTHERS, afterTime(seen.atMs)]])
+    if (last >= 0)
+      for (const [at, event] of all.entries()) {
+        const key = journalKey(event.peer)
+        if (at <= last) positions.set(key, positionOf(event))
+        else if (!positions.has(key)) positions.set(key, afterTime(event.entry.atMs - 1))
+      }
+    positions.set(id.slice(id.lastIndexOf('-') + 1), seen)
+    return positions
   }
 
   /**
@@ -239,8 +231,8 @@ export class EventHistory {
   follow(follower: (event: PeerEvent) => void): () => void {
     let end: (() => void) | undefined
     let isOver = false
-    this.#withRecent((recent) => {
-      if (!isOver) end = recent.follow(follower)
+    this.#runner.run(this.load(), (recent) => {
+      if (!isOver) end = must(recent).follow(follower)
     })
     return () => {
       isOver = true
@@ -254,16 +246,7 @@ export class EventHistory {
     this.#recent?.add(event)
   }
 
-  #withRecent(run: (recent: RecentEvents) => void): void {
-    this.#runner.run(this.#loaded(), (recent) => run(must(recent)))
-  }
-
-  #loaded(): Routine<RecentEvents> {
-    this.#loading ??= new Branch(this.#runner, this.#load())
-    return this.#loading.join()
-  }
-
-  *#load(): Routine<RecentEvents> {
+  *#readRecent(): Routine<RecentEvents> {
     this.#fresh = []
     const { copies } = this.#ports
     const listed =
@@ -287,14 +270,26 @@ export class EventHistory {
   }
 
   /** From each journal, one after the other. One that cannot be read has no events. */
-  #read(
+  *#read(
     limit: number,
-    { wanted = () => true, ...query }: Omit<JournalQuery, 'wanted'> & Partial<Pick<EventQuery, 'wanted'>>,
+    query: JournalQuery,
+    wanted: EventQuery['wanted'] = () => true,
   ): Routine<PeerEvent[][]> {
     const peers = [this.#ports.transport.self, ...this.#copied.keys()]
-    const read = (peer: PeerId): Routine<PeerEvent[]> =>
-      this.#tail(peer, limit, { ...query, wanted: (entry) => wanted(eventOf(peer, entry)) })
-    return parallel(peers, read, 1)
+    // A journal calls the filter outside this routine, so a bug in the filter is thrown here afterwards.
+    let bug: unknown
+    const isWanted = (peer: PeerId) => (entry: JournalEntry) => {
+      try {
+        return wanted(eventOf(peer, entry))
+      } catch (error) {
+        bug ??= error
+        return false
+      }
+    }
+    const read = (peer: PeerId) => this.#tail(peer, limit, { ...query, wanted: isWanted(peer) })
+    const journals = yield* parallel(peers, read, 1)
+    if (bug !== undefined) throw bug
+    return journals
   }
 
   *#tail(peer: PeerId, limit: number, query: JournalQuery): Routine<PeerEvent[]> {

@@ -5,7 +5,7 @@
 import type { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { type Routine, waitFor } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import { finestStepMs, type Points } from '../../observation/history/points.ts'
 import { type historyParams, type historyQuestion, HOUR_MS, POINTS_MAX } from '../../rpc/history-params.ts'
 import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../../rpc/history-tiers.ts'
@@ -38,8 +38,7 @@ export const HISTORY = {
 
   /** The history that this host keeps, for another peer. */
   *'history.read'({ loadHistory }, { params }) {
-    const points = yield* waitFor<Points>((done) => loadHistory.points(params, done))
-    return { series: shown(points) }
+    return { series: shown(yield* loadHistory.points(params)) }
   },
 } satisfies Handlers
 

@@ -5,10 +5,9 @@
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { TREND_DAYS } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
 import type { HistoryStore } from '../../../storage/history-store.ts'
 import type { Events } from '../../base/events/event-log.ts'
-import { attempt, type Routine, Runner, sleep, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, Runner, waitFor } from '../../base/routine.ts'
 import type { HostFacts } from './host-facts.ts'
 import type { Guests, MachineUsage } from '../../drivers/guests.ts'
 import { type Block, decodeBlock, encodeBlock } from './block.ts'
@@ -64,9 +63,7 @@ export class LoadHistory {
   readonly usage: UsageLedger | undefined
   readonly #ports: Ports
   readonly #deps: Dependencies
-  readonly #untilStopped: Runner
-  /** It is never stopped, so every query is answered. */
-  readonly #queries: Runner
+  readonly #runner: Runner
   readonly #rings: Rings
   #counted: Counted | undefined
   #latest: { readonly atMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined
@@ -77,8 +74,7 @@ export class LoadHistory {
   constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#untilStopped = new Runner(ports.clock)
-    this.#queries = new Runner(ports.clock)
+    this.#runner = new Runner(ports.clock)
     this.usage = ports.loadHistory && new UsageLedger(ports.loadHistory)
     const keys = ports.loadHistory?.keys ?? []
     this.#rings = newRings(({ name }) =>
@@ -87,15 +83,15 @@ export class LoadHistory {
   }
 
   start(): void {
-    if (this.#untilStopped.isStopped || this.#ports.loadHistory === undefined) return
-    this.#untilStopped.run(this.#read())
+    if (this.#runner.isStopped || this.#ports.loadHistory === undefined) return
+    this.#runner.run(this.#read())
     this.#next()
   }
 
   /** Writes what the disk lacks; the store is closed after all writes. */
   stop(): void {
-    if (this.#untilStopped.isStopped) return
-    this.#untilStopped.stop()
+    if (this.#runner.isStopped) return
+    this.#runner.stop()
     this.#perform(flush(this.#rings))
     this.usage?.flush()
   }
@@ -115,15 +111,9 @@ export class LoadHistory {
     return this.#disk
   }
 
-  points(query: Query, done: Done<Points>): void {
-    this.#queries.run(this.#points(query), done)
-  }
-
-  *#points(query: Query): Routine<Points> {
+  *points(query: Query): Routine<Points> {
     const reader = new PointsReader(query)
     const parts = partsOf(this.#rings, query)
-    // `points` never answers before it returns.
-    yield* sleep(0)
     while (parts.length > 0) {
       const blocks = yield* this.#blocks(parts.splice(0, BLOCKS_AT_ONCE))
       for (const { block, tier } of blocks) reader.take(tier, block)
@@ -134,8 +124,8 @@ export class LoadHistory {
   /** At each full step of the wall clock, so that each step has one reading. A timer that was a little early is not followed at once. */
   #next(): void {
     const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
-    this.#untilStopped.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
-      this.#untilStopped.run(this.#read())
+    this.#runner.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
+      this.#runner.run(this.#read())
       this.#next()
     })
   }
@@ -219,9 +209,7 @@ export class LoadHistory {
   }
 
   *#diskUsed(endMs: number, stepMs: number, points: number): Routine<Float64Array> {
-    const read = yield* attempt(
-      this.#points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }),
-    )
+    const read = yield* attempt(this.points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }))
     return (read.ok ? read.value.get(HOST)?.diskUsed : undefined) ?? new Float64Array()
   }
 }

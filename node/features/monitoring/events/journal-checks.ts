@@ -1,6 +1,6 @@
 /** `godwit audit`: the journals that this peer has, and whether they are as their peers signed them. */
 import type { JournalCheck } from '../../../../storage/journal.ts'
-import { type Routine, suspend, waitFor } from '../../../base/routine.ts'
+import { type Routine, waitFor } from '../../../base/routine.ts'
 import type { JournalCheckView, JournalView } from '../../../rpc/views.ts'
 import { showJournal } from './view.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -25,7 +25,7 @@ export const JOURNALS = {
 /** The journals that this peer has: its own, and copies. */
 function* listJournals(context: Context): Routine<JournalView[]> {
   const { history, config } = context
-  yield* suspend((resume) => history.load(resume))
+  yield* history.load()
   return [config.identity.peer, ...history.copied()].map((peer) => showJournal(context, peer))
 }
 

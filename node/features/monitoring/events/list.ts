@@ -1,11 +1,10 @@
 /** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { must, type Outcome, refuse } from '../../../../protocols/outcome.ts'
+import { refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
-import type { News } from '../../../base/events/event-history.ts'
 import { parsePositions, type Positions } from '../../../base/events/positions.ts'
 import type { PeerEvent } from '../../../base/events/recent-events.ts'
-import { type Routine, suspend } from '../../../base/routine.ts'
+import type { Routine } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../../rpc/views.ts'
 import { siteNamed } from '../../../state/mesh.ts'
@@ -28,16 +27,11 @@ export const EVENT_LIST = {
       events.map((event) => showEvent(context, event))
     if (after !== undefined) {
       const positions = yield* positionsAfter(context, after)
-      const news = yield* searchHistory<News>(matches, (wanted, resume) =>
-        context.history.news(positions, { limit, wanted }, resume),
-      )
+      const news = yield* context.history.news(positions, { limit, wanted: matches })
       return show(news.events)
     }
     const sinceMs = since === undefined ? 0 : Date.parse(since)
-    const found = yield* searchHistory<Outcome<PeerEvent[]>>(matches, (wanted, resume) =>
-      context.history.find({ key: keyOf(params), limit, sinceMs, wanted }, resume),
-    )
-    const own = show(must(found))
+    const own = show(yield* context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }))
     if (hops > 0) return withinAnswer(own)
     if (!whole) return own
     // At another site the same name may mean another VM.
@@ -55,28 +49,7 @@ export const EVENT_LIST = {
 
 /** @param after Printed positions, or the id of the last event that the client has seen. */
 export function* positionsAfter({ history }: Context, after: string): Routine<Positions> {
-  return (
-    parsePositions(after) ?? (yield* suspend<Positions>((resume) => history.positionsAfter(after, resume)))
-  )
-}
-
-/** The history calls its filter outside any routine, where a bug would end the peer. This throws that bug in the routine instead. */
-export function* searchHistory<T>(
-  matches: Matcher['matches'],
-  search: (wanted: Matcher['matches'], resume: (found: T) => void) => void,
-): Routine<T> {
-  let bug: unknown
-  const wanted = (event: PeerEvent): boolean => {
-    try {
-      return matches(event)
-    } catch (error) {
-      bug ??= error
-      return false
-    }
-  }
-  const found = yield* suspend<T>((resume) => search(wanted, resume))
-  if (bug !== undefined) throw bug
-  return found
+  return parsePositions(after) ?? (yield* history.positionsAfter(after))
 }
 
 const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])

@@ -22,7 +22,7 @@ import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
 import { type EventView, newsView } from '../../../rpc/views.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import { matcher, searchHistory } from './list.ts'
+import { matcher } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -31,11 +31,7 @@ import type { Context, Handlers } from '../context.ts'
 const LATE_MS = 60_000
 
 export type NewsQuery = Omit<Params<'events'>, 'after' | 'since' | 'limit'>
-export type News = {
-  readonly events: readonly EventView[]
-  readonly positions: Positions
-  readonly isWhole: boolean
-}
+export type News = JournalNews<EventView>
 
 export const EVENT_NEWS = {
   /** Without positions it says where the journals end now. */
@@ -72,9 +68,7 @@ export function* newsHere(
   positions: Positions,
   terms: { readonly limit: number; readonly only?: ReadonlySet<string> },
 ): Routine<News> {
-  const news = yield* searchHistory<JournalNews>(matcher(context, query).matches, (wanted, resume) =>
-    context.history.news(positions, { ...terms, wanted }, resume),
-  )
+  const news = yield* context.history.news(positions, { ...terms, wanted: matcher(context, query).matches })
   return { ...news, events: news.events.map((event) => showNews(context, event)) }
 }
 

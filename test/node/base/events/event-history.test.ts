@@ -2,6 +2,7 @@
 import test from 'ava'
 import { EventHistory } from '../../../../node/base/events/event-history.ts'
 import type { PeerEvent } from '../../../../node/base/events/recent-events.ts'
+import { Runner } from '../../../../node/base/routine.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import { World } from '../../../../simulator/world.ts'
 import type { JournalEntry } from '../../../../storage/journal.ts'
@@ -12,8 +13,9 @@ test('a list that goes further back reads the journal once', (t) => {
   const entries = Array.from({ length: 600 }, (_, n) => entry(n))
   const reads: number[] = []
   const watchers: ((entry: JournalEntry) => void)[] = []
+  const clock = new World(1).clock(0)
   const history = new EventHistory({
-    clock: new World(1).clock(0),
+    clock,
     transport: { self: 'self', connected: () => [], watch: () => {} },
     events: { watch: (handler) => void watchers.push(handler) },
     journal: {
@@ -25,7 +27,7 @@ test('a list that goes further back reads the journal once', (t) => {
   })
   const list = (limit: number, wanted: (event: PeerEvent) => boolean = () => true): string[] => {
     const found: string[] = []
-    history.find({ key: String(wanted), limit, sinceMs: 0, wanted }, (outcome) => {
+    new Runner(clock).run(history.find({ key: String(wanted), limit, sinceMs: 0, wanted }), (outcome) => {
       if (outcome.ok) found.push(...outcome.value.map((event) => event.entry.text))
     })
     return found
@@ -42,4 +44,35 @@ test('a list that goes further back reads the journal once', (t) => {
     texts(0, 50),
   )
   t.deepEqual(reads, [256, 500, 100])
+})
+
+test('a bug in a filter that the journal calls fails only its list, which is not remembered', (t) => {
+  const entries = Array.from({ length: 600 }, (_, n) => entry(n))
+  const world = new World(1)
+  const clock = world.clock(0)
+  const history = new EventHistory({
+    clock,
+    transport: { self: 'self', connected: () => [], watch: () => {} },
+    events: { watch: () => {} },
+    journal: {
+      tail(limit, done, { wanted = () => true } = {}) {
+        clock.after(1, () => done(ok(entries.filter(wanted).slice(-limit))))
+      },
+    },
+  })
+  const bugs: unknown[] = []
+  const ends: unknown[] = []
+  const runner = new Runner(clock, (bug) => void bugs.push(bug))
+  const failsOnOld = (event: PeerEvent): boolean => {
+    if (event.entry.atMs < 1_010) throw new TypeError('planted')
+    return true
+  }
+  for (const wanted of [failsOnOld, () => true]) {
+    runner.run(history.find({ key: '', limit: 600, sinceMs: 0, wanted }), (found) =>
+      ends.push(found.ok ? found.value.length : found.failure.code),
+    )
+    world.run(clock.nowMs() + 10)
+  }
+  t.deepEqual(ends, ['INTERNAL', 600])
+  t.is(bugs.length, 1)
 })

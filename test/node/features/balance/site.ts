@@ -1,4 +1,5 @@
 /** A simulated site of three hosts with two cores each, whose guests are as busy as a test says, and a second site to type at. */
+import { waitFor } from '../../../../node/base/routine.ts'
 import type { BalanceView } from '../../../../node/rpc/operations/balance.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
 import type { Plan } from '../../../../node/state/plans.ts'
@@ -25,21 +26,18 @@ export class Site extends Mesh {
         this.events.push(event[0])
         record(...event)
       }
-      loadHistory.points = ({ points }, done) => {
+      loadHistory.points = ({ points }) => {
         const line = (share: number) => ({
           cpu: new Float64Array(points).fill(share),
           memory: new Float64Array(points).fill(0.1),
         })
         const own = Object.values(agreement.site.state.vms).filter((vm) => vm.host === config.identity.peer)
         this.reads.push(points)
-        done(
-          ok(
-            new Map([
-              ['host', line(0)],
-              ...own.map(({ id, name }) => [id, line(this.busy.get(name) ?? 0)] as const),
-            ]),
-          ),
-        )
+        const series = new Map([
+          ['host', line(0)],
+          ...own.map(({ id, name }) => [id, line(this.busy.get(name) ?? 0)] as const),
+        ])
+        return waitFor((done) => done(ok(series)))
       }
     }
   }

@@ -1,5 +1,6 @@
 /** Commands between sites: where a VM is created, where `auto` takes it, what a drain's end brings back, and the capacity of each. */
 import test from 'ava'
+import { waitFor } from '../../../../node/base/routine.ts'
 import type { Answer } from '../../../../node/rpc/operations.ts'
 import type { JobView } from '../../../../node/rpc/views.ts'
 import { failed } from '../../../../protocols/outcome.ts'
@@ -126,11 +127,11 @@ test.serial('the log follows a VM through a second drain, and forgets one that a
 test.serial('capacity joins the history of the hosts on which a VM has run', (t) => {
   const { id } = mesh.value<Answer<'vm.show'>>('aa-1', 'vm.show', { name: 'one' }).vm
   for (const [half, host] of ['aa-1', 'aa-2'].entries())
-    mesh.context(host).loadHistory.points = ({ points }, done) => {
+    mesh.context(host).loadHistory.points = ({ points }) => {
       const cpu = new Float64Array(points)
         .fill(Number.NaN)
         .fill(0.95, points - 100 * (half + 1), points - 100 * half)
-      done({ ok: true, value: new Map([[id, { cpu }]]) })
+      return waitFor((done) => done({ ok: true, value: new Map([[id, { cpu }]]) }))
     }
   const rows = mesh.value<Answer<'capacity'>>('cc-1', 'capacity', { site: 'aa' })
   t.like(rows[0], {

@@ -1,8 +1,10 @@
 import test from 'ava'
+import { Runner } from '../../../../node/base/routine.ts'
 import { LoadHistory } from '../../../../node/observation/history/history.ts'
 import type { Points, Query } from '../../../../node/observation/history/points.ts'
 import { HOST } from '../../../../node/rpc/history-tiers.ts'
 import { joined, questionOf } from '../../../../node/features/monitoring/history.ts'
+import type { Clock } from '../../../../protocols/clock.ts'
 import { ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { memoryStore } from './memory-store.ts'
 
@@ -18,18 +20,19 @@ function host(store = memoryStore(), startMs = START) {
   const events: string[] = []
   const wallMs = (): number => startMs + nowMs
   const seconds = (): number => wallMs() / 1_000
+  const clock: Clock = {
+    nowMs: () => nowMs,
+    wallMs,
+    after(delayMs, run) {
+      const timer = { atMs: nowMs + delayMs, run }
+      if (delayMs === 0) setImmediate(run)
+      else timers.push(timer)
+      return { cancel: () => void (timers = timers.filter((each) => each !== timer)) }
+    },
+  }
   const history = new LoadHistory(
     {
-      clock: {
-        nowMs: () => nowMs,
-        wallMs,
-        after(delayMs, run) {
-          const timer = { atMs: nowMs + delayMs, run }
-          if (delayMs === 0) setImmediate(run)
-          else timers.push(timer)
-          return { cancel: () => void (timers = timers.filter((each) => each !== timer)) }
-        },
-      },
+      clock,
       events: { record: (code) => void events.push(code) },
       host: {
         counters: () => ({
@@ -87,8 +90,14 @@ function host(store = memoryStore(), startMs = START) {
     },
     read: (query: Partial<Query>): Promise<Outcome<Points>> =>
       new Promise((resolve) =>
-        history.points(
-          { endMs: wallMs(), stepMs: 60_000, points: 5, measures: ['cpu', 'memory'], ...query },
+        new Runner(clock).run(
+          history.points({
+            endMs: wallMs(),
+            stepMs: 60_000,
+            points: 5,
+            measures: ['cpu', 'memory'],
+            ...query,
+          }),
           resolve,
         ),
       ),
