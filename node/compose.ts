@@ -151,7 +151,7 @@ export class Node {
     this.#groups = groups
     this.#images = images
     this.#guests = guests
-    this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation, routing })
+    this.#upkeep = new Upkeep(config, ports, { budgets, bugs, network, groups, guests, observation, routing })
     this.#loops = new Loops(later.context, ports.clock)
     this.context = {
       config,

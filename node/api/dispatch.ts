@@ -18,34 +18,32 @@ import type { Context } from '../features/context.ts'
 import { loadFeature } from '../features/loader.ts'
 import { REQUEST_NAMES } from '../rpc/request-permissions.ts'
 
-/**
- * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:
- * until it does not, only reads by operators are answered.
- */
-export function handlers(
-  context: () => Context,
-  refusal: () => Failure | undefined,
-): Record<string, Handler> {
+/** Says why this peer may not act. While it may not, only reads by operators are answered. */
+type Refusal = () => Failure | undefined
+
+/** `context` is called at each request: it is complete only after the handlers are made. */
+export function handlers(context: () => Context, refusal: Refusal): Record<string, Handler> {
   const handlerFor =
     (method: string): Handler =>
     (params, done, hops) =>
       context()
         .bugs.runner(method)
-        .run(answer(context(), { method, params, hops }, refusal()), done)
+        .run(answer(context(), { method, params, hops }, refusal), done)
   return Object.fromEntries(REQUEST_NAMES.map((method) => [method, handlerFor(method)]))
 }
 
-function* answer(context: Context, call: Call<never>, refusal: Failure | undefined): Routine<unknown> {
+function* answer(context: Context, call: Call<never>, refusal: Refusal): Routine<unknown> {
   const outcome = withVolumeHint(context, yield* attempt(perform(context, call, refusal)), call.hops)
   return must(isMethod(call.method) && call.hops === 0 ? withHintSites(context, outcome) : outcome)
 }
 
-function* perform(context: Context, call: Call<never>, refusal: Failure | undefined): Routine<unknown> {
+function* perform(context: Context, call: Call<never>, refusal: Refusal): Routine<unknown> {
   const { method, params } = call
   const row = isMethod(method) ? OPERATIONS[method] : undefined
-  if (row?.changes !== false) refuseIf(refusal)
-  refuseIf(refusedForRuntime(context, method, params))
   const handle = yield* loadHandler(context, method as RequestName)
+  // The peer may have lost its right to act while the feature was loading.
+  if (row?.changes !== false) refuseIf(refusal())
+  refuseIf(refusedForRuntime(context, method, params))
   if (row === undefined) return yield* handle(call)
   if (row.passed !== vmById) return yield* inCurrentLogs(context, row, call, handle)
   return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed, handle))

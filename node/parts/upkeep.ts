@@ -7,6 +7,7 @@
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../base/config/bandwidth-limits.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
+import type { Bugs } from '../base/events/bugs.ts'
 import { updateJoinListener } from '../features/mesh/join-listener.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import { Changes } from '../observation/changes.ts'
@@ -22,6 +23,7 @@ import type { Network } from './network.ts'
 
 type Parts = {
   readonly budgets: Pick<Budgets, 'own'>
+  readonly bugs: Bugs
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
   readonly guests: Pick<Guests, 'update' | 'extractUserData'>
@@ -121,7 +123,8 @@ export class Upkeep {
 
   /** The join listener is open until the last token of this peer expires, for which there is no entry. */
   #updateJoinListener(): void {
-    updateJoinListener({ agreement: this.#parts.groups.agreement, config: this.#config, ports: this.#ports })
+    const { bugs, groups } = this.#parts
+    updateJoinListener({ agreement: groups.agreement, bugs, config: this.#config, ports: this.#ports })
   }
 
   #updateLimits(): void {

@@ -8,7 +8,8 @@ import { newSiteId, type PeerId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
 import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
-import { type Routine, Runner } from '../../base/routine.ts'
+import type { Bugs } from '../../base/events/bugs.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { ADDRESSES_MAX } from '../../cluster/peers/self-report.ts'
 import type { Ports } from '../../ports.ts'
@@ -21,6 +22,7 @@ import { proposeMesh } from '../../toolkit/logs.ts'
 /** The part of a peer that issues tokens and admits peers. */
 type Issuer = {
   readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh' | 'proposeSite' | 'site'>
+  readonly bugs: Bugs
   readonly config: Pick<NodeConfig, 'identity' | 'signers'>
   readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
 }
@@ -42,8 +44,8 @@ export function updateJoinListener(issuer: Issuer): void {
 }
 
 export function listenForJoins(issuer: Issuer, done: Done<unknown>): void {
-  const { clock, joinListener } = issuer.ports
-  joinListener.open((from, hello, reply) => new Runner(clock).run(admit(issuer, from, hello), reply), done)
+  const runner = issuer.bugs.runner('a join')
+  issuer.ports.joinListener.open((from, hello, reply) => runner.run(admit(issuer, from, hello), reply), done)
 }
 
 function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWelcome> {
