@@ -527,7 +527,7 @@ export const JOURNALS_KEPT_MAX = 64
 export const JOURNAL_REPLACED_MAX = 2
 export const JOURNALS_REPLACED_MAX = 16
 /** Peers of its site that keep the journal of a peer: all, in most sites. */
-export const JOURNAL_KEEPERS_MAX = 8
+export const JOURNAL_HOLDERS_MAX = 8
 /** Entries with their proofs in one message. A single larger entry is sent alone. */
 export const JOURNAL_PAGE_BYTES = 16 * 1024
 export const JOURNAL_PAGE_BYTES_MAX = 64 * 1024

@@ -125,7 +125,7 @@ export class Guard {
     return refused
   }
 
-  /** Whether a peer may read a group's log: every peer the mesh's, the peers, members and copy keepers of a site that of the site. */
+  /** Whether a peer may read a group's log: every peer the mesh's, the peers, members and copy holders of a site that of the site. */
   mayFollow(from: PeerId, group: Proposed): boolean {
     if (group.name === MESH_GROUP) return true
     const site = this.#deps().siteOf(group.name)

@@ -19,7 +19,7 @@ export function copyingOf(context: Context): JournalCopying | undefined {
         peersOfSite(agreement.mesh.state, site).filter(
           (each) => each !== peer && !isResting(agreement.site.state, each),
         ),
-      far: () => farKeepersOf(context, site),
+      far: () => farHoldersOf(context, site),
       chose: (peers) => context.observation.liveness.alsoKeep(peers),
       learned: (from, entries, position) => history.learn(from, entries, position),
       replaced(from, why) {
@@ -33,7 +33,7 @@ export function copyingOf(context: Context): JournalCopying | undefined {
 }
 
 /** The reachable peers of which one keeps each journal of a site outside it: metered ones only if there are no others. */
-export function farKeepersOf(
+export function farHoldersOf(
   { agreement, observation }: Pick<Context, 'agreement' | 'observation'>,
   site: string,
 ): PeerId[] {

@@ -1,8 +1,8 @@
 /**
  * Copies the journal of this peer to others, so that what happened on a dead host can still be read: to the peers of its site, or
- * JOURNAL_KEEPERS_MAX of them, and to one peer of another site. And takes copies of theirs.
+ * JOURNAL_HOLDERS_MAX of them, and to one peer of another site. And takes copies of theirs.
  *
- *   an event, or a keeper that connects ──SEND_MS──▶ ask the keeper where its copy is, again after a lost connection
+ *   an event, or a holder that connects ──SEND_MS──▶ ask the holder where its copy is, again after a lost connection
  *                                                 ──▶ a page, and a pause by its size, until the copy has everything
  *
  * While nothing happens nothing is sent, and no timer runs. Peers that do not serve the protocol are left out until they connect again.
@@ -18,7 +18,7 @@ import {
   type JournalPosition,
   PROTOCOL,
 } from '../../../protocols/journal/messages.ts'
-import { JOURNAL_COPY_BYTES_PER_S, JOURNAL_KEEPERS_MAX } from '../../../protocols/limits.ts'
+import { JOURNAL_COPY_BYTES_PER_S, JOURNAL_HOLDERS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { CopyState, Journal, JournalCopies, JournalEntry } from '../../../storage/journal.ts'
@@ -32,10 +32,10 @@ const START_MS = 30_000
 /** A page over a slow link that others use, too. */
 const ANSWER_MS = 30_000
 const AGAIN_MS = 60_000
-/** Of an older version, and of a keeper whose copy does not fit to this journal: the same page would fail again. */
+/** Of an older version, and of a holder whose copy does not fit to this journal: the same page would fail again. */
 const REFUSALS: ReadonlySet<string> = new Set<Code>(['UNSUPPORTED', 'FRAME_INVALID', 'INTERNAL'])
 
-type Keeper = {
+type Holder = {
   /** Undefined until it has answered; `none`: it has no copy yet. */
   position: JournalPosition | 'none' | undefined
   isBusy: boolean
@@ -55,7 +55,7 @@ type Dependencies = {
   near(): readonly PeerId[]
   /** The reachable peers that may keep this journal at another site. */
   far(): readonly PeerId[]
-  /** The keepers. A dial for each event would cost more than staying connected. */
+  /** The holders. A dial for each event would cost more than staying connected. */
   chose?(peers: readonly PeerId[]): void
   /** Entries of another peer's journal have arrived. */
   learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
@@ -67,7 +67,7 @@ export class JournalCopying {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #tasks: Tasks
-  readonly #keepers = new Map<PeerId, Keeper>()
+  readonly #holders = new Map<PeerId, Holder>()
   #startedMs = 0
   #isRunning = false
 
@@ -78,7 +78,7 @@ export class JournalCopying {
     ports.events.watch(() => this.#soon())
     ports.transport.watch((peer, up, isUnused) => {
       if (isUnused) return
-      if (!up) this.#keepers.delete(peer)
+      if (!up) this.#holders.delete(peer)
       this.#soon()
     })
     ports.transport.serve(PROTOCOL, { request: (from, frame, reply) => this.#take(from, frame, reply) })
@@ -116,61 +116,61 @@ export class JournalCopying {
     const able = (peers: readonly PeerId[], isNear: boolean): PeerId[] =>
       byWeight(
         transport.self,
-        peers.filter((peer) => near.has(peer) === isNear && this.#keepers.get(peer)?.isUnable !== true),
+        peers.filter((peer) => near.has(peer) === isNear && this.#holders.get(peer)?.isUnable !== true),
       )
     return [
-      ...able(transport.connected(), true).slice(0, JOURNAL_KEEPERS_MAX),
+      ...able(transport.connected(), true).slice(0, JOURNAL_HOLDERS_MAX),
       ...able(this.#deps.far(), false).slice(0, 1),
     ]
   }
 
   #send(peer: PeerId): void {
-    const keeper = this.#keepers.get(peer) ?? { position: undefined, isBusy: false, isUnable: false }
-    this.#keepers.set(peer, keeper)
-    if (keeper.isBusy || keeper.isUnable) return
-    keeper.isBusy = true
-    const { position } = keeper
+    const holder = this.#holders.get(peer) ?? { position: undefined, isBusy: false, isUnable: false }
+    this.#holders.set(peer, holder)
+    if (holder.isBusy || holder.isUnable) return
+    holder.isBusy = true
+    const { position } = holder
     if (position === undefined)
       return this.#ports.journal.head((outcome) =>
-        this.#ask(peer, keeper, outcome.ok && outcome.value !== undefined ? { head: outcome.value } : {}),
+        this.#ask(peer, holder, outcome.ok && outcome.value !== undefined ? { head: outcome.value } : {}),
       )
     this.#ports.journal.page(position === 'none' ? undefined : position, (outcome) => {
-      if (outcome.ok && outcome.value !== undefined) return this.#ask(peer, keeper, { page: outcome.value })
+      if (outcome.ok && outcome.value !== undefined) return this.#ask(peer, holder, { page: outcome.value })
       // The copy has everything. A journal that cannot be read is reported where it is read.
-      keeper.isBusy = false
+      holder.isBusy = false
     })
   }
 
-  #ask(peer: PeerId, keeper: Keeper, question: Parameters<typeof journalAsk.encode>[0]): void {
+  #ask(peer: PeerId, holder: Holder, question: Parameters<typeof journalAsk.encode>[0]): void {
     const { page } = question
     const frame = journalAsk.encode(question)
     this.#ports.transport.request(peer, PROTOCOL, frame, ANSWER_MS, (outcome) => {
-      if (!this.#isRunning || this.#keepers.get(peer) !== keeper) return
-      const pauseMs = this.#answered(keeper, page, answerOf(journalAnswer, outcome))
+      if (!this.#isRunning || this.#holders.get(peer) !== holder) return
+      const pauseMs = this.#answered(holder, page, answerOf(journalAnswer, outcome))
       if (pauseMs === undefined) return this.#soon()
       this.#tasks.after(pauseMs, () => {
-        keeper.isBusy = false
-        // A keeper that was never connected is lost without an event of the transport.
+        holder.isBusy = false
+        // A holder that was never connected is lost without an event of the transport.
         if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
-        else if (this.#keepers.get(peer) === keeper) this.#send(peer)
+        else if (this.#holders.get(peer) === holder) this.#send(peer)
       })
     })
   }
 
   /** How long to wait before the next page; undefined if the peer cannot keep the journal. */
   #answered(
-    keeper: Keeper,
+    holder: Holder,
     page: Uint8Array | undefined,
     outcome: Outcome<ReturnType<typeof journalAnswer.decode>>,
   ): number | undefined {
-    const before = keeper.position
+    const before = holder.position
     if (outcome.ok) {
-      keeper.position = outcome.value.position ?? 'none'
-      const isStuck = page !== undefined && isSame(before, keeper.position)
+      holder.position = outcome.value.position ?? 'none'
+      const isStuck = page !== undefined && isSame(before, holder.position)
       if (!isStuck) return ((page?.length ?? 0) / JOURNAL_COPY_BYTES_PER_S) * 1_000
     } else if (!REFUSALS.has(outcome.failure.code)) return AGAIN_MS
-    keeper.isUnable = true
-    keeper.isBusy = false
+    holder.isUnable = true
+    holder.isBusy = false
     return undefined
   }
 
@@ -199,7 +199,7 @@ export function byWeight(owner: PeerId, candidates: readonly PeerId[]): PeerId[]
   return candidates.toSorted((a, b) => (weights.get(b) ?? 0) - (weights.get(a) ?? 0))
 }
 
-function isSame(a: Keeper['position'], b: Keeper['position']): boolean {
+function isSame(a: Holder['position'], b: Holder['position']): boolean {
   if (typeof a !== 'object' || typeof b !== 'object') return a === b
   return a.boot === b.boot && a.next === b.next
 }

@@ -26,13 +26,13 @@ export const LOG_HOLDERS = {
  * The peer with the newest log comes first, and it is the same one wherever this is asked. A peer of an older version does not know the
  * question, and counts as silent.
  */
-export function* findKeepers(
+export function* findHolders(
   context: Context,
   group: string,
-): Routine<{ keepers: LogHolder[]; silent: PeerId[] }> {
+): Routine<{ holders: LogHolder[]; silent: PeerId[] }> {
   const { answers } = yield* askPeers(context, 'raft.kept', { group })
   const holders = [...answers].flatMap(([peer, { log }]) => (log ? { ...log, peer } : []))
   holders.sort((a, b) => b.generation - a.generation || b.index - a.index || compare(a.peer, b.peer))
   const silent = Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer))
-  return { keepers: holders, silent }
+  return { holders, silent }
 }

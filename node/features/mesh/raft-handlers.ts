@@ -22,7 +22,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { answerOf, passTo, withParams } from '../../toolkit/forwarding.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { findKeepers, LOG_HOLDERS, type LogHolder } from './log-holders.ts'
+import { findHolders, LOG_HOLDERS, type LogHolder } from './log-holders.ts'
 import type { Context, Handlers } from './context.ts'
 
 type GroupCall = Call<{ readonly group: string }>
@@ -59,7 +59,7 @@ export const RAFT = {
     const health = yield* attempt(answerOf(readHealth(context, call)))
     const isUnknown = health.ok ? health.value.length === 0 : health.failure.code === 'PEER_UNREACHABLE'
     if (!isUnknown || hops > 0 || group === MESH_GROUP) return must(health)
-    const { keepers: holders } = yield* findKeepers(context, group)
+    const { holders } = yield* findHolders(context, group)
     if (health.ok) return healthByHolders(context, group, holders)
     // A site that is only cut off still has its quorum, so this stays a failure to reach it.
     refuse({ ...health.failure, ...(holders.length > 0 && { next: recoveryAt(context, group, holders) }) })

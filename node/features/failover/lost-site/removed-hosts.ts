@@ -5,7 +5,7 @@ import type { Routine } from '../../../base/routine.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
 import { connectedOf, nameOfPeer, type Place, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { findKeepers } from '../../mesh/log-holders.ts'
+import { findHolders } from '../../mesh/log-holders.ts'
 import type { Context } from '../context.ts'
 
 export function leftByRemovals(context: Context) {
@@ -30,7 +30,7 @@ export function leftByRemovals(context: Context) {
 
 /** Judges by the newest log that any peer has. @returns No group if it is not lost, and undefined if that is unknown. */
 export function* askIfLost(context: Context, name: string): Routine<LostGroup[] | undefined> {
-  const { keepers: holders, silent: unheard } = yield* findKeepers(context, siteGroupOf({ siteName: name }))
+  const { holders, silent: unheard } = yield* findHolders(context, siteGroupOf({ siteName: name }))
   const { peers, sites } = context.agreement.mesh.state
   const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
   const isHost = (peer: PeerId): boolean => siteOf(peer) === name
@@ -45,7 +45,7 @@ export function* askIfLost(context: Context, name: string): Routine<LostGroup[] 
       ({ generation, index, peer }) =>
         isHost(peer) && generation === newest?.generation && index === newest.index,
     ) ?? newest
-  return [{ name, silent, keeper: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } }]
+  return [{ name, silent, holder: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } }]
 }
 
 const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
@@ -81,16 +81,16 @@ function lostGroupOf(
   if (!isLost) return []
   // The log of a host of the site is newer than a log copy elsewhere.
   if (author !== undefined && !isGone(author))
-    return [{ name, keeper: { site: name, name: nameOfPeer(context, author) } }]
+    return [{ name, holder: { site: name, name: nameOfPeer(context, author) } }]
   return [
-    { name, keeper: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
+    { name, holder: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
   ]
 }
 
-/** A site whose majority was removed. `keeper` has its log, or a copy of it. */
+/** A site whose majority was removed. `holder` has its log, or a copy of it. */
 export type LostGroup = {
   readonly name: string
-  readonly keeper: Place | undefined
+  readonly holder: Place | undefined
   /** Peers that may have a newer copy, and have not answered. Undefined until the peers were asked. */
   readonly silent?: readonly string[]
 }

@@ -10,7 +10,7 @@ import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import { type EventView, eventView } from '../../../rpc/views.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import { farKeepersOf } from '../../../toolkit/journal-copies.ts'
+import { farHoldersOf } from '../../../toolkit/journal-copies.ts'
 import type { Context } from '../context.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
@@ -54,7 +54,7 @@ export function sourcesOf(
     } else if (asked.size >= EVENT_SOURCES_MAX) continue
     else if (connected.includes(id)) add(id, id)
     else
-      for (const peer of byWeight(id, [...near, ...farKeepersOf(context, site)]).slice(0, HOLDERS_ASKED))
+      for (const peer of byWeight(id, [...near, ...farHoldersOf(context, site)]).slice(0, HOLDERS_ASKED))
         add(peer, id)
   }
   return asked

@@ -76,20 +76,20 @@ const statesOf = (vms: readonly VmView[]): string =>
 
 const refused = (why: string | undefined): string => (why === undefined ? '' : ` A dry run says: ${why}.`)
 
-function copiesOf({ keeper, name, silent }: LostGroup): string {
+function copiesOf({ holder, name, silent }: LostGroup): string {
   if (silent?.length)
     return ` First see to ${listed(silent)}, which did not answer and may have a newer copy of the log.`
-  if (keeper !== undefined) return ''
+  if (holder !== undefined) return ''
   return silent === undefined
     ? ' That peer needs a copy of the log.'
     : ` No peer has a copy of the log. If you have saved one, type godwit raft snapshot restore FILE on a stopped peer of ${name}.`
 }
 
-function forLostGroup({ keeper, name, silent }: LostGroup, { peers }: Known): Remedy {
+function forLostGroup({ holder, name, silent }: LostGroup, { peers }: Known): Remedy {
   const group = ['--group', `site/${name}`]
-  if (keeper !== undefined)
+  if (holder !== undefined)
     return {
-      on: keeper,
+      on: holder,
       next: ['godwit', 'raft', 'recover', ...group],
       does: 'recover it, while that peer is stopped',
     }

@@ -75,10 +75,10 @@ test('a new box does not hide that the only host of its site is lost', (t) => {
   pass(30_000)
   for (const at of ['office-1', 'kiosk-1', 'shop-2'])
     t.like(must(ask('problems', {}, at)), [{ kind: 'lost-group', next: before?.next }], at)
-  const keeper = cluster.host(problems()[0]?.on ?? '')
-  wait<void>((done) => keeper.stop(done))
-  wait<void>((done) => keeper.recover('site/shop', done))
-  keeper.start(() => {})
+  const holder = cluster.host(problems()[0]?.on ?? '')
+  wait<void>((done) => holder.stop(done))
+  wait<void>((done) => holder.recover('site/shop', done))
+  holder.start(() => {})
   pass(90_000)
   t.deepEqual(
     problems().map(({ next }) => next.join(' ')),

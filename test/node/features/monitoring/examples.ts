@@ -74,7 +74,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'undecided-site': status({
     groups: [{ ...group, leader: '', missing: ['crane'], stale: true, ageMs: 60_000 }],
   }),
-  'lost-group': known({}, { lostGroups: [{ name: 'arlon', keeper: { site: 'aalst', name: 'aalst-1' } }] }),
+  'lost-group': known({}, { lostGroups: [{ name: 'arlon', holder: { site: 'aalst', name: 'aalst-1' } }] }),
   'abandoned-site': known({}, { abandonedSites: ['ghent'] }),
   'stranded-vm': known(vmWith({ hostState: 'removed' })),
   'stopped-vm': known(vmWith({ state: 'stopped', why: 'autostart is off' })),
