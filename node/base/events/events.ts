@@ -5,7 +5,7 @@
  */
 import type { Level } from '../log.ts'
 
-type Value = string | number
+type Values = Readonly<Record<string, string | number>>
 export type Row<P> = {
   readonly level: Level
   /** In the journal: the kind of the entry, and the parameter that is its subject. */
@@ -18,7 +18,7 @@ export type Row<P> = {
   readonly example?: string | undefined
 }
 
-const row = <P extends Readonly<Record<string, Value>>>(
+const row = <P extends Values>(
   level: Level,
   kind: Row<P>['kind'],
   subject: Row<P>['subject'],
@@ -65,6 +65,22 @@ const ofMany = (level: Level, verb: string): Row<Many> =>
     ({ sites }) => `${sites} other sites`,
     row<Many>(level, 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites ${verb}`),
   )
+
+/** Makes the rows that share a kind, a subject and some parameters. */
+const family =
+  <Shared extends Values>(kind: string, subject: keyof Shared & string) =>
+  <Own extends Values = Shared>(level: Level, text: (params: Shared & Own) => string) =>
+    row<Shared & Own>(level, kind, subject, text)
+
+const ofUpdate = family<Vm>('update', 'vm')
+const ofProtection = family<Vm>('protection', 'vm')
+const ofFailover = family<Vm>('failover', 'vm')
+const ofCopy = family<Vm>('copy', 'vm')
+const ofBalance = family<{ site: string }>('balance', 'site')
+const ofVolume = family<{ volume: string }>('volume', 'volume')
+const ofRollout = family<Revision>('fleet', 'fleet')
+const ofNetwork = family<{ network: string }>('network', 'network')
+const ofHost = family<Host>('host', 'peer')
 
 const jobText = ({ kind, name, state, seconds, why }: Job): string =>
   `${kind} ${name}: ${state} after ${seconds} s${why && `: ${why}`}`
@@ -135,22 +151,16 @@ export const EVENTS = {
     ({ name, disks, why }) =>
       `${name} starts without disk ${disks}, which stays on its host because no snapshot could be made: ${why}`,
   ),
-  'vm-saved': row<Vm & { description: string; snapshot: string }>(
+  'vm-saved': ofUpdate<{ description: string; snapshot: string }>(
     'info',
-    'update',
-    'vm',
     ({ description, name, snapshot }) => `${name} has the snapshot ${snapshot}: ${description}`,
   ),
-  'vm-not-saved': row<Vm & Why & { description: string }>(
+  'vm-not-saved': ofUpdate<Why & { description: string }>(
     'warn',
-    'update',
-    'vm',
     ({ description, name, why }) => `${name} goes on without a snapshot (${description}): ${why}`,
   ),
-  'vm-change-dropped': row<Vm & { key: string; here: string; files: string }>(
+  'vm-change-dropped': ofUpdate<{ key: string; here: string; files: string }>(
     'warn',
-    'update',
-    'vm',
     ({ files, here, key, name }) =>
       `${key} of ${name} was ${here} at its site, and is now ${files} as in the files`,
   ),
@@ -167,123 +177,73 @@ export const EVENTS = {
     'vm',
     ({ name, point }) => `${name} goes back to ${point}`,
   ),
-  'protection-paused': row<Vm & Why>(
+  'protection-paused': ofProtection<Why>(
     'warn',
-    'protection',
-    'vm',
     ({ name, why }) => `no recovery points of ${name} are made: ${why}`,
   ),
-  'protection-resumed': row<Vm>(
-    'info',
-    'protection',
-    'vm',
-    ({ name }) => `recovery points of ${name} are made again`,
-  ),
-  'vm-taken-over': row<Vm & { from: string; point: string; job: string }>(
+  'protection-resumed': ofProtection('info', ({ name }) => `recovery points of ${name} are made again`),
+  'vm-taken-over': ofFailover<{ from: string; point: string; job: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ from, name, point }) =>
       `${name} was taken from ${from} by force, which is unsafe, and goes on from point ${point}`,
   ),
-  'vm-armed': row<Paired>(
+  'vm-armed': ofFailover<Paired>(
     'info',
-    'failover',
-    'vm',
     ({ name, standby }) => `${name} is armed: ${standby} takes it over if its host is lost`,
   ),
-  'vm-disarming': row<Paired>(
-    'info',
-    'failover',
-    'vm',
-    ({ name, why }) => `${name} is being disarmed; ${why}`,
-  ),
-  'vm-lease-forced': row<Vm & { standby: string }>(
+  'vm-disarming': ofFailover<Paired>('info', ({ name, why }) => `${name} is being disarmed; ${why}`),
+  'vm-lease-forced': ofFailover<{ standby: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ name, standby }) => `${name} was released by force, which is unsafe: ${standby} may run it too`,
   ),
-  'vm-failed-over': row<Vm & { from: string }>(
+  'vm-failed-over': ofFailover<{ from: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ from, name }) =>
       `${name} was taken over from ${from}, whose lease has ended; no flushed write is lost`,
   ),
-  'vm-disks-of-copy': row<Vm>(
+  'vm-disks-of-copy': ofFailover(
     'warn',
-    'failover',
-    'vm',
     ({ name }) =>
       `${name} goes on with the disks that its synchronous copy has; later changes of its disks, discs and volumes are undone`,
   ),
-  'vm-copy-forced': row<Vm & { from: string; at: string }>(
+  'vm-copy-forced': ofFailover<{ from: string; at: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ at, from, name }) =>
       `${name} was taken from ${from} by force, which is unsafe, and goes on from its synchronous copy of ${at}`,
   ),
-  'copy-in-sync': row<Paired>(
+  'copy-in-sync': ofCopy<Paired>(
     'info',
-    'copy',
-    'vm',
     ({ name, standby, why }) => `the copy of ${name} on ${standby} is in sync; the VM is not armed: ${why}`,
   ),
-  'copy-behind': row<Paired>(
+  'copy-behind': ofCopy<Paired>(
     'info',
-    'copy',
-    'vm',
     ({ name, standby, why }) => `the copy of ${name}${standby && ` on ${standby}`} is behind: ${why}`,
   ),
-  'copy-out-of-sync': row<Paired>(
-    'warn',
-    'copy',
-    'vm',
-    ({ name, why }) => `${name} has no copy in sync: ${why}`,
-  ),
-  'copy-caught-up': row<Vm & { bytes: number }>(
+  'copy-out-of-sync': ofCopy<Paired>('warn', ({ name, why }) => `${name} has no copy in sync: ${why}`),
+  'copy-caught-up': ofCopy<{ bytes: number }>(
     'debug',
-    'copy',
-    'vm',
     ({ bytes, name }) => `the copy of ${name} has caught up with ${bytes} bytes`,
   ),
-  'vm-recovered': row<Vm & { site: string; point: string; job: string }>(
+  'vm-recovered': ofFailover<{ site: string; point: string; job: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ name, point, site }) =>
       `${name} was taken from site ${site} by force, which is unsafe, and goes on from point ${point}`,
   ),
-  'vm-forked': row<Vm & { of: string; job: string }>(
+  'vm-forked': ofFailover<{ of: string; job: string }>(
     'warn',
-    'failover',
-    'vm',
     ({ name, of }) => `${name} is a fork of VM ${of}, whose host is lost`,
   ),
-  'replica-late': row<Vm & Why & { rpo: string }>(
+  'replica-late': ofProtection<Why & { rpo: string }>(
     'warn',
-    'protection',
-    'vm',
     ({ name, rpo, why }) => `a replica of ${name} is more than ${rpo} behind: ${why}`,
   ),
-  'replica-current': row<Vm & { target: string }>(
+  'replica-current': ofProtection<{ target: string }>(
     'info',
-    'protection',
-    'vm',
     ({ name, target }) => `the replica of ${name} at ${target} has caught up`,
   ),
-  'replica-stored': row<Vm>(
-    'info',
-    'protection',
-    'vm',
-    ({ name }) => `this peer holds replicas of ${name} from now on`,
-  ),
-  'replicas-deleted': row<Vm & { points: number }>(
+  'replica-stored': ofProtection('info', ({ name }) => `this peer holds replicas of ${name} from now on`),
+  'replicas-deleted': ofProtection<{ points: number }>(
     'warn',
-    'protection',
-    'vm',
     ({ name, points }) => `an operator has deleted ${points} of the replicas of ${name} on this peer`,
   ),
   'disks-not-stored': row<Why & { vm: string; copy: string }>(
@@ -392,31 +352,17 @@ export const EVENTS = {
     'job',
     ({ name, why }) => `move ${name}: an attempt to send the running guest has failed: ${why}`,
   ),
-  'policy-changed': row<{ site: string; version: number; changes: string }>(
+  'policy-changed': ofBalance<{ version: number; changes: string }>(
     'info',
-    'balance',
-    'site',
     ({ changes, site, version }) =>
       `site ${site} has version ${version} of its policy${changes && `: ${changes}`}`,
   ),
-  'balance-recommended': row<{ site: string; steps: number; first: string }>(
+  'balance-recommended': ofBalance<{ steps: number; first: string }>(
     'info',
-    'balance',
-    'site',
     ({ first, steps }) => `recommended${steps === 1 ? '' : `, as the first of ${steps} steps`}: ${first}`,
   ),
-  'balance-notice': row<Why & { site: string }>(
-    'warn',
-    'balance',
-    'site',
-    ({ site, why }) => `at site ${site}: ${why}`,
-  ),
-  'balance-settled': row<{ site: string }>(
-    'info',
-    'balance',
-    'site',
-    ({ site }) => `site ${site} has nothing left to mend`,
-  ),
+  'balance-notice': ofBalance<Why>('warn', ({ site, why }) => `at site ${site}: ${why}`),
+  'balance-settled': ofBalance('info', ({ site }) => `site ${site} has nothing left to mend`),
   'balance-step': worded<'subject', { subject: string; name: string; job: string }>(
     'info',
     'balance',
@@ -484,22 +430,10 @@ export const EVENTS = {
     'project',
     ({ project, quota }) => `project ${project} has this quota at each site: ${quota}`,
   ),
-  'volume-created': row<{ volume: string }>(
-    'info',
-    'volume',
-    'volume',
-    ({ volume }) => `volume ${volume} was created`,
-  ),
-  'volume-deleted': row<{ volume: string }>(
-    'info',
-    'volume',
-    'volume',
-    ({ volume }) => `volume ${volume} was deleted`,
-  ),
-  'volume-stuck': row<Why & { volume: string }>(
+  'volume-created': ofVolume('info', ({ volume }) => `volume ${volume} was created`),
+  'volume-deleted': ofVolume('info', ({ volume }) => `volume ${volume} was deleted`),
+  'volume-stuck': ofVolume<Why>(
     'warn',
-    'volume',
-    'volume',
     ({ volume, why }) => `volume ${volume} stays as it is, and this host tries again: ${why}`,
   ),
   'project-deleted': row<{ project: string }>(
@@ -508,84 +442,57 @@ export const EVENTS = {
     'project',
     ({ project }) => `project ${project} was deleted`,
   ),
-  'revision-published': row<Revision & { waves: number }>(
+  'revision-published': ofRollout<{ waves: number }>(
     'info',
-    'fleet',
-    'fleet',
     ({ fleet, revision, waves }) => `revision ${revision} of fleet ${fleet} was published; waves: ${waves}`,
   ),
-  'wave-opened': row<Revision & { wave: number; waves: number }>(
+  'wave-opened': ofRollout<{ wave: number; waves: number }>(
     'info',
-    'fleet',
-    'fleet',
     ({ fleet, revision, wave, waves }) =>
       `revision ${revision} of fleet ${fleet} goes to wave ${wave} of ${waves}`,
   ),
-  'revision-stable': row<Revision>(
+  'revision-stable': ofRollout(
     'info',
-    'fleet',
-    'fleet',
     ({ fleet, revision }) => `revision ${revision} of fleet ${fleet} is stable`,
   ),
-  'revision-withdrawn': row<Revision & { sites: string }>(
+  'revision-withdrawn': ofRollout<{ sites: string }>(
     'warn',
-    'fleet',
-    'fleet',
     ({ fleet, revision, sites }) =>
       `revision ${revision} of fleet ${fleet} was withdrawn${sites ? `: it has failed at ${sites}` : ' by an operator'}`,
   ),
-  'rollout-paused': row<Revision & { sites: string }>(
+  'rollout-paused': ofRollout<{ sites: string }>(
     'warn',
-    'fleet',
-    'fleet',
     ({ fleet, revision, sites }) =>
       `revision ${revision} of fleet ${fleet} was paused${sites ? `: ${sites} fell silent during the update` : ' by an operator'}`,
   ),
-  'rollout-resumed': row<Revision>(
+  'rollout-resumed': ofRollout(
     'info',
-    'fleet',
-    'fleet',
     ({ fleet, revision }) => `the rollout of revision ${revision} of fleet ${fleet} goes on`,
   ),
-  'network-created': row<{ network: string; subnet: string }>(
+  'network-created': ofNetwork<{ subnet: string }>(
     'info',
-    'network',
-    'network',
     ({ network, subnet }) => `network ${network} was created with subnet ${subnet}`,
   ),
-  'network-changed': row<{ network: string; change: string }>(
+  'network-changed': ofNetwork<{ change: string }>(
     'info',
-    'network',
-    'network',
     ({ change, network }) => `network ${network} was changed: ${change}`,
   ),
-  'network-deleted': row<{ network: string }>(
-    'info',
-    'network',
-    'network',
-    ({ network }) => `network ${network} was deleted`,
-  ),
+  'network-deleted': ofNetwork('info', ({ network }) => `network ${network} was deleted`),
 
-  'disk-full': row<{ peer: string; freeMiB: number }>(
+  'disk-full': ofHost<{ freeMiB: number }>(
     'warn',
-    'host',
-    'peer',
     ({ freeMiB }) => `the disk of the data folder is full: ${freeMiB} MiB are free`,
   ),
-  'disk-room': row<{ peer: string; freeMiB: number }>(
+  'disk-room': ofHost<{ freeMiB: number }>(
     'info',
-    'host',
-    'peer',
     ({ freeMiB }) => `the disk of the data folder has room again: ${freeMiB} MiB are free`,
   ),
   'clock-off': worded('warn', 'host', 'peer', 'the clock of this host is 3 min ahead'),
-  'history-unwritable': row<Host & Why>(
+  'history-unwritable': ofHost<Why>(
     'warn',
-    'host',
-    'peer',
     ({ why }) => `the history of load is not written until the disk works again: ${why}`,
   ),
-  'history-writable': row<Host>('info', 'host', 'peer', () => 'the history of load is written again'),
+  'history-writable': ofHost('info', () => 'the history of load is written again'),
   'alert-sent': row<{ peer: string; target: string; text: string }>(
     'info',
     'alert',
@@ -599,10 +506,8 @@ export const EVENTS = {
     'peer',
     ({ target, why }) => `an alert was not taken by ${target}, and is tried again: ${why}`,
   ),
-  'guests-unknown': row<Host & Why>(
+  'guests-unknown': ofHost<Why>(
     'warn',
-    'host',
-    'peer',
     ({ why }) => `no VM of this host is started, stopped or moved: ${why}`,
   ),
   'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
