@@ -1,5 +1,5 @@
 /** Writes to the logs of the site and the mesh, and brings this peer's copies of them up to date. */
-import { must, refuse } from '../../protocols/outcome.ts'
+import { must, type Outcome, refuse } from '../../protocols/outcome.ts'
 import { attempt, poll, type Routine, waitFor } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Clock } from '../../protocols/clock.ts'
@@ -36,6 +36,12 @@ export function* catchUp(reader: Reader, which: GroupName): Routine {
 /** Never fails: without a leader the caller continues with the present copy. */
 export function* tryToCatchUp(reader: Reader, ...groups: readonly GroupName[]): Routine {
   for (const group of groups) yield* attempt(catchUp(reader, group))
+}
+
+/** What this peer's copy of the mesh's log lacks may have been created a moment ago. */
+export function* findCurrent<T>(reader: Reader, look: () => Outcome<T>): Routine<T> {
+  if (!look().ok) yield* tryToCatchUp(reader, 'mesh')
+  return must(look())
 }
 
 /** Runs `change`, which reads and proposes, again while the log refuses it as outdated (node/state/basis.ts). */

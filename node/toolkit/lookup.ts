@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuse } from '../../protocols/outcome.ts'
 import type { FoundVm, Named } from '../rpc/call.ts'
 import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
@@ -158,12 +158,11 @@ export function findVm(context: Context, typed: string): Outcome<FoundVm> {
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
   find('peer', typed, allPeers(context), context.config.identity.siteName)
 
-/** `findPeer` for a peer that has to answer. `what` needs it. */
-export function findAwakePeer(context: Context, typed: string, what: string): Outcome<FoundPeer> {
-  const found = findPeer(context, typed)
-  return found.ok && context.observation.liveness.isAsleep(found.value.id)
-    ? failed(hostAsleep(context, found.value.id, what))
-    : found
+/** `findPeer` for a peer that has to answer. `what` needs it. @throws GodwitError */
+export function findAwakePeer(context: Context, typed: string, what: string): FoundPeer {
+  const peer = must(findPeer(context, typed))
+  if (context.observation.liveness.isAsleep(peer.id)) refuse(hostAsleep(context, peer.id, what))
+  return peer
 }
 
 export const hostAsleep = (context: Context, host: PeerId, vm: string): Failure => ({

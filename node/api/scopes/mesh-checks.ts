@@ -1,5 +1,5 @@
 /** Checks of requests that name what the mesh's log has: a site, a peer, a network, a fleet, an operator or a token. */
-import { must, type Outcome } from '../../../protocols/outcome.ts'
+import { must } from '../../../protocols/outcome.ts'
 import { revisionOf } from '../../features/fleets/rollback.ts'
 import type { Routine } from '../../base/routine.ts'
 import { revisionsOf } from '../../features/fleets/revisions.ts'
@@ -12,11 +12,10 @@ import { networksOf } from '../../state/networks.ts'
 import { covers, type Scope } from '../../state/rights.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import { tryToCatchUp } from '../../toolkit/logs.ts'
+import { findCurrent, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
 import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
 import { checkSpec } from './vm-checks.ts'
-import type { Context } from '../../features/context.ts'
 
 type Named = { name: string }
 
@@ -58,12 +57,6 @@ export const peer: Check<Named> = (request) =>
 
 export const project: Check<Scope> = (request) =>
   demandProject(request, request.params, `name your own: --project ${request.rights.project}`)
-
-/** What this peer's copy of the mesh's log lacks may have been created a moment ago. */
-function* findCurrent<T>(context: Context, look: () => Outcome<T>): Routine<T> {
-  if (!look().ok) yield* tryToCatchUp(context, 'mesh')
-  return must(look())
-}
 
 export function* network(request: Request<Named>): Routine {
   const { context, params } = request

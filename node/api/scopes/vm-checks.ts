@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
-import { choose, findPoints, readPoint } from '../../features/points/catalog.ts'
+import { findPoint, readPoint } from '../../features/points/catalog.ts'
 import { siteAsked } from '../../features/vms/create-away.ts'
 import { showVms } from '../../features/vms/list.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -116,8 +116,7 @@ export function checkTarget(request: Request, to: string | undefined): void {
 export const target: Check<{ to: string }> = (request) => checkTarget(request, request.params.to)
 
 function* chosenPoint({ context, params }: Request<Named>, choice: Choice): Routine<Point> {
-  const found = yield* findPoints(context, params.name, false)
-  return yield* readPoint(context, must(choose(found, choice)))
+  return yield* readPoint(context, yield* findPoint(context, params.name, choice))
 }
 
 /** A VM that was deleted, or whose site is silent, belongs where its newest point says. Any other VM is returned. */

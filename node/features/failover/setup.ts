@@ -154,19 +154,7 @@ function mayBeLast({ agreement, site }: Dependencies, { point, vm }: Copy): bool
   )
 }
 
-type OfHost =
-  | 'choose'
-  | 'grants'
-  | 'readinessOf'
-  | 'rpc'
-  | 'whyAlone'
-  | 'isRemoved'
-  | 'whyAway'
-  | 'whyNoMajority'
-  | 'whyRuledOut'
-  | 'wishOf'
-
-function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
+function forHost(ports: Ports, deps: Dependencies) {
   const { agreement, rpc, self, vms } = deps
   const contact = new WitnessContact(agreement.siteGroup, ports)
   const whySilent = (peer: PeerId): string | undefined => {
@@ -221,7 +209,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
       whyNoMajority(deps, (peer) =>
         peer === agreement.site.state.witness ? contact.hears(peer) : whySilent(peer) === undefined,
       ),
-  }
+  } satisfies Partial<HostPorts>
 }
 
 /** The site must survive each single failure: without the host it commits the take, and without the standby the disarming. */
@@ -258,10 +246,7 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
   return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
 }
 
-function forStandby(
-  ports: Ports,
-  { agreement, images, vms, ...deps }: Dependencies,
-): Pick<StandbyPorts, 'fetch' | 'hasGrant' | 'highestEpoch' | 'isGone'> {
+function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependencies) {
   return {
     fetch(point, from, done) {
       const content = contentOf(point.disks, point)
@@ -301,7 +286,7 @@ function forStandby(
         ports.drivers.disks.has(vm)
       )
     },
-  }
+  } satisfies Partial<StandbyPorts>
 }
 
 const nameOf = ({ agreement: { mesh, site } }: Dependencies, peer: PeerId): string =>

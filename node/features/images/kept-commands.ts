@@ -9,7 +9,7 @@ import type { Context, Handlers } from './context.ts'
 export const KEPT_COPIES = {
   *'image.kept.delete'(context, { params: { name, peer, ...terms } }) {
     if (peer !== undefined) {
-      const { id } = must(findAwakePeer(context, peer, 'the deletion'))
+      const { id } = findAwakePeer(context, peer, 'the deletion')
       return yield* ask(context, id, 'kept.delete', { vm: name, ...terms })
     }
     const kept = yield* listKept(context)

@@ -1,5 +1,5 @@
 /** `image pin` and `image unpin`. */
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
@@ -22,7 +22,7 @@ export const IMAGE_PINS = {
     const { image, name } = found.ok ? found.value : { image: typed, name: '' }
     const { config, ports, retention } = context
     const { peer: self } = config.identity
-    const id = peer === undefined ? self : must(findAwakePeer(context, peer, 'the pin')).id
+    const id = peer === undefined ? self : findAwakePeer(context, peer, 'the pin').id
     if (id !== self)
       return yield* ask(context, id, 'image.pin', { name: image, undo }, { hops, timeoutMs: PIN_MS })
     if (!undo && !ports.manifests.has(image))

@@ -52,7 +52,7 @@ export const IMAGE_PULL = {
 
 /** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>
-  from.map((typed) => must(findAwakePeer(context, typed, 'the download')).id)
+  from.map((typed) => findAwakePeer(context, typed, 'the download').id)
 
 /** The other peers of the mesh among these, as sources of an image. */
 export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerId>): Candidate[] {

@@ -14,7 +14,7 @@ import { siteGroupOf } from '../../state/genesis.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
-import { theOne } from '../../toolkit/lookup.ts'
+import { fullNameOf, splitName, theOne } from '../../toolkit/lookup.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
 import type { Context } from './context.ts'
 
@@ -45,9 +45,7 @@ type Entries = Answer<'image.find'> | undefined
 export function* searchImage(context: Context, typed: string): Routine<FoundImage> {
   const { agreement, config, copies } = context
   const { identity } = config
-  const slash = typed.indexOf('/')
-  const siteName = slash < 0 ? undefined : typed.slice(0, slash)
-  const name = typed.slice(slash + 1)
+  const { name, site: siteName } = splitName(typed)
   const includesOwn = siteName === undefined || siteName === identity.siteName
   const searchOwn = (): FoundImage[] =>
     includesOwn ? imagesNamed(agreement.site.state.images, name).map(foundAt(identity.siteName)) : []
@@ -104,4 +102,4 @@ const foundAt =
   (entry: Omit<FoundImage, 'site'>): FoundImage => ({ ...entry, site })
 
 const choose = (typed: string, found: readonly FoundImage[]): FoundImage =>
-  must(theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf))
+  must(theOne('image', typed, [found], fullNameOf, imageOf))

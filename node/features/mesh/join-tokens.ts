@@ -1,10 +1,9 @@
 /** Join tokens. A token's secret is shown once and stored nowhere: the mesh's group has its hash, and admits one peer for it. */
 import { ENDED_TOKENS } from '../../../protocols/features.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
-import type { TokenView } from '../../rpc/views.ts'
-import { catchUp, proposeMesh } from '../../toolkit/logs.ts'
+import { findCurrent, proposeMesh } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { listenForJoins } from './join-listener.ts'
 import { showTokens } from './show.ts'
@@ -13,11 +12,7 @@ import type { Handlers } from './context.ts'
 
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
-    const find = (): Outcome<TokenView> => findInMesh('token', params.name, showTokens(context))
-    let found = find()
-    // This peer may not have applied the token's entry yet.
-    if (!found.ok && (yield* attempt(catchUp(context, 'mesh'))).ok) found = find()
-    const token = must(found)
+    const token = yield* findCurrent(context, () => findInMesh('token', params.name, showTokens(context)))
     const kind = token.role === 'viewer' ? 'viewer-token-revoke' : 'token-revoke'
     yield* proposeMesh(context, { kind, id: token.id })
     return { ...token, state: token.state === 'open' ? 'revoked' : token.state }

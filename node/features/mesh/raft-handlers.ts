@@ -278,7 +278,7 @@ function* transfer(
   const group = agreement[which]
   const { id } = must(findPeer(context, to))
   const heir = uniqueNameOf(context, id)
-  const { configuration, term } = group.status()
+  const { configuration } = group.status()
   const member = votersOf(configuration).find((each) => peerOf(each) === id)
   if (member === undefined) {
     const choices = votersOf(configuration).map((each) => uniqueNameOf(context, peerOf(each)))
@@ -293,7 +293,7 @@ function* transfer(
     ...namingPeers(context, { from: config.identity.peer, to: id }),
     term: group.status().term,
   })
-  if (dryRun || id === config.identity.peer) return { ...view(), term }
+  if (dryRun || id === config.identity.peer) return view()
   // Writes would wait for it, for nothing.
   if (group.contact.isSilent(id)) {
     const afterMs = Math.round(group.contact.sinceMs(id) ?? 0)
@@ -311,17 +311,15 @@ export function votesOf(
   { agreement, observation, ports }: Context,
   peer: PeerId,
 ): { votes: string[]; sole: string[] } {
-  const others = [agreement.mesh, agreement.site]
-    .flatMap((group) => votersOf(group.status().configuration).map(peerOf))
-    .filter((each) => observation.liveness.reaches(each))
-    .filter((each) => observation.liveness.reachability(each).reachable)
-  const seen = new Set([ports.transport.self, ...others])
-  seen.delete(peer)
+  const { liveness } = observation
+  const remains = (each: PeerId): boolean =>
+    each !== peer &&
+    (each === ports.transport.self || (liveness.reaches(each) && liveness.reachability(each).reachable))
   const groups = [agreement.mesh, agreement.site]
     .map((group) => ({ name: group.name, configuration: group.status().configuration }))
     .filter(({ configuration }) => votersOf(configuration).map(peerOf).includes(peer))
   const sole = groups.filter(
-    ({ configuration }) => !isQuorum(configuration, (member) => seen.has(peerOf(member))),
+    ({ configuration }) => !isQuorum(configuration, (member) => remains(peerOf(member))),
   )
   return { votes: groups.map(({ name }) => name), sole: sole.map(({ name }) => name) }
 }

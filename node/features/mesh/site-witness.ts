@@ -1,7 +1,7 @@
 /** `site witness`: shows, sets or removes a site's witness in another site. It is answered by a peer of that site. */
 import { featureName, PAIRS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import type { copyAnswer } from '../../../protocols/roles/copy-messages.ts'
@@ -33,7 +33,7 @@ export const SITE_WITNESS = {
     const { peer: typed } = call.params
     yield* tryToCatchUp(context, 'mesh')
     // A name means the nearest peer of that name, so it is looked up where it was typed.
-    const peer = typed === undefined ? undefined : must(findAwakePeer(context, typed, 'the vote'))
+    const peer = typed === undefined ? undefined : findAwakePeer(context, typed, 'the vote')
     yield* atSite(context, peer === undefined ? call : withParams(call, { peer: peer.id }))
     yield* tryToCatchUp(context, 'site')
     if (peer !== undefined) yield* checkWitness(context, peer)

@@ -2,7 +2,6 @@
 import type { Done } from '../../../protocols/outcome.ts'
 import { PURPOSES } from '../../../protocols/traffic.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
-import type { Counters, Vitals } from '../../observation/counters.ts'
 import { type MetricValues, render } from '../../observation/metrics.ts'
 import { countBy } from '../../observation/vm-facts.ts'
 import { hostLoads } from '../../state/capacity.ts'
@@ -23,18 +22,15 @@ function* measure(context: Context, ofMesh: boolean): Routine<string> {
   if (ofMesh) yield* refreshReplicas(context)
   const loads = ofMesh ? yield* loadOfMesh(context) : ownLoad(context)
   const values = {
-    ...metricValues(context, context.counts, context.ports.vitals()),
+    ...metricValues(context),
     ...loadMetrics(context, loads),
   }
   return yield* waitFor((done) => render(values, done))
 }
 
-export function metricValues(
-  context: Context,
-  counts: Counters,
-  vitals: Vitals,
-): Omit<MetricValues, LoadMetric> {
-  const { agreement, config, jobs, ports, vms } = context
+export function metricValues(context: Context): Omit<MetricValues, LoadMetric> {
+  const { agreement, config, counts, jobs, ports, vms } = context
+  const vitals = ports.vitals()
   const status = showStatus(context)
   const peers = showPeers(context)
   const groups = showGroups(context)

@@ -4,8 +4,7 @@
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
-import { failureOf } from '../../../protocols/errors.ts'
-import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
@@ -22,22 +21,17 @@ export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
   return engine && { driver: engine.driver, version: engine.version }
 }
 
-/** The destination's answer with the source's `whyCold`, or the refusal of a move after which the VM would lack its CPU. */
-export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): Outcome<T> {
+/** The destination's answer with the source's `whyCold`. Refuses a move after which the VM would lack its CPU. */
+export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): T {
   const { transfer } = context.ports.drivers.of(vm.id)
   const engine = transfer?.engine(vm.id)
   if (answer.platform === undefined) {
     const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
-    return ok(why === undefined ? answer : { ...answer, whyCold: why })
+    return why === undefined ? answer : { ...answer, whyCold: why }
   }
-  try {
-    const there = platformShape(answer.platform, 'platform')
-    const spec = specOf(vm)
-    const why = whyNoCpu(spec, there, transfer?.platform(spec.arch))
-    if (why !== undefined)
-      return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
-    return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })
-  } catch (error) {
-    return failed(failureOf(error))
-  }
+  const there = platformShape(answer.platform, 'platform')
+  const spec = specOf(vm)
+  const why = whyNoCpu(spec, there, transfer?.platform(spec.arch))
+  if (why !== undefined) refuse(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
+  return engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) }
 }

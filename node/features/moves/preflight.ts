@@ -108,7 +108,7 @@ function* checkAtHost(context: Context, vm: Moving, to: Target & { host: PeerId 
   const question = { vm: id, spec, ...(engine && { engine }) }
   const checked = yield* attempt(ask(context, to.host, 'move.check-host', question))
   if (isUnknown(checked)) return must(unasked(context, vm, to, to.host))
-  const answered = must(withCpuCompared(context, vm, { ...to, ...must(checked) }))
+  const answered = withCpuCompared(context, vm, { ...to, ...must(checked) })
   if (running === undefined || answered.whyCold !== '') return answered
   const asItRuns = yield* attempt(ask(context, to.host, 'move.check-host', { vm: id, spec: running }))
   if (asItRuns.ok) return answered

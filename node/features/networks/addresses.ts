@@ -87,11 +87,11 @@ export const completeAddresses = (context: Context, vm: Vm): Routine<unknown> =>
   })
 
 /** For a dry run. */
-export function whyNoAddresses(context: Context, vm: Vm): Outcome<never> | undefined {
+export function whyNoAddresses(context: Context, vm: Vm): Failure | undefined {
   const { mesh, site } = context.agreement
   return unaddressed(mesh.state, site.state, vm)
     .map((name) => nextIssue(context, name))
-    .find((next) => !next.ok)
+    .find((next) => !next.ok)?.failure
 }
 
 export const networksIn = (vm: { readonly spec: string }): string[] =>

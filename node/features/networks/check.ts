@@ -7,13 +7,12 @@ import type { Params } from '../../rpc/operations.ts'
 import type { NetworkCheck } from '../../rpc/operations/network-access.ts'
 import { laptopsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
-import { find, findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { find, findVm, fullNameOf, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { askHost } from './changes.ts'
 import { diagnose, type End, notTried } from './diagnosis.ts'
 import { findNetwork } from './networks.ts'
 import type { Card } from './routing/cards.ts'
 import { targetsOf } from './routing/ways-in.ts'
-import { fullName } from './show.ts'
 import { findTarget, untilFound, withoutDomain } from './targets.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -118,4 +117,4 @@ function apart(context: Context, networks: MeshNetwork[], asked: Asked): Network
   return notTried({ ...asked, network: asked.network ?? '' }, 'other-network', 'network', why)
 }
 
-const endOf = (card: Card): Card => ({ ...card, name: fullName(card) })
+const endOf = (card: Card): Card => ({ ...card, name: fullNameOf(card) })

@@ -1,7 +1,7 @@
 /** Which host can be a way in, at which address, and with which ports. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { isLoopback } from '../../base/config/loopback.ts'
 import { overlapsOf, PRIVATE } from '../../drivers/network/subnets.ts'
 import { isPort, portsOf } from '../../state/network-entries.ts'
@@ -55,7 +55,7 @@ export const entryHost = (
   context: Context,
   network: MeshNetwork,
   typed = context.config.identity.peer,
-): PeerId => must(findAwakePeer(context, typed, `network ${network.name}`)).id
+): PeerId => findAwakePeer(context, typed, `network ${network.name}`).id
 
 /** A host with a public address if there is one; among equals one that has laptops already, then this one. */
 export function hostForLaptops(context: Context, network: MeshNetwork): PeerId {

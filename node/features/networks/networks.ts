@@ -17,14 +17,14 @@ import {
   unreported,
 } from '../../state/networks.ts'
 import { inProject } from '../../state/projects.ts'
-import { askSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
+import { askEachSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { networksIn } from './addresses.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Most hosts and sites that are asked need a dial first. */
+/** Most hosts that are asked need a dial first. */
 const ASKED = { atOnce: 32, timeoutMs: 4_000 }
 /** A site can be cut off as soon as the command has ended, so it waits this long for all of them to get blocks. */
 const BLOCKS_MS = 10_000
@@ -134,13 +134,7 @@ function* untilServed(context: Context, network: () => MeshNetwork): Routine<str
 
 /** Names some of the VMs on the network, and some of the sites that did not answer. */
 function* findUsers(context: Context, name: string): Routine<{ vms: string[]; silent: string[] }> {
-  const vms: string[] = []
-  const silent: string[] = []
-  function* askOne(site: Site): Routine {
-    const users = yield* attempt(askSite(context, site, 'network.users', { name }))
-    if (users.ok) vms.push(...users.value.map((vm) => `${site.name}/${vm}`))
-    else silent.push(site.name)
-  }
-  yield* parallel(sitesWithPeers(context), askOne, ASKED.atOnce)
+  const { answers, silent } = yield* askEachSite(context, 'network.users', { name })
+  const vms = answers.flatMap(({ answer, site }) => answer.map((vm) => `${site}/${vm}`))
   return { vms: vms.slice(0, NAMED_MAX), silent: silent.slice(0, NAMED_MAX) }
 }

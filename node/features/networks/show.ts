@@ -4,7 +4,7 @@ import { numberOf, printAddress, rangeOf } from '../../../protocols/ipv4.ts'
 import type { NetworkDetail } from '../../rpc/operations/network-access.ts'
 import { entriesOf } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
-import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { fullNameOf, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { reaches } from './changes.ts'
 import { findNetwork, showNetwork } from './networks.ts'
 import type { Card } from './routing/cards.ts'
@@ -30,7 +30,9 @@ function detailOf(context: Context, network: MeshNetwork): NetworkDetail {
       : [],
   )
   const members = (service: string, isHealthy: boolean): string[] =>
-    cards.filter(({ healthy, services }) => services.includes(service) && healthy === isHealthy).map(fullName)
+    cards
+      .filter(({ healthy, services }) => services.includes(service) && healthy === isHealthy)
+      .map(fullNameOf)
   const blockText = (at: string): string =>
     `${printAddress(rangeOf(network.subnet).first + Number(at) * network.blockSize)}/${32 - Math.log2(network.blockSize)}`
   return {
@@ -82,8 +84,6 @@ function stateOf(context: Context, { healthy, host, running }: Card): NetworkDet
   if (!reaches(context, host)) return 'unreachable'
   return healthy ? 'running' : 'unhealthy'
 }
-
-export const fullName = ({ name, site }: Card): string => `${site}/${name}`
 
 export const routeCommand = ({ subnet }: MeshNetwork, via = 'ADDRESS-OF-THE-HOST'): string =>
   `ip route add ${subnet} via ${via}`

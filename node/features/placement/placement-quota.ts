@@ -7,12 +7,12 @@ import { missingOf, type Missing } from '../../../migration/availability/missing
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
-import type { Manifest } from '../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
 import type { Placement } from '../../placement/place.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { ask } from '../../toolkit/ask.ts'
+import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
@@ -50,7 +50,7 @@ export const PLACEMENT_QUOTA = {
 } satisfies Handlers
 
 function* missingBytes({ chunks, manifests }: Context['ports'], image: ImageId): Routine<number> {
-  const manifest = yield* waitFor<Manifest>((done) => manifests.get(image, done))
+  const manifest = yield* readManifest(manifests, image)
   const missing = yield* waitFor<Missing>((done) => missingOf(manifest, chunks, done))
   return missing.count * manifest.chunkBytes
 }

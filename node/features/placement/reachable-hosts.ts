@@ -1,10 +1,10 @@
 /** The hosts of this site for placement, with what only this peer knows of them. */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
 import { refusesVms } from '../../state/mesh.ts'
+import type { AbilitiesByHost } from './host-abilities.ts'
 import { rttMsOf } from './round-trips.ts'
 import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
@@ -12,16 +12,13 @@ import { withSiteArchs } from '../../placement/architectures.ts'
 import type { Context } from './context.ts'
 
 /** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
-export const reachableHosts = (
-  context: Context,
-  learnt: ReadonlyMap<PeerId, Abilities | undefined> = new Map(),
-  vm?: VmId,
-): Host[] => asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
+export const reachableHosts = (context: Context, learnt?: AbilitiesByHost, vm?: VmId): Host[] =>
+  asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
 
 /** For a check of rules, which is spared the sums over all VMs: they have nothing committed, and no `vms`. */
 export function hostsWithoutLoad(
   context: Context,
-  learnt?: ReadonlyMap<PeerId, Abilities | undefined>,
+  learnt?: AbilitiesByHost,
   site = context.agreement.site.state,
 ): Host[] {
   const logs = { mesh: context.agreement.mesh.state, site }
@@ -33,11 +30,7 @@ export function hostsWithoutLoad(
   )
 }
 
-const asSeen = (
-  context: Context,
-  hosts: readonly Host[],
-  learnt?: ReadonlyMap<PeerId, Abilities | undefined>,
-): Host[] =>
+const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHost): Host[] =>
   withSiteArchs(
     hosts.map((host) => {
       const why = unavailable(context, host.id)

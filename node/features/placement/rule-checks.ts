@@ -2,7 +2,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { type Outcome, failed, ok } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { type Breach, findingBreaches, hasRules, whyHopeless } from '../../placement/breaches.ts'
 import { vmsAround } from '../../placement/group-index.ts'
@@ -33,14 +33,13 @@ export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): 
 }
 
 /** For a VM with a changed spec. A rule that its host breaks is accepted with a warning, if a move could mend that. */
-export function checkNewRules(context: Context, vm: SiteVm): Outcome<string[]> {
-  const refused = refusesRules(context, specOf(vm), vm.id)
-  if (refused !== undefined) return failed(refused)
+export function checkNewRules(context: Context, vm: SiteVm): string[] {
+  refuseIf(refusesRules(context, specOf(vm), vm.id))
   const hosts = hostsWithoutLoad(context)
   const why = whyHopeless(requestOf(vm), hosts)
-  if (why === undefined) return ok(finish(findingBreaches([vm], hosts)).map(warningOf))
+  if (why === undefined) return finish(findingBreaches([vm], hosts)).map(warningOf)
   const reasons = [{ host: context.config.identity.siteName, why }]
-  return failed({ code: 'NO_HOST', vm: vm.name, reasons, next: 'godwit peer list -o wide' })
+  refuse({ code: 'NO_HOST', vm: vm.name, reasons, next: 'godwit peer list -o wide' })
 }
 
 export const warningOf = ({ name, why }: Breach): string =>

@@ -179,35 +179,21 @@ export const otherHolders = ({ config }: Context, { holders }: Found): PeerId[] 
 export function viewing(context: Context, { points }: Catalog): (point: Found) => PointView {
   const snapshots = new Map(points.flatMap(({ id, snapshot }) => (snapshot ? [[id, snapshot]] : [])))
   const current = lineageAfter(points.at(-1)).find((id) => snapshots.has(id))
-  return ({
-    atMs,
-    bytes,
-    cause,
-    description = '',
-    epoch,
-    guest,
-    hasMemory = false,
-    holders,
-    id,
-    lineage,
-    name,
-    snapshot = '',
-    vm,
-  }) => ({
-    id,
-    vm,
-    name,
-    at: iso(atMs),
-    epoch: printEpoch(epoch),
-    cause,
-    snapshot,
-    description,
-    parent: lineage.map((each) => snapshots.get(each)).find(Boolean) ?? '',
-    isCurrent: id === current,
-    guest,
-    hasMemory,
-    bytes,
-    holders: holders.map(({ peer }) => uniqueNameOf(context, peer)),
+  return (point) => ({
+    id: point.id,
+    vm: point.vm,
+    name: point.name,
+    at: iso(point.atMs),
+    epoch: printEpoch(point.epoch),
+    cause: point.cause,
+    snapshot: point.snapshot ?? '',
+    description: point.description ?? '',
+    parent: point.lineage.map((each) => snapshots.get(each)).find(Boolean) ?? '',
+    isCurrent: point.id === current,
+    guest: point.guest,
+    hasMemory: point.hasMemory ?? false,
+    bytes: point.bytes,
+    holders: point.holders.map(({ peer }) => uniqueNameOf(context, peer)),
   })
 }
 

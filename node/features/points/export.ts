@@ -5,7 +5,6 @@ import { newUlid } from '../../../protocols/ids.ts'
 import { UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import type { Manifest } from '../../../storage/images/manifest.ts'
 import { cancellable, waitFor } from '../../base/routine.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import { askHere } from '../../toolkit/ask.ts'
@@ -16,6 +15,7 @@ import { withKernel } from '../../vm/kernel-disc.ts'
 import { sharesKernel } from '../../vm/runtimes.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
+import { readManifest } from '../images/store/stored-chunks.ts'
 import { latestLayout } from '../placement/host-abilities.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
@@ -62,7 +62,7 @@ export const VM_EXPORT = {
     return yield* startJob(context, { kind: 'export', subject: found.name }, function* (job) {
       const point = yield* fetchPoint(context, job, found)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
-      const manifest = yield* waitFor<Manifest>((done) => manifests.get(disk.image, done))
+      const manifest = yield* readManifest(manifests, disk.image)
       const progress = (doneBytes: number, totalBytes: number): void =>
         job.progress({ phase: 'exporting', doneBytes, totalBytes })
       yield* cancellable(job.signal, (done) => images.export(manifest, { path, format }, progress, done))

@@ -3,7 +3,7 @@ import type { DiskState } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
@@ -208,10 +208,7 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const hasNewRules =
     spec.placement !== undefined && (atOnce.includes('placement') || atOnce.includes('labels'))
   const next = { ...vm, name: spec.name, spec: text }
-  const warnings = [
-    ...(hasNewRules ? must(checkNewRules(context, next)) : []),
-    ...specWarnings(context, next),
-  ]
+  const warnings = [...(hasNewRules ? checkNewRules(context, next) : []), ...specWarnings(context, next)]
   const answer = {
     id,
     name: spec.name,
@@ -228,7 +225,7 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const isRenamed = spec.name !== vm.name
   const dependents = isRenamed ? must(renamedInDependents(agreement.site.state, vm, spec.name)) : []
   if (params.dryRun) {
-    must(whyNoAddresses(context, { ...vm, spec: text }) ?? ok(undefined))
+    refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
     return { answer }
   }
   // A site with an older peer refuses the field, and renames only a VM that none depends on.

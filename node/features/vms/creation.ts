@@ -1,7 +1,7 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
-import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -66,6 +66,7 @@ type Order = {
   readonly queued?: Ticket | undefined
 }
 
+type Catalog = Readonly<Record<string, SiteImage>>
 type Created = Answer<'vm.create'>
 type NewVm = Pick<SiteVm, 'disks' | 'id' | 'name' | 'spec'>
 
@@ -118,8 +119,7 @@ export function* createNew(
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
   const bare = withoutDiskHistory({ ...written, ...rule })
   const volume = freeVolumeIn(context)
-  const image = (name: string): SiteImage =>
-    foreign.find((each) => each.name === name) ?? imageNamed(state.images, name)
+  const image = (name: string): SiteImage => imageNamed(state.images, name, foreign)
   const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
   const origins = { ...originsIn(state.images, foreign), volume }
   const spec = must(withMarks(withKernel(withImageKeys(plain, origins)), origins))
@@ -174,7 +174,10 @@ function* create(context: Context, order: Order): Routine<Created> {
       proposeSite(context, { ...entry, ...(addresses && { addresses }) }),
     )
   try {
-    if (dryRun) return must(whyNoAddresses(context, vm) ?? ok(answer))
+    if (dryRun) {
+      refuseIf(whyNoAddresses(context, vm))
+      return answer
+    }
     if (userData !== undefined) yield* ask(context, host, 'user-data.keep', { name: id, userData })
     if (replaces === undefined) yield* context.moves.siteTies.join(vm, commit())
     else yield* commit()
@@ -229,10 +232,10 @@ const LISTED_ID_LENGTH = 12
 const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
 
 /** @throws GodwitError NOT_FOUND */
-export function imageNamed(images: Readonly<Record<string, SiteImage>>, name: string): SiteImage {
+export function imageNamed(images: Catalog, name: string, foreign: readonly SiteImage[] = []): SiteImage {
   const all = allVersions(images)
   return (
-    all.find((each) => each.name === name) ??
+    [...foreign, ...all].find((each) => each.name === name) ??
     all.find(({ image }) => name.length >= LISTED_ID_LENGTH && image.startsWith(name)) ??
     refuse({ code: 'NOT_FOUND', what: 'image', name, ...kernelAdvice(name) })
   )
@@ -246,11 +249,8 @@ export const freeVolumeIn =
     return free?.host !== undefined && isRemoved(mesh.state, free.host) ? refuse(refusal(name, 'lost')) : free
   }
 
-export const originsIn = (
-  images: Readonly<Record<string, SiteImage>>,
-  foreign: readonly SiteImage[] = [],
-): Origins => ({
-  containerIn: (image) => (foreign.find(({ name }) => name === image) ?? imageNamed(images, image)).container,
+export const originsIn = (images: Catalog, foreign: readonly SiteImage[] = []): Origins => ({
+  containerIn: (image) => imageNamed(images, image, foreign).container,
 })
 
 /** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
@@ -272,9 +272,7 @@ export function checkedDisks(
     const { image, source, volume = '' } = diskIn(spec, slot) ?? {}
     const free = source && recordNamed(agreement.site.state, volume)
     if (free) return { ...source, name: volume, dataBytes: free.dataBytes }
-    return image === undefined
-      ? NO_IMAGE
-      : (foreign.find(({ name }) => name === image) ?? imageNamed(images, image))
+    return image === undefined ? NO_IMAGE : imageNamed(images, image, foreign)
   })
   for (const [index, disk] of disks.entries()) {
     const sizeMiB = diskIn(spec, index)?.sizeMiB

@@ -50,23 +50,16 @@ const REWRITE_MS = 30_000
 const ENDS: ReadonlySet<string> = new Set(['done', 'cancelled', 'failed'])
 
 /** A running job without figures. */
-export const newJob = ({
-  id,
-  kind,
-  subject,
-  peer,
-  phase,
-  startedAt,
-}: Begun & { phase: string }): JobView => ({
-  id,
-  kind,
-  subject,
-  peer,
+export const newJob = (begun: Begun & { phase: string }): JobView => ({
+  id: begun.id,
+  kind: begun.kind,
+  subject: begun.subject,
+  peer: begun.peer,
   state: 'running',
-  phase,
+  phase: begun.phase,
   error: '',
   code: '',
-  startedAt,
+  startedAt: begun.startedAt,
   endedAt: null,
   doneBytes: 0,
   totalBytes: 0,

@@ -93,7 +93,6 @@ const copyFault =
   ({ vms }: Known): VmView[] =>
     vms.filter((vm) => copyFaultOf(vm) === state && !isLost(vm))
 const copySince = ({ copy }: VmView): number | undefined => timeOf(copy?.since)
-const showCopies = (vms: Cases<VmView>): string[] => vmCommand('show', vms)
 
 const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
   level: 'act',
@@ -181,14 +180,9 @@ const fleetSites =
   ({ fleets = [] }: Known): FleetSiteView[] =>
     fleets.flatMap(({ sites }) => sites.filter(is))
 const sitesOf = (all: readonly FleetSiteView[]): string => listed([...new Set(all.map(({ site }) => site))])
-const showAtSite = ([{ fleet, site }]: Cases<FleetSiteView>): string[] => [
-  'godwit',
-  'fleet',
-  'show',
-  fleet,
-  '--site',
-  site,
-]
+const fleetCommand =
+  (verb: string) =>
+  ([{ fleet, site }]: Cases<FleetSiteView>): string[] => ['godwit', 'fleet', verb, fleet, '--site', site]
 
 const PRUNE = { next: () => ['godwit', 'image', 'prune'], does: () => 'delete images that nothing needs' }
 const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
@@ -565,7 +559,7 @@ const rows = {
     of: fleetSites((site) => cannotUpdate(site) && !hasOutsider(site)),
     title: (all) => `A fleet cannot be updated at ${sitesOf(all)}`,
     text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
-    next: ([{ fleet, site }]) => ['godwit', 'fleet', 'resume', fleet, '--site', site],
+    next: fleetCommand('resume'),
     does: () => 'try again, once the cause is mended',
   }),
   'unproven-vm': row<FleetSiteView>({
@@ -591,7 +585,7 @@ const rows = {
     title: (all) => `A VM at ${sitesOf(all)} is outside its fleet`,
     text: ([{ fleet }]) =>
       `It has a name that fleet ${fleet} uses, and gets no updates. A VM that came back from a backup is such a VM. If it is unrelated, rename it.`,
-    next: ([{ fleet, site }]) => ['godwit', 'fleet', 'adopt', fleet, '--site', site],
+    next: fleetCommand('adopt'),
     does: () => 'let the fleet replace its system disks; its data disks stay',
   }),
   'outdated-site': row<FleetSiteView>({
@@ -669,7 +663,7 @@ const rows = {
     text: () =>
       'Until the copy is in sync, new writes are on one host only, and there is no automatic failover.',
     since: copySince,
-    next: showCopies,
+    next: (vms) => vmCommand('show', vms),
     does: () => 'see its standby',
   }),
   'undecided-mesh': row<GroupView>({
@@ -707,7 +701,7 @@ const rows = {
     of: fleetSites(({ conflicts }) => conflicts > 0),
     title: (all) => `Changes at ${sitesOf(all)} conflict with the files`,
     text: ([{ fleet, site }]) => `The site's values hold until godwit fleet reset ${fleet} --site ${site}.`,
-    next: showAtSite,
+    next: fleetCommand('show'),
     does: () => 'see both values',
   }),
   'paused-vm': row<VmView>({
@@ -886,8 +880,7 @@ export function problemsOf(known: Known): ProblemView[] {
   const groups = Object.entries(PROBLEMS).flatMap(([kind, each]) =>
     groupsOf(each, known).map((cases) => ({ kind, each, cases })),
   )
-  const found = groups.flatMap(({ cases, each, kind }): ProblemView[] => {
-    if (!isCases(cases)) return []
+  const found = groups.map(({ cases, each, kind }): ProblemView => {
     const { level, title, text, since, due, on, next, does } = each
     const first = (of: ((one: unknown, known: Known) => number | undefined) | undefined): string | null => {
       const times = of === undefined ? [] : cases.map((one) => of(one, known) ?? Infinity)
@@ -896,29 +889,27 @@ export function problemsOf(known: Known): ProblemView[] {
     }
     const host = on?.(cases, known)
     const vms = cases.filter(isVm).map(placeOf)
-    return [
-      {
-        level,
-        kind,
-        title: title(cases, known),
-        text: text(cases, known),
-        since: first(since),
-        due: first(due),
-        on: host?.name ?? '',
-        ...(host && isRepeated(known, host.name) && { withSite: { on: placeOf(host) } }),
-        next: [...next(cases, known)],
-        does: does(cases, known),
-        ...(vms.length > 1 && { vms }),
-      },
-    ]
+    return {
+      level,
+      kind,
+      title: title(cases, known),
+      text: text(cases, known),
+      since: first(since),
+      due: first(due),
+      on: host?.name ?? '',
+      ...(host && isRepeated(known, host.name) && { withSite: { on: placeOf(host) } }),
+      next: [...next(cases, known)],
+      does: does(cases, known),
+      ...(vms.length > 1 && { vms }),
+    }
   })
   return found.toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
 }
 
-function groupsOf({ isApart, of }: Row<unknown>, known: Known): unknown[][] {
+function groupsOf({ isApart, of }: Row<unknown>, known: Known): Cases<unknown>[] {
   const cases = of(known)
   const apart = isApart ? APART_MAX : 0
-  return [...cases.slice(0, apart).map((one) => [one]), cases.slice(apart)]
+  return [...cases.slice(0, apart).map((one) => [one]), cases.slice(apart)].filter(isCases)
 }
 
 const isRepeated = ({ peers }: Known, name: string): boolean =>
@@ -926,7 +917,7 @@ const isRepeated = ({ peers }: Known, name: string): boolean =>
 
 const isVm = (one: unknown): one is VmView => one instanceof Object && 'hostId' in one && 'wanted' in one
 
-const isCases = (all: readonly unknown[]): all is Cases<unknown> => all.length > 0
+const isCases = (all: unknown[]): all is [unknown, ...unknown[]] => all.length > 0
 
 /** What happens to the armed VMs of a host that does not answer. Only a peer of their site has its log, and so a `why`. */
 const armedText = (vms: readonly VmView[]): string =>

@@ -50,7 +50,6 @@ export class HealthWatcher {
   readonly #watched = new Map<VmId, Watched>()
   /** As in the store. */
   readonly #kept = new Map<VmId, Kept>()
-  #isDue = false
 
   constructor(ports: Ports) {
     this.#ports = ports
@@ -67,11 +66,9 @@ export class HealthWatcher {
 
   /** A grant or a guest has changed. A host without such VMs keeps no timer. */
   update(): void {
-    if (this.#isDue || this.#tasks.isStopped) return
+    if (this.#tasks.isStopped) return
     if (this.#watched.size + this.#kept.size === 0 && !this.#ports.vms.grants().some(isWatched)) return
-    this.#isDue = true
-    this.#tasks.after(TICK_MS, () => {
-      this.#isDue = false
+    this.#tasks.soon('tick', TICK_MS, () => {
       this.#tick()
       this.update()
     })

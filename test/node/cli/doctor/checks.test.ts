@@ -193,9 +193,7 @@ test('a loop that fails is a warning while its site is cut off, and a problem if
   const { context } = node
   const findings = () => loopsOf(must(ask('status')) as StatusView)
   const failing = (): string[] =>
-    metricValues(context, context.counts, context.ports.vitals()).godwit_loop_failing.flatMap(
-      ({ loop, value }) => (value === 1 ? loop : []),
-    )
+    metricValues(context).godwit_loop_failing.flatMap(({ loop, value }) => (value === 1 ? loop : []))
   must(ask('project.create', { name: 'retail' }))
   pass(10_000)
   t.like(findings(), [{ found: 'no background loop has failed' }])
