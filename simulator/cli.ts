@@ -3,7 +3,7 @@
  * lists them. Exit status: 0 all seeds held, 1 a seed failed, 2 usage.
  */
 import { readFileSync } from 'node:fs'
-import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander'
+import { Argument, Command, CommanderError, InvalidArgumentError } from 'commander'
 import { watchStreams } from '../node/cli/streams.ts'
 import { runBatch, runHere } from './batch.ts'
 import { CHAIN, shrunk } from './chain/kind.ts'
@@ -51,22 +51,16 @@ async function main(args: readonly string[]): Promise<number> {
       .command('chain')
       .summary('an office and its shops: every command and every feature, under all faults'),
   )
-    .addOption(new Option('--shops <N>', 'number of shops (default and least: 3)').argParser(count))
-    .addOption(
-      new Option('--script <FILE>', 'run the steps in FILE, as printed for a failing seed').argParser(script),
-    )
+    .option('--shops <N>', 'number of shops (default and least: 3)', count)
+    .option('--script <FILE>', 'run the steps in FILE, as printed for a failing seed', script)
     .option('--trace', 'print every command with its end, and what hosts and guests do')
     .option('--no-shrink', 'do not shrink failing seeds')
     .action((options: ChainOptions) => end(chain(options)))
   for (const scenario of SCENARIOS) {
     const { name, summary, virtualMs } = scenario
     addSeeds(program.command(name).summary(`${summary} (${scenario.peers} peers, ${virtualMs / 1_000} s)`))
-      .addOption(new Option('--peers <N>', 'number of peers').argParser(count))
-      .addOption(
-        new Option('--seconds <V>', "virtual seconds to run (default: the scenario's own length)").argParser(
-          count,
-        ),
-      )
+      .option('--peers <N>', 'number of peers', count)
+      .option('--seconds <V>', "virtual seconds to run (default: the scenario's own length)", count)
       .action((options: PeersOptions) => end(peers(scenario, options)))
   }
 
@@ -76,12 +70,8 @@ async function main(args: readonly string[]): Promise<number> {
       .command('raft')
       .summary('the Raft cores alone under injected faults; raft --help lists scenarios'),
   )
-    .addOption(new Option('--minutes <M>', 'virtual minutes of faults (default: 2)').argParser(minutes))
-    .addOption(
-      new Option('--scenario <NAME>', 'run a scenario listed below instead of random faults').argParser(
-        raftScenario,
-      ),
-    )
+    .option('--minutes <M>', 'virtual minutes of faults (default: 2)', minutes)
+    .option('--scenario <NAME>', 'run a scenario listed below instead of random faults', raftScenario)
     .option('--history <FILE>', 'write the client requests and answers of one seed to FILE, as JSON lines')
     .option(
       '--raft-trace <FILE>',
@@ -95,22 +85,20 @@ async function main(args: readonly string[]): Promise<number> {
     .command('planted')
     .summary('plant known bugs, and check that the simulations find them')
     .addArgument(new Argument('[ID...]', 'bugs to plant (default: all)').choices(BUGS.map(({ id }) => id)))
-    .addOption(new Option('--seeds <N>', 'seeds to try per bug (default: 1000)').argParser(count))
+    .option('--seeds <N>', 'seeds to try per bug (default: 1000)', count)
     .option('--json', 'one line of JSON per bug')
     .action((ids: string[], options: { seeds?: number; json?: true }) => end(planted(ids, options)))
   program
     .command('swarm')
     .summary('1000 peers download one image at once: time against the lower bound, bytes sent by the source')
-    .addOption(new Option('--peers <N>', 'number of peers (default: 1000)').argParser(count))
-    .addOption(new Option('--chunks <N>', 'image size in chunks of 256 KiB (default: 512)').argParser(count))
-    .addOption(new Option('--up <MBIT>', 'uplink of each peer in Mbit/s (default: 50)').argParser(count))
-    .addOption(new Option('--down <MBIT>', 'downlink of each peer in Mbit/s (default: 50)').argParser(count))
-    .addOption(new Option('--source <MBIT>', 'uplink of the source in Mbit/s (default: 50)').argParser(count))
-    .addOption(
-      new Option('--rtt <MS>', 'round trip between any two peers in ms (default: 40)').argParser(count),
-    )
+    .option('--peers <N>', 'number of peers (default: 1000)', count)
+    .option('--chunks <N>', 'image size in chunks of 256 KiB (default: 512)', count)
+    .option('--up <MBIT>', 'uplink of each peer in Mbit/s (default: 50)', count)
+    .option('--down <MBIT>', 'downlink of each peer in Mbit/s (default: 50)', count)
+    .option('--source <MBIT>', 'uplink of the source in Mbit/s (default: 50)', count)
+    .option('--rtt <MS>', 'round trip between any two peers in ms (default: 40)', count)
     .option('--shared', 'let chunks share a link in parts with half-full queues, as a dozen real peers do')
-    .addOption(new Option('--seed <S>', 'seed (default: 1)').argParser(count))
+    .option('--seed <S>', 'seed (default: 1)', count)
     .option('--json', 'one line of JSON')
     .action((options: SwarmOptions & { json?: true }) => end(swarm(options)))
 
@@ -125,9 +113,9 @@ async function main(args: readonly string[]): Promise<number> {
 
 const addSeeds = (command: Command): Command =>
   command
-    .addOption(new Option('--seed <S>', 'first seed (default: 1)').argParser(count))
-    .addOption(new Option('--seeds <K>', 'number of seeds, counted from S (default: 1)').argParser(count))
-    .addOption(new Option('--threads <T>', 'seeds to run at once (default: one per core)').argParser(count))
+    .option('--seed <S>', 'first seed (default: 1)', count)
+    .option('--seeds <K>', 'number of seeds, counted from S (default: 1)', count)
+    .option('--threads <T>', 'seeds to run at once (default: one per core)', count)
     .option('--twice', 'run each seed twice and compare the event hashes')
     .option('--json', 'one line of JSON per seed, and one for the batch')
 

@@ -2,7 +2,8 @@
  * Hosts with peers, in sites. The mesh forms as operators form it (init, tokens, joins), or with three founders, which
  * only a simulation can have. Then a scenario takes over. After every event `one-owner` is checked.
  */
-import type { Node } from '../node/compose.ts'
+import { type Routine, Runner } from '../node/base/routine.ts'
+import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
 import { FEATURE_LEVEL } from '../protocols/features.ts'
 import { firstMembers, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'
@@ -12,15 +13,14 @@ import { peerOf } from '../protocols/raft/member.ts'
 import { initialLogs } from '../node/cluster/data-folder/initial-logs.ts'
 import { type JoinAttempts, mayHaveAdmitted, withAttempt } from '../node/cluster/data-folder/join-attempts.ts'
 import { decodeToken } from '../protocols/join/token.ts'
-import type { Outcome } from '../protocols/outcome.ts'
+import { type Done, must } from '../protocols/outcome.ts'
 import type { Identity } from '../storage/records.ts'
 import { SimPlaces } from './places.ts'
 import { formedMesh } from './formed-mesh.ts'
 import type { SimGuestImage } from './guest.ts'
 import { type HostTerms, knownPeers, SimHost } from './host.ts'
 import { type NetworkOptions, SimNetwork } from './network.ts'
-import { random } from './random.ts'
-import type { Random } from './random.ts'
+import { type Random, random } from './random.ts'
 import type { World } from './world.ts'
 
 export type ClusterTerms = {
@@ -205,13 +205,30 @@ export class Cluster {
     }
   }
 
-  ask<T>(host: SimHost, method: string, params: object, done: (outcome: Outcome<T>) => void): void {
-    const node: Node | undefined = host.node
+  ask<T>(host: SimHost, method: string, params: object, done: Done<T> = () => {}): void {
+    const { node } = host
     if (node === undefined) {
       const failure: Failure = { code: 'DAEMON_UNREACHABLE', socket: host.terms.name }
       return void this.world.after(1, () => done({ ok: false, failure }))
     }
-    node.ask(method, params, done as (outcome: Outcome<unknown>) => void)
+    node.ask(method, params, done as Done<unknown>)
+  }
+
+  /** `ask`, with the defaults that the control socket fills in. */
+  type<M extends Method>(host: SimHost, method: M, params: object, done?: Done<Answer<M>>): void {
+    this.ask(host, method, OPERATIONS[method].params.parse(params) as object, done)
+  }
+
+  /** Runs a script of a scenario. Whatever it throws fails the seed. */
+  run(script: Routine): void {
+    new Runner(this.world.clock()).run(script, must)
+  }
+
+  /** Cuts the links between `host` and the other hosts in `from`. @returns What heals them. */
+  cutOff(host: SimHost, from = this.hosts): () => void {
+    const others = from.filter((each) => each !== host)
+    for (const { terms } of others) this.network.cut(host.terms.id, terms.id)
+    return () => others.forEach(({ terms }) => this.network.healPair(host.terms.id, terms.id))
   }
 
   /** Calls `done` once a host shows that the job has ended. It waits for a host that is down. */
@@ -261,6 +278,15 @@ export class Cluster {
       })
     })
   }
+}
+
+/** At least two sites of about `sitePeers` each. */
+export function evenSites(peers: number, sitePeers: number): SiteTerms[] {
+  const count = Math.max(2, Math.round(peers / sitePeers))
+  return Array.from({ length: count }, (_, n) => ({
+    name: `site${n}`,
+    peers: Math.floor(peers / count) + (n < peers % count ? 1 : 0),
+  }))
 }
 
 const BASE_58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'

@@ -101,6 +101,9 @@ export function serialLines(
   return lines.slice(0, most).reverse()
 }
 
+/** Parameters of `image.import` for the file of `baseImages`. */
+export const BASE_IMAGE = { name: 'base', path: 'base.raw', format: 'raw' }
+
 /** The image files of a scenario that needs only `base.raw`. Its chunks are small, so that a seed takes little CPU. */
 export function baseImages(
   seed: number,

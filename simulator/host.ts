@@ -239,11 +239,7 @@ export class SimHost {
     if (this.node === undefined) return
     this.#world.record(`host ${this.terms.name}: its peer is killed`)
     this.#end('killed')
-    this.store = this.store.reopen()
-    this.chunks = this.chunks.reopen()
-    this.manifests = this.manifests.reopen()
-    this.journal = this.journal.reopen()
-    this.#reopenGuests('killed')
+    this.#reopen('killed')
   }
 
   /** SIGTERM: the peer hands over its groups and ends. Its guests continue, and everything is on disk. */
@@ -350,11 +346,7 @@ export class SimHost {
     this.chunks.crash()
     this.manifests.crash()
     this.journal.crash()
-    this.store = this.store.reopen()
-    this.chunks = this.chunks.reopen()
-    this.manifests = this.manifests.reopen()
-    this.journal = this.journal.reopen()
-    this.#reopenGuests('power')
+    this.#reopen('power')
   }
 
   /** Its peer, its guests and its copies stand still, and its clock goes on. @returns What wakes it. */
@@ -423,7 +415,11 @@ export class SimHost {
     this.peer = undefined
   }
 
-  #reopenGuests(how: 'killed' | 'power'): void {
+  #reopen(how: 'killed' | 'power'): void {
+    this.store = this.store.reopen()
+    this.chunks = this.chunks.reopen()
+    this.manifests = this.manifests.reopen()
+    this.journal = this.journal.reopen()
     if (how === 'power') this.hypervisor.powerCut()
     else this.hypervisor.crash()
     this.disks = this.disks.reopen({ chunks: this.chunks, manifests: this.manifests })

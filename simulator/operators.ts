@@ -2,13 +2,14 @@
  * Operators at the CLI of simulated peers. They import images, create, stop, start and move VMs, and record the
  * answers. An answer that leaves the outcome open (a timeout, a lost peer) counts neither as done nor as refused.
  */
+import type { Answer, Method } from '../node/rpc/operations.ts'
 import type { Failure } from '../protocols/errors.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Cluster } from './cluster.ts'
-import type { NoLostWrite } from './checkers/no-lost-write.ts'
+import { NoLostWrite } from './checkers/no-lost-write.ts'
+import { BASE_IMAGE } from './guest.ts'
 import type { SimHost } from './host.ts'
 import type { Random } from './random.ts'
-import type { AgreedVms } from './scenarios/mesh.ts'
 
 /** Failures that leave the outcome of the request open. */
 const OPEN = new Set<Failure['code']>([
@@ -23,24 +24,25 @@ const OPEN = new Set<Failure['code']>([
   'DAEMON_UNREACHABLE',
   'DEFERRED',
 ])
-export const isOpen = ({ code }: Failure): boolean => OPEN.has(code)
 const POLL_MS = 250
+
+/** Every VM on which the leader of its site agrees, by name. */
+type AgreedVms = ReadonlyMap<string, AgreedVm>
+type AgreedVm = { readonly id: string; readonly site: string; readonly host: string; readonly wanted: string }
 
 export class Operators {
   readonly #cluster: Cluster
-  readonly #writes: NoLostWrite<AgreedVms>
+  readonly #writes = new NoLostWrite<AgreedVms>()
   readonly #moment: (name: string) => void
   readonly #dice: Random
   /** The site where each VM was created, and whether the VM has left it. */
   readonly #origin = new Map<string, { site: string; left: boolean }>()
-  readonly #jobs = new Map<string, { vm: string; by: SimHost; to: string }>()
   #created = 0
   #moved = 0
   #refused = 0
 
-  constructor(cluster: Cluster, writes: NoLostWrite<AgreedVms>, moment: (name: string) => void) {
+  constructor(cluster: Cluster, moment: (name: string) => void) {
     this.#cluster = cluster
-    this.#writes = writes
     this.#moment = moment
     this.#dice = cluster.world.random('operators')
   }
@@ -57,7 +59,7 @@ export class Operators {
    * The VMs on which the leaders of all sites agree. A VM in the logs of two sites is at the one with the newer home.
    */
   agreed(): AgreedVms {
-    const all = new Map<string, { id: string; site: string; host: string; wanted: string; home: number }>()
+    const all = new Map<string, AgreedVm & { home: number }>()
     for (const { node, terms } of this.#leaders()) {
       for (const vm of Object.values(node?.context.agreement.site.state.vms ?? {})) {
         const host = this.#cluster.hosts.find((each) => each.terms.id === vm.host)?.terms.name ?? vm.host
@@ -69,10 +71,15 @@ export class Operators {
     return all
   }
 
+  /** @throws Violation when an acknowledged write is lost. */
+  checkWrites(): void {
+    this.#writes.check('vms', 'the mesh', this.agreed())
+  }
+
   importImage(site: string): void {
     const host = this.#readyHost(site)
     if (host === undefined) return this.#retry(() => this.importImage(site))
-    this.#cluster.ask(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, (outcome) => {
+    this.#cluster.ask(host, 'image.import', BASE_IMAGE, (outcome) => {
       if (!outcome.ok && OPEN.has(outcome.failure.code)) this.#retry(() => this.importImage(site))
     })
   }
@@ -207,7 +214,7 @@ export class Operators {
   cancelAll(): void {
     for (const host of this.#cluster.hosts) {
       for (const { id, state } of host.node?.context.jobs.list() ?? [])
-        if (state === 'running') this.#cluster.ask(host, 'job.cancel', { name: id }, () => {})
+        if (state === 'running') this.#cluster.ask(host, 'job.cancel', { name: id })
     }
   }
 
@@ -228,9 +235,7 @@ export class Operators {
     }
     this.#cluster.ask<{ job: string }>(host, 'vm.move', { name, to, mode: 'auto' }, (outcome) => {
       if (!outcome.ok) return not()
-      const { job } = outcome.value
-      this.#jobs.set(job, { vm: name, by: host, to })
-      this.#cluster.awaitJob(job, POLL_MS, (hasSucceeded) => {
+      this.#cluster.awaitJob(outcome.value.job, POLL_MS, (hasSucceeded) => {
         if (!hasSucceeded) return not()
         this.#moved++
         moved()
@@ -249,17 +254,11 @@ export class Operators {
       holds: (all) => !all.has(name) || all.get(name)?.wanted === wanted,
     })
     const method = wanted === 'running' ? 'vm.start' : 'vm.stop'
-    this.#cluster.ask(
-      host,
-      method,
-      wanted === 'running' ? { name } : { name, kill: false },
-      (outcome: Outcome<unknown>) => {
-        if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
-        // The wanted state was committed, and the VM did not reach it in time. The commit stands.
-        else if (!OPEN.has(outcome.failure.code) && outcome.failure.code !== 'HYPERVISOR') answered(false)
-        if (outcome.ok) done()
-      },
-    )
+    const params = wanted === 'running' ? { name } : { name, kill: false }
+    this.#cluster.ask(host, method, params, (outcome) => {
+      reportWanted(outcome, answered)
+      if (outcome.ok) done()
+    })
   }
 
   /** The leader of each site. Of two that claim to lead, the one with the newer term does. */
@@ -282,6 +281,25 @@ export class Operators {
   #retry(run: () => void): void {
     this.#cluster.world.after(POLL_MS, run)
   }
+}
+
+/** Types a command at any peer that runs. Calls `then` only after a success. */
+export function askAny<M extends Method>(
+  { cluster, dice }: { readonly cluster: Cluster; readonly dice: Random },
+  method: M,
+  params: object,
+  then?: (answer: Answer<M>) => void,
+): void {
+  const up = cluster.hosts.filter(({ running }) => running)
+  if (up.length > 0)
+    cluster.type(dice.pick(up), method, params, (outcome) => outcome.ok && then?.(outcome.value))
+}
+
+/** Reports whether a start or stop was acknowledged, unless its outcome leaves that open. */
+export function reportWanted(outcome: Outcome<unknown>, answered: (acknowledged: boolean) => void): void {
+  if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
+  // The wanted state was committed, and the VM did not reach it in time. The commit stands.
+  else if (!OPEN.has(outcome.failure.code) && outcome.failure.code !== 'HYPERVISOR') answered(false)
 }
 
 /** The spec of a VM with that name. */

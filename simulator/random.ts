@@ -1,10 +1,14 @@
 /** Seeded dice (xoshiro128**, Blackman and Vigna 2018): one seed and purpose always give the same numbers. */
 
+export type Span = { readonly least: number; readonly range: number }
+
 export type Random = {
   /** A number in [0, 1). */
   (): number
   /** An integer in 0..below-1. */
   below(below: number): number
+  /** An integer in least..least+range-1. */
+  within(span: Span): number
   chance(probability: number): boolean
   pick<T>(items: readonly T[]): T
   shuffle<T>(items: readonly T[]): T[]
@@ -32,6 +36,7 @@ export function random(seed: number, purpose: string): Random {
 
   return Object.assign(next, {
     below,
+    within: ({ least, range }: Span): number => least + below(range),
     chance: (probability: number): boolean => next() < probability,
     pick: <T>(items: readonly T[]): T => items[below(items.length)] as T,
     shuffle: <T>(items: readonly T[]): T[] => {

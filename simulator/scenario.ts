@@ -19,7 +19,7 @@ export type Scenario = {
   run(world: World, peers: number, moment: (name: string) => void, cpuMs: () => number): ScenarioResult
 }
 
-type ScenarioResult = {
+export type ScenarioResult = {
   /** The end of this seed, if it differs from the scenario's. */
   readonly virtualMs?: number
   /** Runs after every event. @throws Violation */

@@ -4,7 +4,7 @@
  * time must exist.
  */
 import type { Outcome } from '../../protocols/outcome.ts'
-import { isOpen } from '../operators.ts'
+import { reportWanted } from '../operators.ts'
 import { Violation } from '../scenario.ts'
 import { NoLostWrite } from './no-lost-write.ts'
 
@@ -70,11 +70,7 @@ export class Acknowledged {
       // A deleted VM is stopped first, and its record stays until its host has done so.
       holds: (all) => !all.has(id) || this.#deleted.has(id) || all.get(id)?.wanted === wanted,
     })
-    return (outcome) => {
-      if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
-      // The wanted state was committed, and the VM did not reach it in time. The commit stands.
-      else if (!isOpen(outcome.failure) && outcome.failure.code !== 'HYPERVISOR') answered(false)
-    }
+    return (outcome) => reportWanted(outcome, answered)
   }
 
   /** @throws Violation */

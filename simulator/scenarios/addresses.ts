@@ -2,7 +2,7 @@
  * The `split` scenario with every VM on a small network. More VMs are created and deleted on both sides of the cut, so that
  * blocks are granted in logs that a recovery discards, and run out. No address is ever given twice.
  */
-import { type Answer, OPERATIONS } from '../../node/rpc/operations.ts'
+import type { Answer } from '../../node/rpc/operations.ts'
 import { Addresses } from '../checkers/addresses.ts'
 import { specNamed } from '../operators.ts'
 import type { Scenario } from '../scenario.ts'
@@ -43,10 +43,9 @@ function churn({ cluster, dice, moment }: Stage, spare: string[]): void {
   const at = dice.pick(cluster.hosts)
   if (!at.running) return
   if (at.node?.context.agreement.mesh.state.networks === undefined)
-    return cluster.ask(at, 'network.create', NETWORK, () => {})
+    return cluster.ask(at, 'network.create', NETWORK)
   const [name] = dice.chance(0.35) ? spare.splice(dice.below(spare.length), 1) : []
-  if (name !== undefined)
-    cluster.ask(at, 'vm.delete', OPERATIONS['vm.delete'].params.parse({ name }) as object, () => {})
+  if (name !== undefined) cluster.type(at, 'vm.delete', { name })
   const spec = { ...specNamed(`spare-${Math.round(cluster.world.nowMs)}`), nics: NICS }
   cluster.ask<Answer<'vm.create'>>(at, 'vm.create', { spec, start: false, dryRun: false }, (created) => {
     if (created.ok) spare.push(created.value.id)

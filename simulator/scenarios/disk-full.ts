@@ -2,13 +2,11 @@
  * Disks are full for a while: of one host, of all voters, or of all hosts. No acknowledged write is lost, and once
  * there is space every peer reaches the requested state.
  */
-import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster } from '../cluster.ts'
 import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { Operators } from '../operators.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import type { AgreedVms } from './mesh.ts'
 
 const VMS = 12
 /** In virtual ms. */
@@ -37,8 +35,7 @@ export const diskFull: Scenario = {
       images,
       founders: dice.pick([1, 3]),
     })
-    const writes = new NoLostWrite<AgreedVms>()
-    const operators = new Operators(cluster, writes, () => {})
+    const operators = new Operators(cluster, () => {})
     cluster.form(() => moment('formed'))
     world.after(AT.images, () => ['site0', 'site1'].forEach((site) => operators.importImage(site)))
     for (let n = 0; n < VMS; n++)
@@ -47,7 +44,7 @@ export const diskFull: Scenario = {
     const fill = (hosts: readonly SimHost[]): void => {
       world.record(`full: ${hosts.map(({ terms }) => terms.name).join(' ')}`)
       for (const host of hosts) host.store.full = true
-      world.after(FULL_MS.least + dice.below(FULL_MS.range), () => {
+      world.after(dice.within(FULL_MS), () => {
         world.record(`space again: ${hosts.map(({ terms }) => terms.name).join(' ')}`)
         for (const host of hosts) host.store.full = false
       })
@@ -58,7 +55,7 @@ export const diskFull: Scenario = {
       'voters full': () => cluster.founders,
       'all disks full': () => cluster.hosts,
     }
-    for (let at = AT.full; at < AT.faultsEnd; at += EVERY_MS.least + dice.below(EVERY_MS.range)) {
+    for (let at = AT.full; at < AT.faultsEnd; at += dice.within(EVERY_MS)) {
       world.after(at, () => {
         const name = dice.pick(Object.keys(blows))
         moment(name)
@@ -71,7 +68,7 @@ export const diskFull: Scenario = {
         const { created } = operators.counts()
         if (created !== VMS)
           throw new Violation('space returns', `${created} of ${VMS} VMs are created, though there is space`)
-        writes.check('vms', 'the mesh', operators.agreed())
+        operators.checkWrites()
         const applied = cluster.hosts.map(({ node }) => node?.context.agreement.mesh.appliedIndex ?? 0)
         if (new Set(applied).size !== 1)
           throw new Violation('one mesh', `mesh entries applied: ${applied.join(', ')}`)

@@ -11,15 +11,15 @@ import { silentIn } from '../../node/state/recovery.ts'
 import type { SiteVm } from '../../node/state/site.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
-import { type Scenario, Violation } from '../scenario.ts'
+import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
+import { cutPower, kill } from './faults.ts'
 import { byHand } from './split/interventions.ts'
 
 const SITE = 'harbour'
-const CHUNK_BYTES = 4_096
 /** By name, with the VMs that each depends on. */
 const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
 /** In virtual ms. A seed ends as soon as all is well after `calm`. */
@@ -75,20 +75,14 @@ const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => v
 type Fault = (host: SimHost, desk: Desk) => () => void
 
 const FAULTS: Readonly<Record<string, Fault>> = {
-  'power lost'(host) {
-    host.cutPower()
-    return () => host.start()
-  },
+  'power lost': cutPower,
   'booted alone'(host, desk) {
     host.cutPower()
     desk.cluster.world.after(desk.dice.below(3_000), () => host.start())
-    return unplug(host, desk)
+    return desk.cluster.cutOff(host)
   },
   suspended: (host) => host.suspend(),
-  'peer killed'(host) {
-    host.kill()
-    return () => host.start()
-  },
+  'peer killed': kill,
   'peer restarted'(host) {
     host.stop(() => {})
     return () => host.start()
@@ -97,7 +91,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
     peer?.life.pause()
     return () => peer?.life.resume()
   },
-  unplugged: unplug,
+  unplugged: (host, { cluster }) => cluster.cutOff(host),
   'link cut one way'({ terms }, { cluster: { hosts, network }, dice }) {
     const { id } = dice.pick(hosts.filter((each) => each.terms !== terms)).terms
     network.cutOneWay(terms.id, id)
@@ -122,19 +116,19 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
     world.after(desk.dice.below(12_000), () => {
       for (const { id } of recordsOf(desk.cluster)) force(desk, id)
     })
-    return unplug(host, desk)
+    return desk.cluster.cutOff(host)
   },
   recovered(host, desk) {
     recover(host)
-    return unplug(host, desk)
+    return desk.cluster.cutOff(host)
   },
   'log restored'(host, desk) {
     const saved = desk.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
     if (saved.length > 0) byHand(host, (up) => host.restoreGroup(desk.dice.pick(saved), up))
-    return unplug(host, desk)
+    return desk.cluster.cutOff(host)
   },
   'folder and log restored'(host, desk) {
-    const [backup, heal] = [host.backup(), unplug(host, desk)]
+    const [backup, heal] = [host.backup(), desk.cluster.cutOff(host)]
     return () => {
       const saved = desk.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
       desk.cluster.world.after(desk.dice.pick(LASTS_MS), heal)
@@ -161,7 +155,7 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
     const rival = dice.pick(cluster.hosts.filter((each) => each !== host))
     recover(host)
     cluster.world.after(dice.below(1_000), () => rival.running && !rival.pairing.isAsleep && recover(rival))
-    return unplug(host, desk)
+    return desk.cluster.cutOff(host)
   },
 }
 
@@ -174,22 +168,14 @@ export const failover: Scenario = {
 
   run(world, peers, moment) {
     const dice = world.random('failover')
-    const image = simGuestImage({ seed: 1, bytes: 8 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 2 })
     const site = { name: SITE, peers: Math.max(3, peers), witnesses: dice.below(2) }
-    const images = new Map([['base.raw', image]])
+    const images = baseImages(1, { chunks: 8, dataChunks: 2 })
     const cluster = new Cluster(world, { sites: [site], memoryMiB: 4_096, images, founders: 3 })
     const hosts = cluster.hosts.slice(0, site.peers - site.witnesses)
     const desk = { cluster, hosts, dice, moment, forced: new Map<string, number>() }
     for (const host of cluster.hosts) host.drift = dice.pick([-0.1, 0.1, dice() / 5 - 0.1])
     cluster.form(() => {})
-    world.after(AT.images, () =>
-      cluster.ask(
-        hosts[0] as SimHost,
-        'image.import',
-        { name: 'base', path: 'base.raw', format: 'raw' },
-        () => {},
-      ),
-    )
+    world.after(AT.images, () => cluster.ask(hosts[0] as SimHost, 'image.import', BASE_IMAGE))
     world.after(AT.vms, () => create(desk, Object.keys(VMS)))
 
     const repeat = (gapsMs: readonly number[], run: () => void): void =>
@@ -218,7 +204,7 @@ export const failover: Scenario = {
   },
 }
 
-function checks(desk: Desk): { check(): void; end(): void } {
+function checks(desk: Desk): ScenarioResult {
   const { cluster, forced, moment } = desk
   const { world } = cluster
   const guests = new Guests(cluster, (vm) => forced.has(vm))
@@ -307,14 +293,6 @@ function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void
     if (host.isWaiting(vm)) host.force(vm, () => {})
     else standby.takeByForce(vm, () => {})
   })
-}
-
-function unplug({ terms }: SimHost, { cluster: { hosts, network } }: Desk): () => void {
-  const others = hosts.map((each) => each.terms.id).filter((id) => id !== terms.id)
-  for (const id of others) network.cut(terms.id, id)
-  return () => {
-    for (const id of others) network.healPair(terms.id, id)
-  }
 }
 
 /** At any peer that runs. `then` only after a success. */

@@ -6,11 +6,12 @@
 import { Cluster } from '../cluster.ts'
 import { Guests } from '../checkers/guests.ts'
 import { checkLeftovers } from '../checkers/leftovers.ts'
-import { baseImages } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
-import { type Scenario, Violation } from '../scenario.ts'
+import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
+import { cutPower, kill } from './faults.ts'
 import { recordsOf } from './split/checks.ts'
 
 const VMS = 4
@@ -38,31 +39,16 @@ type Struck = {
 type Strike = (struck: Struck, host: SimHost) => () => void
 
 const STRIKES = {
-  'peer killed'(_, host) {
-    host.kill()
-    return () => host.start()
-  },
-  'host without power'(_, host) {
-    host.cutPower()
-    return () => host.start()
-  },
+  'peer killed': (_, host) => kill(host),
+  'host without power': (_, host) => cutPower(host),
   'guest crashed'({ vm }, host) {
     host.hypervisor.crashGuest(vm)
     return () => {}
   },
-  'link cut'({ cluster: { network }, ends: [one, other] }) {
-    network.cut(one.terms.id, other.terms.id)
-    return () => network.healPair(one.terms.id, other.terms.id)
-  },
-  'cut off from all'({ cluster: { hosts, network } }, host) {
-    const others = hosts.filter((each) => each !== host)
-    for (const { terms } of others) network.cut(host.terms.id, terms.id)
-    return () => {
-      for (const { terms } of others) network.healPair(host.terms.id, terms.id)
-    }
-  },
+  'link cut': ({ cluster, ends: [one, other] }) => cluster.cutOff(one, [other]),
+  'cut off from all': ({ cluster }, host) => cluster.cutOff(host),
   cancelled({ cluster, job, ends: [source] }) {
-    cluster.ask(source, 'job.cancel', { name: job, force: false }, () => {})
+    cluster.ask(source, 'job.cancel', { name: job, force: false })
     return () => {}
   },
 } satisfies Record<string, Strike>
@@ -90,17 +76,15 @@ export const live: Scenario = {
     const dice = world.random('live')
     cluster.form(() => moment('formed'))
     const [first] = cluster.hosts as [SimHost, ...SimHost[]]
-    world.after(AT.images, () =>
-      cluster.ask(first, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {}),
-    )
+    world.after(AT.images, () => cluster.ask(first, 'image.import', BASE_IMAGE))
     for (let n = 0; n < VMS; n++) {
       const spec = specNamed(`vm-${n}`)
-      world.after(AT.vms + n * 100, () => cluster.ask(first, 'vm.create', { spec, start: true }, () => {}))
+      world.after(AT.vms + n * 100, () => cluster.ask(first, 'vm.create', { spec, start: true }))
     }
     const move = (): void => {
       if (world.nowMs >= AT.faultsEnd) return
       moveOne(cluster, dice, moment)
-      world.after(MOVE_MS.least + dice.below(MOVE_MS.range), move)
+      world.after(dice.within(MOVE_MS), move)
     }
     world.after(AT.moves, move)
     return checks(cluster)
@@ -141,7 +125,7 @@ function moveOne(cluster: Cluster, dice: Random, moment: (name: string) => void)
   })
 }
 
-function checks(cluster: Cluster): { check(): void; end(): void } {
+function checks(cluster: Cluster): ScenarioResult {
   const guests = new Guests(cluster)
   let seen = -1
   return {

@@ -4,13 +4,12 @@
  * goes back. At the end no acknowledged write is lost, and every VM that should run does.
  */
 import { baseImages } from '../guest.ts'
-import { Cluster } from '../cluster.ts'
+import { Cluster, evenSites } from '../cluster.ts'
 import { Guests } from '../checkers/guests.ts'
 import { checkLeftovers } from '../checkers/leftovers.ts'
-import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import type { SimHost } from '../host.ts'
 import type { RunningGuest } from '../hypervisor.ts'
-import { type Scenario, Violation } from '../scenario.ts'
+import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 import type { World } from '../world.ts'
 import { Operators } from '../operators.ts'
 import { STRIKE_MOMENTS, strikeLeaders } from './strikes.ts'
@@ -57,14 +56,13 @@ export const mesh: Scenario = {
   ],
 
   run(world, peers, moment) {
-    const sites = sitesOf(peers)
+    const sites = evenSites(peers, SITE_PEERS)
     const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
     // Half of the seeds start as `init` makes a mesh, half with three voters in the mesh's group and in the first
     // site's.
     const founders = world.seed % 2 === 0 ? 3 : 1
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
-    const writes = new NoLostWrite<AgreedVms>()
-    const operators = new Operators(cluster, writes, moment)
+    const operators = new Operators(cluster, moment)
     cluster.form(() => moment('formed'))
 
     world.after(AT.images, () => sites.forEach(({ name }) => operators.importImage(name)))
@@ -76,38 +74,19 @@ export const mesh: Scenario = {
     world.after(AT.cut - 500, () => {
       if (operators.running() === VMS) moment('twenty VMs run')
     })
-    const cut = nemesis(world, cluster, operators, moment)
+    const cut = nemesis(cluster, operators, moment)
     if (cluster.founders.length === 3)
       strikeLeaders(cluster, operators, moment, { fromMs: AT.cut + 500, untilMs: AT.faultsEnd })
     return {
-      ...checks(cluster, writes, operators),
+      ...checks(cluster, operators),
       counts: () => ({ ...cluster.network.counts, ...operators.counts() }),
     }
   },
 }
 
-/** Every VM on which the leader of its site agrees, by name. */
-export type AgreedVms = ReadonlyMap<
-  string,
-  { readonly id: string; readonly site: string; readonly host: string; readonly wanted: string }
->
-
-/** Sites of SITE_PEERS, at least two. */
-function sitesOf(peers: number): { name: string; peers: number }[] {
-  const count = Math.max(2, Math.round(peers / SITE_PEERS))
-  return Array.from({ length: count }, (_, n) => ({
-    name: `site${n}`,
-    peers: Math.floor(peers / count) + (n < peers % count ? 1 : 0),
-  }))
-}
-
 /** @returns The site that is cut off. */
-function nemesis(
-  world: World,
-  cluster: Cluster,
-  operators: Operators,
-  moment: (name: string) => void,
-): string {
+function nemesis(cluster: Cluster, operators: Operators, moment: (name: string) => void): string {
+  const { world } = cluster
   const dice = world.random('nemesis')
   const names = [...new Set(cluster.hosts.map(({ terms }) => terms.site))]
   // The site with the mesh's only voter is not cut off: without that voter no VM moves between sites.
@@ -170,11 +149,7 @@ function powerCycle(world: World, host: SimHost, darkMs: number, moment: (name: 
 const still = (host: SimHost, had: readonly RunningGuest[]): boolean =>
   had.every(({ vm }) => host.hypervisor.runningGuests().some((guest) => guest.vm === vm))
 
-function checks(
-  cluster: Cluster,
-  writes: NoLostWrite<AgreedVms>,
-  operators: Operators,
-): { check(): void; end(): void } {
+function checks(cluster: Cluster, operators: Operators): ScenarioResult {
   const guests = new Guests(cluster)
   // At the end every peer has the entries that the mesh committed shortly before.
   let agreedIndex = 0
@@ -185,9 +160,8 @@ function checks(
     check: () => guests.check(),
     end() {
       guests.count()
-      const agreed = operators.agreed()
-      writes.check('vms', 'the mesh', agreed)
-      guests.runAsAgreed(agreed)
+      operators.checkWrites()
+      guests.runAsAgreed(operators.agreed())
       checkLeftovers(cluster.hosts)
       const formed = cluster.hosts.filter(({ node }) => node?.ready() === true).length
       if (formed !== cluster.hosts.length)

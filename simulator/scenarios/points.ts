@@ -5,16 +5,16 @@
  */
 import type { Holding } from '../../node/features/points/host/holdings.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
-import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { JobView } from '../../node/rpc/views.ts'
 import { Guests } from '../checkers/guests.ts'
 import { PromisedPoints } from '../checkers/promised-points.ts'
 import { Cluster } from '../cluster.ts'
-import { baseImages } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
-import { specNamed } from '../operators.ts'
-import type { Random } from '../random.ts'
+import { askAny, specNamed } from '../operators.ts'
+import type { Random, Span } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
+import { FAULTS } from './faults.ts'
 
 const VMS = ['web', 'db']
 /** It stays off, so its only point outlives its rule. */
@@ -29,7 +29,6 @@ const KEEP_MS = 20_000
 const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s`, replicas: ['hill'], rpo: '15s' }
 /** Between two looks at what the guests have counted. */
 const SAMPLE_MS = 250
-const JUMPS_MS = [-400, -2, 2, 400].map((days) => days * 86_400_000)
 
 type Desk = {
   readonly cluster: Cluster
@@ -66,7 +65,7 @@ const COMMANDS: readonly Command[] = [
   (desk, name) =>
     withSnapshot(desk, name, ({ id }) => {
       desk.promised.deleted.add(id)
-      ask(desk, 'vm.snapshot.delete', { name, point: id }, () => desk.moment('deleted'))
+      askAny(desk, 'vm.snapshot.delete', { name, point: id }, () => desk.moment('deleted'))
     }),
   (desk, name) => {
     const terms = {
@@ -76,30 +75,8 @@ const COMMANDS: readonly Command[] = [
     }
     runJob(desk, 'vm.move', terms, () => desk.moment('moved'))
   },
-  (desk) => ask(desk, 'image.prune', { force: true }, () => desk.moment('pruned')),
+  (desk) => askAny(desk, 'image.prune', { force: true }, () => desk.moment('pruned')),
 ]
-
-/** @returns What repairs it. */
-export const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost, dice: Random) => () => void>> =
-  {
-    'peer killed'(_, host) {
-      host.kill()
-      return () => host.start()
-    },
-    'host without power'(_, host) {
-      host.cutPower()
-      return () => host.start()
-    },
-    'site cut off'({ network }, { terms }) {
-      network.cutSite(terms.site)
-      return () => network.heal(terms.site)
-    },
-    'clock jumped'(_, { peer }, dice) {
-      const ms = dice.pick(JUMPS_MS)
-      peer?.life.jump(ms)
-      return () => peer?.life.jump(-ms)
-    },
-  }
 
 export const points: Scenario = {
   name: 'points',
@@ -120,23 +97,21 @@ export const points: Scenario = {
     const desk = { cluster, dice, promised, moment, counted: new Map<string, number>() }
     const [first] = cluster.hosts as [SimHost]
     cluster.form(() => {})
-    world.after(AT.images, () =>
-      cluster.ask(first, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {}),
-    )
+    world.after(AT.images, () => cluster.ask(first, 'image.import', BASE_IMAGE))
     for (const name of [...VMS, IDLE]) {
       const spec = { ...specNamed(name), protect: PROTECT }
-      world.after(AT.vms, () => cluster.ask(first, 'vm.create', { spec, start: name !== IDLE }, () => {}))
+      world.after(AT.vms, () => cluster.ask(first, 'vm.create', { spec, start: name !== IDLE }))
     }
-    const repeat = ({ least, range }: typeof FAULT_MS, run: () => void): void => {
+    const repeat = (gapMs: Span, run: () => void): void => {
       if (world.nowMs >= AT.faultsEnd) return
       run()
-      world.after(least + dice.below(range), () => repeat({ least, range }, run))
+      world.after(dice.within(gapMs), () => repeat(gapMs, run))
     }
     const strike = (): void => {
       const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(FAULTS))]
       if (!host.running) return
       moment(name)
-      world.after(dice.pick(AWAY_MS), fault(cluster, host, dice))
+      world.after(dice.pick(AWAY_MS), fault(host, cluster, dice))
     }
     world.after(AT.commands, () => repeat(COMMAND_MS, () => dice.pick(COMMANDS)(desk, dice.pick(VMS))))
     world.after(AT.commands + FAULT_MS.least, () => repeat(FAULT_MS, strike))
@@ -203,24 +178,18 @@ function guestOf({ cluster }: Desk, name: string): { count: number; boot: string
   return undefined
 }
 
-/** At any peer that runs. `then` only after a success. */
-function ask<T>({ cluster, dice }: Desk, method: Method, params: object, then: (answer: T) => void): void {
-  const up = cluster.hosts.filter(({ running }) => running)
-  if (up.length === 0) return
-  const filled = OPERATIONS[method].params.parse(params) as object
-  cluster.ask<T>(dice.pick(up), method, filled, (outcome) => outcome.ok && then(outcome.value))
-}
-
 function withSnapshot(desk: Desk, name: string, then: (snapshot: PointView) => void): void {
-  ask<{ points: PointView[] }>(desk, 'point.list', { name, snapshots: true }, (list) => {
+  askAny(desk, 'point.list', { name, snapshots: true }, (list) => {
     if (list.points.length > 0) then(desk.dice.pick(list.points))
   })
 }
 
+type JobMethod = 'vm.move' | 'vm.restore' | 'vm.snapshot'
+
 /** `then` if the job is done. */
-function runJob(desk: Desk, method: Method, params: object, then: (job: JobView) => void): void {
+function runJob(desk: Desk, method: JobMethod, params: object, then: (job: JobView) => void): void {
   const { hosts, world } = desk.cluster
-  ask<{ job: string }>(desk, method, params, ({ job }) => {
+  askAny(desk, method, params, ({ job }) => {
     const poll = (): void => {
       const view = hosts.map(({ node }) => node?.context.jobs.get(job)).find(Boolean)
       if (view?.state === 'done') then(view)

@@ -9,7 +9,7 @@ import type { Outcome } from '../../protocols/outcome.ts'
 import { totalOf } from '../../protocols/traffic.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
@@ -52,11 +52,10 @@ export const quiet: Scenario = {
   moments: [...Object.keys(FAULTS), 'metered site gone', 'command without a connection'],
 
   run(world, peers, moment) {
-    const image = simGuestImage({ seed: 1, bytes: 64 * 4_096, chunkBytes: 4_096, dataChunks: 8 })
     const cluster = new Cluster(world, {
       sites: sitesOf(peers),
       memoryMiB: 16_384,
-      images: new Map([['base.raw', image]]),
+      images: baseImages(1, { chunks: 64, dataChunks: 8 }),
     })
     const guests = new Guests(cluster)
     const play = new Play(cluster, moment)
@@ -94,7 +93,7 @@ class Play {
   *all(): Script {
     const first = this.#random.pick(this.#cluster.hosts)
     yield MEETING_MS
-    yield* this.#ask(first, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
+    yield* this.#ask(first, 'image.import', BASE_IMAGE)
     yield MEETING_MS
     yield* this.#ask(first, 'vm.create', { spec: specNamed('web'), start: true, dryRun: false })
     for (const name of this.#random.shuffle(Object.keys(FAULTS)).slice(0, FAULTS_PER_SEED)) {

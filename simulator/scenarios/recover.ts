@@ -3,8 +3,8 @@
  * the takes of moved VMs. The operator recovers both groups on it. Later the other voters return with logs of the
  * older generation. VMs move all the time. After every event no VM runs twice.
  */
+import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Guests } from '../checkers/guests.ts'
-import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster, type GroupName } from '../cluster.ts'
 import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
@@ -12,10 +12,10 @@ import { Operators, specNamed } from '../operators.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../protocols/epoch.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
-import { type Scenario, Violation } from '../scenario.ts'
+import type { Random } from '../random.ts'
+import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 import type { PeerView, VmView } from '../../node/rpc/views.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
-import type { AgreedVms } from './mesh.ts'
 
 const HARBOUR = 'harbour'
 const VMS = 12
@@ -68,7 +68,7 @@ export const recover: Scenario = {
     ]
     const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders: VOTERS })
-    const operators = new Operators(cluster, new NoLostWrite<AgreedVms>(), moment)
+    const operators = new Operators(cluster, moment)
     cluster.form(() => moment('formed'))
     world.after(AT.images, () => sites.forEach(({ name }) => operators.importImage(name)))
     for (let n = 0; n < VMS; n++) world.after(AT.vms + 50 * n, () => operators.createVm(`vm-${n}`))
@@ -79,17 +79,20 @@ export const recover: Scenario = {
         else operators.moveInside(HARBOUR)
       })
     }
-    let lost: GroupName | undefined
-    world.after(AT.cut, () => lose(cluster, operators, moment, ({ group }) => (lost = group)))
-    return { ...checks(cluster, operators, () => lost ?? 'mesh', moment), counts: () => operators.counts() }
+    const lossDice = world.random('loss')
+    const group = lossDice.chance(0.5) ? 'mesh' : 'site'
+    const stage: Stage = { cluster, operators, moment, group }
+    cluster.run(lose(stage, lossDice))
+    return { ...checks(stage), counts: () => operators.counts() }
   },
 }
 
-type Loss = {
+type Stage = {
+  readonly cluster: Cluster
+  readonly operators: Operators
+  readonly moment: (name: string) => void
+  /** The group that loses most voters. */
   readonly group: GroupName
-  readonly survivor: SimHost
-  /** The other voters. */
-  readonly others: readonly SimHost[]
 }
 
 /** The voters of the mesh's group, or of harbour's, as its leader records them. */
@@ -102,63 +105,51 @@ function votersOfGroup(cluster: Cluster, group: GroupName): SimHost[] {
   return hosts.filter(({ terms }) => peers.has(terms.id))
 }
 
-function lose(
-  cluster: Cluster,
-  operators: Operators,
-  moment: (name: string) => void,
-  begun: (loss: Loss) => void,
-): void {
+function* lose(stage: Stage, dice: Random): Routine {
+  const { cluster, group, moment, operators } = stage
   const { world, network } = cluster
-  const dice = world.random('loss')
-  const group: GroupName = dice.chance(0.5) ? 'mesh' : 'site'
+  yield* sleep(AT.cut)
+  // An election or a replacement of a voter may be in progress.
+  while (votersOfGroup(cluster, group).length < VOTERS) yield* sleep(500)
   const voters = votersOfGroup(cluster, group)
-  // An election or a replacement of a voter is in progress. Try again soon.
-  if (voters.length < VOTERS) return void world.after(500, () => lose(cluster, operators, moment, begun))
   const survivor = dice.pick(voters)
   let others = voters.filter((host) => host !== survivor)
-  begun({ group, survivor, others })
   moment(`${group} loses most voters`)
   // Cut off from the other voters only, or from all hosts: then the survivor also lacks what the hosts would have
   // reported.
   const away = dice.chance(0.5) ? others : cluster.hosts.filter((host) => host !== survivor)
   operators.evacuate(survivor)
-  world.after(dice.below(UNDER_WAY_MS), () => {
-    for (const { terms } of away) network.cut(survivor.terms.id, terms.id)
-  })
-  world.after(UNDER_WAY_MS + MISSES_MS.least + dice.below(MISSES_MS.range), () => {
-    const at = ({ node }: SimHost): number => node?.context.agreement[group].appliedIndex ?? 0
-    // Voters that were added meanwhile.
-    others = [...new Set([...others, ...votersOfGroup(cluster, group)])].filter((host) => host !== survivor)
-    if (others.some((host) => at(host) > at(survivor))) moment('a tail is lost')
-    for (const host of others) host.cutPower()
-    network.heal()
-    // Some hosts that may have taken a VM report it only when they return.
-    for (const host of cluster.hosts) {
-      if (host === survivor || others.includes(host) || dice.chance(0.5)) continue
-      world.after(dice.below(1_000), () => host.cutPower())
-      world.after(12_000 + dice.below(10_000), () => host.start())
-    }
-    const offMs = OFF_MS.least + dice.below(OFF_MS.range)
-    world.after(offMs - 3_000, () => checkRefusals(cluster, { group, survivor, others }, moment))
-    const early = dice.chance(0.3)
-    others.forEach((host, index) => {
-      const backMs = offMs + BACK_MS.least + dice.below(BACK_MS.range)
-      world.after(early && index === 0 ? offMs - 1_000 - dice.below(2_000) : backMs, () => {
-        if ((survivor.node?.context.agreement[group].generation ?? 0) === 0)
-          moment('an old voter came back before the recovery')
-        host.start()
-      })
+  world.after(dice.below(UNDER_WAY_MS), () => cluster.cutOff(survivor, away))
+  yield* sleep(UNDER_WAY_MS + dice.within(MISSES_MS))
+  const at = ({ node }: SimHost): number => node?.context.agreement[group].appliedIndex ?? 0
+  // Voters that were added meanwhile.
+  others = [...new Set([...others, ...votersOfGroup(cluster, group)])].filter((host) => host !== survivor)
+  if (others.some((host) => at(host) > at(survivor))) moment('a tail is lost')
+  for (const host of others) host.cutPower()
+  network.heal()
+  // Some hosts that may have taken a VM report it only when they return.
+  for (const host of cluster.hosts) {
+    if (host === survivor || others.includes(host) || dice.chance(0.5)) continue
+    world.after(dice.below(1_000), () => host.cutPower())
+    world.after(12_000 + dice.below(10_000), () => host.start())
+  }
+  const offMs = dice.within(OFF_MS)
+  world.after(offMs - 3_000, () => checkRefusals(stage, survivor, others))
+  const early = dice.chance(0.3)
+  others.forEach((host, index) => {
+    const backMs = offMs + dice.within(BACK_MS)
+    world.after(early && index === 0 ? offMs - 1_000 - dice.below(2_000) : backMs, () => {
+      if ((survivor.node?.context.agreement[group].generation ?? 0) === 0)
+        moment('an old voter came back before the recovery')
+      host.start()
     })
-    world.after(offMs, () => restart(cluster, group, survivor, operators, moment))
   })
+  yield* sleep(offMs)
+  restart(stage, survivor)
 }
 
 /** Before the recovery: which commands are refused, how fast, and what can still be read. */
-function checkRefusals(
-  cluster: Cluster,
-  { group, survivor, others }: Loss,
-  moment: (name: string) => void,
-): void {
+function checkRefusals({ cluster, group, moment }: Stage, survivor: SimHost, others: SimHost[]): void {
   if (others.some(({ running }) => running)) return
   const { world } = cluster
   const askedMs = world.nowMs
@@ -188,13 +179,7 @@ function checkRefusals(
   })
 }
 
-function restart(
-  cluster: Cluster,
-  group: GroupName,
-  survivor: SimHost,
-  operators: Operators,
-  moment: (name: string) => void,
-): void {
+function restart({ cluster, group, moment, operators }: Stage, survivor: SimHost): void {
   const known = survivor.node?.context.agreement.site.state.vms ?? {}
   const homes = survivor.node?.context.agreement.mesh.state.homes ?? {}
   const isNews = ({ vm, epoch }: { vm: string; epoch: Epoch }): boolean =>
@@ -213,17 +198,12 @@ function restart(
   })
 }
 
-function checks(
-  cluster: Cluster,
-  operators: Operators,
-  lost: () => GroupName,
-  moment: (name: string) => void,
-): { check(): void; end(): void } {
+function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
   const guests = new Guests(cluster)
   return {
     check: () => guests.check(),
     end() {
-      oneGeneration(cluster, lost())
+      oneGeneration(cluster, group)
       moment('an old voter is a member of the new generation')
       const runs = new Set(guests.running().map(({ vm }) => vm))
       for (const [name, vm] of operators.agreed()) {

@@ -6,18 +6,15 @@
  */
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { Guests } from '../checkers/guests.ts'
-import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import type { SimPeer } from '../network.ts'
 import { Operators } from '../operators.ts'
-import { type Scenario, Violation } from '../scenario.ts'
-import type { AgreedVms } from './mesh.ts'
+import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 
 const HARBOUR = 'harbour'
 const VMS = 12
-const CHUNK_BYTES = 4_096
 const FOUNDERS = 3
 /** In virtual ms. There are no faults and no commands after `faultsEnd`. */
 const AT = { images: 8_500, vms: 9_500, moves: 16_000, faultsEnd: 62_000 }
@@ -63,12 +60,10 @@ export const restore: Scenario = {
       { name: HARBOUR, peers: Math.max(FOUNDERS + 1, peers - 3) },
       { name: 'hill', peers: 3 },
     ]
-    const content = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 }
-    const images = new Map([['base.raw', simGuestImage({ seed: world.seed, ...content })]])
+    const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders: FOUNDERS })
-    const writes = new NoLostWrite<AgreedVms>()
     const known = (name: string): void => (restore.moments.includes(name) ? moment(name) : undefined)
-    const operators = new Operators(cluster, writes, known)
+    const operators = new Operators(cluster, known)
     cluster.form(() => moment('formed'))
     world.after(AT.images, () => sites.forEach(({ name }) => operators.importImage(name)))
     for (let n = 0; n < VMS; n++) world.after(AT.vms + 50 * n, () => operators.createVm(`vm-${n}`))
@@ -83,7 +78,7 @@ export const restore: Scenario = {
       world.after(at, () => operators.cancelAll())
     for (let at = AT.moves; at + TURN_MS < AT.faultsEnd; at += TURN_MS)
       world.after(at, () => turnBack(cluster, operators, dice.pick(cluster.hosts), moment))
-    return { ...checks(cluster, writes, operators), counts: () => operators.counts() }
+    return { ...checks(cluster, operators), counts: () => operators.counts() }
   },
 }
 
@@ -123,17 +118,15 @@ function turnBack(
     refused.add(host)
     moment('a store was put back')
     world.after(DOWN_MS, () => host.start())
-    world.after(DOWN_MS + REFUSED_MS.least + dice.below(REFUSED_MS.range), () =>
-      replace(cluster, host, moment),
-    )
+    world.after(DOWN_MS + dice.within(REFUSED_MS), () => replace(cluster, host, moment))
   }
-  if (!dice.chance(OFFERED_SHARE)) return void world.after(OLD_MS.least + dice.below(OLD_MS.range), strike)
+  if (!dice.chance(OFFERED_SHARE)) return void world.after(dice.within(OLD_MS), strike)
   operators.evacuate(host)
   whenOffered(cluster, host, world.nowMs + OLD_MS.range, (destination) => {
     moment('with an offer that is still open')
     // It takes the VM at about the time when its source is back.
     destination.life.pause()
-    world.after(STALL_MS.least + dice.below(STALL_MS.range), () => destination.life.resume())
+    world.after(dice.within(STALL_MS), () => destination.life.resume())
     world.after(OFFER_MS, strike)
   })
 }
@@ -197,11 +190,7 @@ function isSpare({ hosts }: Cluster, host: SimHost): boolean {
 const heldBy = ({ node }: SimHost): Set<string> =>
   new Set(node?.context.vms.grants().map(({ vm, epoch }) => `${vm} ${epoch.join('.')}`))
 
-function checks(
-  cluster: Cluster,
-  writes: NoLostWrite<AgreedVms>,
-  operators: Operators,
-): { check(): void; end(): void } {
+function checks(cluster: Cluster, operators: Operators): ScenarioResult {
   const guests = new Guests(cluster)
   return {
     check() {
@@ -215,9 +204,8 @@ function checks(
     },
     end() {
       guests.count()
-      const agreed = operators.agreed()
-      writes.check('vms', 'the mesh', agreed)
-      guests.runAsAgreed(agreed)
+      operators.checkWrites()
+      guests.runAsAgreed(operators.agreed())
       const ready = cluster.hosts.filter(({ node }) => node?.ready() === true).length
       if (ready !== cluster.hosts.length)
         throw new Violation('one mesh', `${ready} of ${cluster.hosts.length} peers are ready`)

@@ -3,6 +3,7 @@
  * once; all restart one after another. Clients write all the time. At the end the voters are those that the rules of
  * protocols/roles/ demand.
  */
+import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Cluster } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
@@ -261,6 +262,15 @@ const flap = scenario({
   wanMs: { min: 30, max: 50 },
   mayFail: true,
   run(world, cluster, moment) {
+    function* blink(host: SimHost, name: string): Routine {
+      while (world.nowMs <= 105_000) {
+        moment(name)
+        cluster.cutOff(host)
+        yield* sleep(3_000)
+        cluster.network.heal()
+        yield* sleep(5_000)
+      }
+    }
     let before: string[] = []
     world.after(SETTLED_MS + 1_000, () => {
       const voters = votersOf(cluster)
@@ -268,23 +278,8 @@ const flap = scenario({
       const leads = (host: SimHost): boolean => host.node?.context.agreement.mesh.role === 'leader'
       const voter = voters.find((host) => !leads(host))
       const spare = cluster.hosts.find((host) => !voters.includes(host))
-      for (const [host, name] of [
-        [voter, 'voter flapped'],
-        [spare, 'spare flapped'],
-      ] as const) {
-        if (host === undefined) continue
-        const blink = (): void => {
-          if (world.nowMs > 105_000) return
-          moment(name)
-          const others = cluster.hosts.filter((each) => each !== host)
-          for (const other of others) cluster.network.cut(host.terms.id, other.terms.id)
-          world.after(3_000, () => {
-            cluster.network.heal()
-            world.after(5_000, blink)
-          })
-        }
-        blink()
-      }
+      if (voter !== undefined) cluster.run(blink(voter, 'voter flapped'))
+      if (spare !== undefined) cluster.run(blink(spare, 'spare flapped'))
     })
     world.after(118_000, () => {
       const after = votersOf(cluster).map(({ terms }) => terms.name)

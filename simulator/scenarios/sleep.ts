@@ -2,15 +2,12 @@
  * Operators put hosts to sleep and wake them, while leaders die, the site loses power, and links are cut. A host that is off has no guest
  * and no vote. After the faults the site has a leader without them, every job has ended, and every host can be woken.
  */
-import { OPERATIONS } from '../../node/rpc/operations.ts'
 import { openJobs } from '../../node/state/sleep.ts'
-import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { Operators } from '../operators.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import type { AgreedVms } from './mesh.ts'
 
 const VMS = 6
 const SITE = 'site0'
@@ -29,24 +26,20 @@ export const sleep: Scenario = {
 
   run(world, peers, moment) {
     const dice = world.random('sleep')
-    const image = simGuestImage({ seed: world.seed, bytes: 16 * 4_096, chunkBytes: 4_096, dataChunks: 4 })
+    const images = baseImages(world.seed, { chunks: 16, dataChunks: 4 })
     const sites = [
       { name: SITE, peers: Math.max(2, peers - 2) },
       { name: 'site1', peers: 2 },
     ]
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images: new Map([['base.raw', image]]) })
+    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images })
     const { network } = cluster
     const hosts = cluster.hostsOf(SITE)
-    const writes = new NoLostWrite<AgreedVms>()
-    const operators = new Operators(cluster, writes, () => {})
+    const operators = new Operators(cluster, () => {})
     const on = (all: readonly SimHost[]): SimHost[] => all.filter(({ power }) => !power.isOff)
     const records = () => cluster.leader('site')?.node?.context.agreement.site.state.sleep ?? {}
     const type = (method: 'peer.sleep' | 'peer.wake', { terms }: SimHost, more = {}): void =>
-      cluster.ask(
-        dice.pick(on(cluster.hosts)),
-        method,
-        OPERATIONS[method].params.parse({ name: terms.name, ...more }) as object,
-        (outcome) => world.record(`${method} ${terms.name}: ${JSON.stringify(outcome)}`),
+      cluster.type(dice.pick(on(cluster.hosts)), method, { name: terms.name, ...more }, (outcome) =>
+        world.record(`${method} ${terms.name}: ${JSON.stringify(outcome)}`),
       )
     const later = (repair: () => void): void => void world.after(1_000 + dice.below(25_000), repair)
     const strikes: Record<(typeof FAULTS)[number], (host: SimHost) => void> = {
@@ -66,11 +59,7 @@ export const sleep: Scenario = {
         network.cutSite(SITE)
         later(() => network.heal(SITE))
       },
-      'host cut off'(host) {
-        const others = cluster.hosts.filter((other) => other !== host)
-        for (const other of others) network.cut(host.terms.id, other.terms.id)
-        later(() => others.forEach((other) => network.healPair(host.terms.id, other.terms.id)))
-      },
+      'host cut off': (host) => later(cluster.cutOff(host)),
     }
     const order = (): void => {
       const host = dice.pick(hosts)
@@ -114,7 +103,7 @@ export const sleep: Scenario = {
       },
       end() {
         for (const host of hosts) expectSeen(cluster.hosts, host, 'alive')
-        writes.check('vms', 'the mesh', operators.agreed())
+        operators.checkWrites()
         if (operators.running() !== VMS)
           throw new Violation('wanted runs', `${operators.running()} of ${VMS} VMs run`)
       },

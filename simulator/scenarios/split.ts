@@ -9,22 +9,21 @@
  * At the end no acknowledged command is lost, every VM can be reached, and each runs that should. One seed in
  * sixteen stays cut for longer than reservations last.
  */
+import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Acknowledged } from '../checkers/acknowledged.ts'
 import { Cluster } from '../cluster.ts'
 import { type Desk, typeOne } from './split/commands.ts'
-import { simGuestImage } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
-import type { Random } from '../random.ts'
 import type { Scenario } from '../scenario.ts'
 import { checks } from './split/checks.ts'
 import { CANCELS, cleanUp, SETTLE_MS } from './split/clean-up.ts'
 import { grantsOf } from './split/interventions.ts'
-import { type Move, MOVE_WAIT_MS, whenMoving } from './split/moves.ts'
+import { awaitMove, type Move, MOVE_WAIT_MS } from './split/moves.ts'
 import { plotOf } from './split/plots.ts'
 import type { Stage } from './split/stage.ts'
 import type { World } from '../world.ts'
 
-const CHUNK_BYTES = 4_096
 const FOUNDERS = 3
 /** In virtual ms. */
 const AT = { images: 5_000, typing: 8_000, cut: 20_000 }
@@ -74,8 +73,7 @@ export function runSplit(
     { name: 'hill', peers: 2 },
     { name: 'cove', peers: 1 },
   ]
-  const content = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 }
-  const images = new Map([['base.raw', simGuestImage({ seed: world.seed, ...content })]])
+  const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
   const dice = world.random('operators')
   const founders = dice.chance(0.7) ? FOUNDERS : 1
   const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
@@ -84,7 +82,7 @@ export function runSplit(
   world.after(AT.images, () => {
     for (const host of cluster.hosts) {
       if (dice.chance(0.5)) host.disks.shelf.prepareMs = dice.below(6_000)
-      cluster.ask(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {})
+      cluster.ask(host, 'image.import', BASE_IMAGE)
     }
   })
   const isLong = world.seed % LONG_EVERY === 0
@@ -94,63 +92,58 @@ export function runSplit(
     if (world.nowMs >= endMs) return
     if (!stage.isPaused) typeOne(desk)
     if (!stage.isPaused) typeMore?.(stage)
-    world.after(TYPED_MS.least + dice.below(TYPED_MS.range), type)
+    world.after(dice.within(TYPED_MS), type)
   }
   world.after(AT.typing, type)
-  world.after(AT.cut, () =>
-    cutOff(stage, () => {
-      endMs = world.nowMs
-      cleanUp(stage)
-    }),
-  )
+  function* script(): Routine {
+    yield* sleep(AT.cut)
+    yield* cutAndHeal(stage)
+    endMs = world.nowMs
+    cleanUp(stage)
+  }
+  cluster.run(script())
   return { cluster, ...checks(stage), ...(isLong && { virtualMs: split.virtualMs + RESERVATION_MS }) }
 }
 
-const between = (dice: Random, { least, range }: { least: number; range: number }): number =>
-  least + dice.below(range)
-
-function cutOff(stage: Stage, done: () => void): void {
+function* cutAndHeal(stage: Stage): Routine {
   const { cluster, dice, moment, acknowledged, isLong } = stage
   const { world, network } = cluster
   const backups = new Map(
     cluster.hosts.map((host) => [host, { store: host.backup(), grants: grantsOf(host) }]),
   )
   const plot = plotOf(stage)
-  whenMoving(cluster, plot.phase, (move) => {
-    if (move !== undefined) moment('apart in the middle of a move')
-    const apart = plot.side(move)
-    const rest = cluster.hosts.filter((host) => !apart.includes(host))
-    for (const one of apart) for (const other of rest) network.cut(one.terms.id, other.terms.id)
-    if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
-    world.after(between(dice, CUT_MS), () => {
-      const intervene = plot.intervention()
-      // A peer that is being removed needs no intervention, and one with an intervention is not removed afterwards.
-      const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
-      const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
-      if (sides.apart.length > 0 && sides.rest.length > 0) intervene?.(stage, sides)
-      acknowledged.removesNoMore()
-      const apartMs = between(dice, APART_MS)
-      if (isLong) {
-        moment('apart for longer than a reservation')
-        world.after(apartMs, () => (stage.isPaused = true))
-        world.after(RESERVATION_MS, () => (stage.isPaused = false))
-      }
-      world.after(apartMs + (isLong ? RESERVATION_MS : 0), () => {
-        network.heal()
-        world.after(between(dice, AFTER_MS), done)
-      })
-    })
-  })
+  const move = yield* awaitMove(cluster, plot.phase)
+  if (move !== undefined) moment('apart in the middle of a move')
+  const apart = plot.side(move)
+  const rest = cluster.hosts.filter((host) => !apart.includes(host))
+  for (const one of apart) cluster.cutOff(one, rest)
+  if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
+  yield* sleep(dice.within(CUT_MS))
+  const intervene = plot.intervention()
+  // A peer that is being removed needs no intervention, and one with an intervention is not removed afterwards.
+  const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
+  const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
+  if (sides.apart.length > 0 && sides.rest.length > 0) intervene?.(stage, sides)
+  acknowledged.removesNoMore()
+  const apartMs = dice.within(APART_MS)
+  if (isLong) {
+    moment('apart for longer than a reservation')
+    world.after(apartMs, () => (stage.isPaused = true))
+    world.after(RESERVATION_MS, () => (stage.isPaused = false))
+  }
+  yield* sleep(apartMs + (isLong ? RESERVATION_MS : 0))
+  network.heal()
+  yield* sleep(dice.within(AFTER_MS))
 }
 
 /** The operators on the source's side believe that the destination is lost: they cancel the move, and start another. */
 function sendElsewhere({ cluster, dice }: Stage, { m, vm, source }: Move, rest: readonly SimHost[]): void {
   const { world } = cluster
   const cancelMs = dice.below(4_000)
-  world.after(cancelMs, () => cluster.ask(source, 'job.cancel', { name: m, force: false }, () => {}))
+  world.after(cancelMs, () => cluster.ask(source, 'job.cancel', { name: m, force: false }))
   for (let at = cancelMs + 500; at < cancelMs + 6_000; at += 1_500)
     world.after(at, () => {
       const to = dice.pick(rest).terms.name
-      cluster.ask(source, 'vm.move', { name: vm, to, mode: 'cold' }, () => {})
+      cluster.ask(source, 'vm.move', { name: vm, to, mode: 'cold' })
     })
 }

@@ -3,10 +3,11 @@
  * loses power, alone or with the other voters, or is cut off from them while all other peers still see it. Another
  * voter takes over, and the old leader returns to a newer term.
  */
-import { until } from '../../protocols/tasks.ts'
+import { poll, type Routine, sleep } from '../../node/base/routine.ts'
 import type { Cluster, GroupName } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import type { Operators } from '../operators.ts'
+import { cutPower, kill } from './faults.ts'
 
 type Terms = {
   readonly fromMs: number
@@ -21,31 +22,17 @@ const EVERY_MS = { least: 2_500, range: 2_500 }
 const WAIT_MS = 1_000
 const POLL_MS = 10
 
-type Struck = { readonly leader: SimHost; readonly voters: readonly SimHost[] }
-type Strike = (cluster: Cluster, struck: Struck, awayMs: number) => void
+type Struck = { readonly cluster: Cluster; readonly leader: SimHost; readonly voters: readonly SimHost[] }
+/** @returns Its repairs. */
+type Strike = (struck: Struck) => (() => void)[]
 
 /** By the name of their moments. */
 const STRIKES = {
-  'leader killed'({ world }, { leader }, awayMs) {
-    leader.kill()
-    world.after(awayMs, () => leader.start())
-  },
-  'leader without power'({ world }, { leader }, awayMs) {
-    leader.cutPower()
-    world.after(awayMs, () => leader.start())
-  },
+  'leader killed': ({ leader }) => [kill(leader)],
+  'leader without power': ({ leader }) => [cutPower(leader)],
   // As when a fuse or a whole region fails: only what is on disks survives.
-  'all voters without power at once'({ world }, { voters }, awayMs) {
-    for (const host of voters) host.cutPower()
-    for (const host of voters) world.after(awayMs, () => host.start())
-  },
-  'leader cut off from the voters'({ world, network }, { leader, voters }, awayMs) {
-    const others = voters.filter((each) => each !== leader)
-    for (const { terms } of others) network.cut(leader.terms.id, terms.id)
-    world.after(awayMs, () => {
-      for (const { terms } of others) network.healPair(leader.terms.id, terms.id)
-    })
-  },
+  'all voters without power at once': ({ voters }) => voters.map(cutPower),
+  'leader cut off from the voters': ({ cluster, leader, voters }) => [cluster.cutOff(leader, voters)],
 } satisfies Record<string, Strike>
 const STRIKE_NAMES = Object.keys(STRIKES) as (keyof typeof STRIKES)[]
 
@@ -75,21 +62,10 @@ export function strikeLeaders(
   moment('founded by three')
 
   const last = untilMs - WAIT_MS - AWAY_MS.least - AWAY_MS.range
-  for (let at = fromMs; at < last; at += EVERY_MS.least + dice.below(EVERY_MS.range)) {
+  for (let at = fromMs; at < last; at += dice.within(EVERY_MS)) {
     const group: GroupName = dice.chance(0.5) ? 'mesh' : 'site'
-    const awayMs = AWAY_MS.least + dice.below(AWAY_MS.range)
-    world.after(at, () => {
-      if (group === 'mesh')
-        return whenBusy(
-          () => handOvers() > 0,
-          () => strike(group, awayMs),
-        )
-      // The request is then on its way to the leader, in its log, or on its way to the other voters.
-      operators.toggleVm(site)
-      world.after(dice.below(60), () => {
-        if (strike(group, awayMs)) moment('leader struck while VMs are created and changed')
-      })
-    })
+    const awayMs = dice.within(AWAY_MS)
+    world.after(at, () => cluster.run(strikeWhenBusy(group, awayMs)))
   }
   for (let n = 0; n < VMS; n++)
     world.after(fromMs + dice.below(last - fromMs), () => operators.createVm(`voters-${n}`, site))
@@ -104,11 +80,16 @@ export function strikeLeaders(
     return Object.values(moves).filter(({ state }) => state === 'intended').length
   }
 
-  const whenBusy = (busy: () => boolean, run: () => boolean): void => {
-    const act = (found: boolean): void => {
-      if (run() && found) moment('leader struck with a hand-over in the log')
+  function* strikeWhenBusy(group: GroupName, awayMs: number): Routine {
+    if (group === 'mesh') {
+      const isBusy = yield* poll(WAIT_MS, () => handOvers() > 0, POLL_MS)
+      if (strike(group, awayMs) && isBusy) moment('leader struck with a hand-over in the log')
+      return
     }
-    until(world.clock(), WAIT_MS, busy, act, POLL_MS)
+    // The request is then on its way to the leader, in its log, or on its way to the other voters.
+    operators.toggleVm(site)
+    yield* sleep(dice.below(60))
+    if (strike(group, awayMs)) moment('leader struck while VMs are created and changed')
   }
 
   /** @returns False when there is no leader, because the last strike is not over. */
@@ -117,7 +98,8 @@ export function strikeLeaders(
     if (leader === undefined) return false
     const name = dice.pick(STRIKE_NAMES)
     moment(name)
-    STRIKES[name](cluster, { leader, voters: cluster.voters(group, leader) }, awayMs)
+    const repairs = STRIKES[name]({ cluster, leader, voters: cluster.voters(group, leader) })
+    for (const repair of repairs) world.after(awayMs, repair)
     world.after(awayMs, () => {
       const next = cluster.leader(group)
       if (next !== undefined && next !== leader) moment(`another voter leads the ${group}`)

@@ -2,16 +2,15 @@
  * Operators hand volumes from VM to VM, delete and move the holders, drain hosts and prune images, while peers are killed or lose power
  * and sites are cut off. At the end every volume gets a guest, which must find all that was written (checkers/volumes.ts).
  */
-import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { slotted } from '../../node/vm/disk-slots.ts'
 import { digestOf } from '../../node/vm/spec-digest.ts'
 import { VolumeStamps } from '../checkers/volumes.ts'
 import { Cluster } from '../cluster.ts'
-import { baseImages } from '../guest.ts'
-import { specNamed } from '../operators.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
+import { askAny, specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import type { Scenario } from '../scenario.ts'
-import { FAULTS } from './points.ts'
+import { FAULTS } from './faults.ts'
 
 const VMS = ['web', 'db', 'mail']
 /** Only the last is ever deleted, so a loss of another one always counts. */
@@ -38,25 +37,25 @@ type Desk = {
 const COMMANDS: readonly ((desk: Desk, name: string, volume: string) => void)[] = [
   (desk, name, volume) => create(desk, name, volume, 'harbour', desk.dice.chance(0.8)),
   (desk, name, volume) => create(desk, name, volume, 'harbour', true),
-  (desk, name) => ask(desk, 'vm.delete', { name }, () => desk.moment('holder deleted')),
+  (desk, name) => askAny(desk, 'vm.delete', { name }, () => desk.moment('holder deleted')),
   (desk, name, volume) =>
-    ask(desk, 'vm.show', { name }, ({ spec, vm }) => {
+    askAny(desk, 'vm.show', { name }, ({ spec, vm }) => {
       const others = slotted(spec).filter((disk) => disk.volume !== volume)
       const has = others.length < spec.disks.length
       const changes = { disks: has ? others : [...others, { volume, sizeMiB: 1 }] }
-      ask(desk, 'vm.set', { name: vm.id, changes, ifDigest: digestOf(spec) }, () =>
+      askAny(desk, 'vm.set', { name: vm.id, changes, ifDigest: digestOf(spec) }, () =>
         desk.moment(has ? 'detached' : 'attached'),
       )
     }),
-  (desk, name) => ask(desk, desk.dice.chance(0.7) ? 'vm.restart' : 'vm.stop', { name, kill: true }),
+  (desk, name) => askAny(desk, desk.dice.chance(0.7) ? 'vm.restart' : 'vm.stop', { name, kill: true }),
   // A simulated move with memory carries the count of its guest, and no late write to a disk.
-  (desk, name) => ask(desk, 'vm.move', { name, to: anyHost(desk), mode: 'cold' }),
-  (desk) => ask(desk, 'image.prune', { force: true }),
-  (desk) => ask(desk, 'peer.drain', { name: anyHost(desk), undo: desk.dice.chance(0.7) }),
+  (desk, name) => askAny(desk, 'vm.move', { name, to: anyHost(desk), mode: 'cold' }),
+  (desk) => askAny(desk, 'image.prune', { force: true }),
+  (desk) => askAny(desk, 'peer.drain', { name: anyHost(desk), undo: desk.dice.chance(0.7) }),
   (desk, _, name) => {
-    if (name !== VOLUMES.at(-1)) return ask(desk, 'volume.create', { name, sizeMiB: 1 })
+    if (name !== VOLUMES.at(-1)) return askAny(desk, 'volume.create', { name, sizeMiB: 1 })
     desk.stamps.deleted.add(name)
-    ask(desk, 'volume.delete', { name }, () => desk.moment('volume deleted'))
+    askAny(desk, 'volume.delete', { name }, () => desk.moment('volume deleted'))
   },
 ]
 
@@ -86,33 +85,31 @@ export const volumes: Scenario = {
         repeat(untilMs, everyMs, run)
       })
     world.after(AT.images, () => {
-      for (const host of cluster.hosts)
-        cluster.ask(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {})
+      for (const host of cluster.hosts) cluster.ask(host, 'image.import', BASE_IMAGE)
     })
     world.after(AT.commands - 1, () => {
-      for (const host of cluster.hosts)
-        cluster.ask(host, 'image.pin', { name: 'base', undo: false }, () => {})
+      for (const host of cluster.hosts) cluster.ask(host, 'image.pin', { name: 'base', undo: false })
     })
     repeat(AT.faultsEnd, EVERY_MS.command, () =>
       dice.pick(COMMANDS)(desk, dice.pick(VMS), dice.pick(VOLUMES)),
     )
     repeat(AT.faultsEnd, EVERY_MS.fault, () => {
       const host = dice.pick(cluster.hosts)
-      if (host.running) world.after(dice.pick(AWAY_MS), dice.pick(Object.values(FAULTS))(cluster, host, dice))
+      if (host.running) world.after(dice.pick(AWAY_MS), dice.pick(Object.values(FAULTS))(host, cluster, dice))
     })
     repeat(AT.end, EVERY_MS.stamp, () => stamps.write(cluster) && moment('handed on'))
     world.after(AT.restarts, () => {
-      for (const { terms } of cluster.hosts) ask(desk, 'peer.drain', { name: terms.name, undo: true })
-      ask(desk, 'vm.list', {}, (vms) =>
-        vms.forEach(({ id }) => ask(desk, 'vm.restart', { name: id, kill: true })),
+      for (const { terms } of cluster.hosts) askAny(desk, 'peer.drain', { name: terms.name, undo: true })
+      askAny(desk, 'vm.list', {}, (vms) =>
+        vms.forEach(({ id }) => askAny(desk, 'vm.restart', { name: id, kill: true })),
       )
     })
     world.after(AT.readers, () =>
-      ask(desk, 'volume.list', {}, (all) => {
+      askAny(desk, 'volume.list', {}, (all) => {
         for (const { name, site } of all.volumes) create(desk, `${site}-${name}`, name, site, true)
       }),
     )
-    return { check() {}, end: () => stamps.end() }
+    return { end: () => stamps.end() }
   },
 }
 
@@ -120,18 +117,5 @@ const anyHost = ({ cluster, dice }: Desk): string => dice.pick(cluster.hosts).te
 
 function create(desk: Desk, name: string, volume: string, site: string, start: boolean): void {
   const spec = { ...specNamed(name), disks: [{ image: 'base' }, { volume, sizeMiB: 1 }] }
-  ask(desk, 'vm.create', { spec, start, host: desk.dice.pick(desk.cluster.hostsOf(site)).terms.name })
-}
-
-/** At any peer that runs. `then` only after a success. */
-function ask<M extends Method>(
-  { cluster, dice }: Desk,
-  method: M,
-  params: object,
-  then?: (answer: Answer<M>) => void,
-): void {
-  const up = cluster.hosts.filter(({ running }) => running)
-  const filled = OPERATIONS[method].params.parse(params) as object
-  if (up.length > 0)
-    cluster.ask<Answer<M>>(dice.pick(up), method, filled, (outcome) => outcome.ok && then?.(outcome.value))
+  askAny(desk, 'vm.create', { spec, start, host: desk.dice.pick(desk.cluster.hostsOf(site)).terms.name })
 }

@@ -1,14 +1,16 @@
 /** Hosts without power for a while: what the rest does meanwhile, and how long all takes to be well again. */
 import { counted, several } from '../plan/faults.ts'
-import type { SimHost } from '../host.ts'
 import { follow, hasLeader, isWell, showsAllGone, sitesHaveLeaders, vmsRun } from './course.ts'
 import type { MeasureKey } from './measures.ts'
 import type { Notes } from './notes.ts'
 import { Rescue } from './rescue.ts'
 import type { Scene } from './scene.ts'
 import { explainMajority, majorityOf } from './sides.ts'
+import { Traffic } from './traffic.ts'
+import { victimOf } from './victims.ts'
 import { vmsDown } from './watch.ts'
 
+const CALM_MS = 2_000
 const DARK_MS = { minMs: 10_000, maxMs: 45_000 }
 const RETURN_MS_MAX = 120_000
 const NAMES_MAX = 6
@@ -25,7 +27,12 @@ export const OUTAGE_MEASURES = [
   'upPeakKbit',
 ] as const satisfies readonly MeasureKey[]
 
-export function outage(scene: Scene, notes: Notes, hosts: readonly SimHost[], what: string): void {
+export function outage(scene: Scene, notes: Notes, of: 'host' | 'site', target: string | undefined): void {
+  const traffic = new Traffic(scene)
+  scene.rest(CALM_MS)
+  const hosts = victimOf(scene, of, target)
+  const what = of === 'host' ? hosts[0]?.terms.name : hosts[0]?.terms.site
+  if (what === undefined) return
   const rescue = new Rescue(scene, notes, hosts)
   const majority = majorityOf(scene)
   notes.moment(`${what} loses power.`)
@@ -48,4 +55,5 @@ export function outage(scene: Scene, notes: Notes, hosts: readonly SimHost[], wh
   notes.moment(`${what} has power again.`)
   for (const host of [...hosts, ...scene.switchedOff.splice(0)]) host.start()
   follow(scene, notes, { vmsBackS: vmsRun, healedS: isWell }, { maxMs: RETURN_MS_MAX })
+  traffic.note(notes, OUTAGE_MEASURES)
 }

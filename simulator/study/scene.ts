@@ -4,10 +4,10 @@
  * VMs run, the voters are chosen, and their timeouts fit the links.
  */
 import type { Protection } from '../../node/vm/spec-protection.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster, type GroupName } from '../cluster.ts'
-import { simGuestImage } from '../guest.ts'
+import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { MeshPlan, PlannedVm } from '../plan/mesh-plan.ts'
@@ -15,7 +15,6 @@ import { World } from '../world.ts'
 import { fitTiming } from './fitted-timing.ts'
 import { MEETING_MS, REST_AFTER_MS, WATCH_MS } from '../../protocols/limits.ts'
 
-const CHUNK_BYTES = 4_096
 const RETRY_MS = 250
 /** Longer than the beats of the peers: heartbeats, probes, and looks at the voters. */
 const REST_MS_MORE = 2_000
@@ -62,7 +61,6 @@ export class Scene {
   constructor(plan: MeshPlan, seed: number) {
     this.plan = plan
     this.world = new World(seed)
-    const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 8 })
     this.cluster = new Cluster(this.world, {
       sites: plan.sites.map(({ name, peers, cpus, memoryMiB, metered, witness }) => ({
         name,
@@ -74,7 +72,7 @@ export class Scene {
         uplink: uplinkOf(plan, name),
       })),
       memoryMiB: 0,
-      images: new Map([['base.raw', image]]),
+      images: baseImages(1, { chunks: 64, dataChunks: 8 }),
       network: { jitter: plan.jitter, loss: 0 },
     })
     for (const host of this.cluster.hosts) host.plug()
@@ -130,11 +128,15 @@ export class Scene {
     this.cluster.resume(() => (isFormed = true))
     // Sites with several VMs import the image once.
     this.until(() => isFormed, 600_000)
-    for (const site of new Set(this.vms.map((vm) => vm.plan.site))) this.#importImage(site)
-    for (const vm of this.vms) this.#create(vm, 1)
+    for (const site of new Set(this.vms.map((vm) => vm.plan.site)))
+      this.#retry(Infinity, site, 'image.import', BASE_IMAGE)
+    for (const vm of this.vms) this.#create(vm)
     this.until(() => this.vms.every((vm) => vm.refused !== '' || this.runs(vm)), 120_000)
-    for (const { name, witness } of this.plan.sites)
-      if (witness && witness.site !== name) this.#nameWitness(name, witness.site, 1)
+    for (const { name, witness } of this.plan.sites) {
+      if (!witness || witness.site === name) continue
+      const peer = this.cluster.hostsOf(witness.site)[0]?.terms.id
+      this.#retry(ATTEMPTS_MAX, name, 'site.witness', { name, peer })
+    }
     this.#settle()
     this.#awaitProtection()
     for (const group of fitted) fitTiming(this.cluster, group)
@@ -171,14 +173,6 @@ export class Scene {
     this.until(() => vms.every(isProtected), PROTECTED_MS_MAX, 500)
   }
 
-  #nameWitness(name: string, at: string, attempt: number): void {
-    const peer = this.cluster.hostsOf(at)[0]?.terms.id
-    this.ask(name, 'site.witness', { name, peer }, (outcome) => {
-      if (!outcome.ok && attempt < ATTEMPTS_MAX)
-        this.world.after(RETRY_MS, () => this.#nameWitness(name, at, attempt + 1))
-    })
-  }
-
   switchOff(host: SimHost): void {
     host.cutPower()
     this.switchedOff.push(host)
@@ -194,27 +188,28 @@ export class Scene {
   }
 
   /** Asks any peer of the site that is ready, and again as long as it cannot answer. */
-  ask<T>(site: string, method: string, params: object, done: (outcome: Outcome<T>) => void): void {
+  ask<T>(site: string, method: string, params: object, done: Done<T>): void {
     const host = this.cluster.hostsOf(site).find(({ node }) => node?.ready() === true)
     if (host === undefined) this.world.after(RETRY_MS, () => this.ask(site, method, params, done))
     else this.cluster.ask(host, method, params, done)
   }
 
-  #importImage(site: string): void {
-    const terms = { name: 'base', path: 'base.raw', format: 'raw' }
-    this.ask(site, 'image.import', terms, (outcome) => {
-      if (!outcome.ok) this.world.after(RETRY_MS, () => this.#importImage(site))
+  /** Asks until it succeeds. `done` gets the last outcome. */
+  #retry<T>(attempts: number, site: string, method: string, params: object, done?: Done<T>): void {
+    this.ask<T>(site, method, params, (outcome) => {
+      if (outcome.ok || attempts === 1) done?.(outcome)
+      else this.world.after(RETRY_MS, () => this.#retry(attempts - 1, site, method, params, done))
     })
   }
 
-  #create(vm: SceneVm, attempt: number): void {
+  #create(vm: SceneVm): void {
     const { cpus = 1, failover = 'manual', name, site, memoryMiB } = vm.plan
     const protect = ruleOf(vm.plan)
     const spec = { ...specNamed(name), cpus, memoryMiB, failover, ...(protect && { protect }) }
-    this.ask<{ id: string }>(site, 'vm.create', { spec, start: true, dryRun: false }, (outcome) => {
+    const params = { spec, start: true, dryRun: false }
+    this.#retry<{ id: string }>(ATTEMPTS_MAX, site, 'vm.create', params, (outcome) => {
       if (outcome.ok) vm.id = outcome.value.id
-      else if (attempt >= ATTEMPTS_MAX) vm.refused = outcome.failure.code
-      else this.world.after(RETRY_MS, () => this.#create(vm, attempt + 1))
+      else vm.refused = outcome.failure.code
     })
   }
 }

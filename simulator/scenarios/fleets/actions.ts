@@ -1,5 +1,5 @@
 /** What happens to a shop in the scenario `fleets`: faults, commands of its staff, and commands that the office queues for it. */
-import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import type { Aspect, FleetSite } from '../../checkers/fleet-site.ts'
 import type { Cluster } from '../../cluster.ts'
 import { FLEET, reportAt, type SimFleet } from '../../fleet.ts'
@@ -51,7 +51,7 @@ export function type<M extends Method>(
   params: object,
   then: (answer: Answer<M>) => void = () => {},
 ): void {
-  cluster.ask<Answer<M>>(at, method, OPERATIONS[method].params.parse(params) as object, (outcome) => {
+  cluster.type(at, method, params, (outcome) => {
     cluster.world.record(
       `${at.terms.name}: ${method} ${JSON.stringify(params)}: ${outcome.ok ? 'done' : outcome.failure.code}`,
     )

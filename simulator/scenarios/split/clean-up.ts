@@ -24,7 +24,7 @@ export function cleanUp(stage: Stage): void {
   world.after(CANCELS.forMs, () => {
     for (const host of cluster.hosts)
       if (host.node?.context.agreement.site.role === 'leader')
-        cluster.ask(host, 'policy.apply', { policy: {}, dryRun: false }, () => {})
+        cluster.ask(host, 'policy.apply', { policy: {}, dryRun: false })
   })
   // An operator confirms to a replaced host what no log can.
   world.after(CANCELS.forMs + LEADERLESS_MS, () => {
@@ -32,7 +32,7 @@ export function cleanUp(stage: Stage): void {
       for (const { id, name } of Object.values(host.node?.context.agreement.site.state.vms ?? {})) {
         const why = host.node?.context.vms.view(id)?.why ?? ''
         if (!why.includes('vm start --force') || !nowhereElse(stage, host).includes(name)) continue
-        cluster.ask(host, 'vm.start', { name: id, force: true }, () => {})
+        cluster.ask(host, 'vm.start', { name: id, force: true })
       }
   })
   for (let at = 0; at < CANCELS.forMs; at += LEADERLESS_MS)
@@ -44,7 +44,7 @@ export function cleanUp(stage: Stage): void {
         for (const { id, state } of host.node
           ? [...showPlans(host.node.context), ...host.node.context.jobs.list()]
           : [])
-          if (state === 'running') cluster.ask(host, 'job.cancel', { name: id }, () => {})
+          if (state === 'running') cluster.ask(host, 'job.cancel', { name: id })
     })
 }
 

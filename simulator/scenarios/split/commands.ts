@@ -3,12 +3,13 @@
  * moves, and what can meet one. The only care they take is to leave enough peers for a mesh.
  */
 import { showPlans } from '../../../node/toolkit/jobs/plan-view.ts'
-import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import type { Acknowledged } from '../../checkers/acknowledged.ts'
 import { WATCHED_GROUP } from '../../checkers/apart.ts'
 import type { Cluster } from '../../cluster.ts'
+import { BASE_IMAGE } from '../../guest.ts'
 import type { SimHost } from '../../host.ts'
 import { specNamed } from '../../operators.ts'
 import type { Random } from '../../random.ts'
@@ -85,8 +86,7 @@ function drawRules({ cluster, dice }: Desk): Rules {
 function moveBack({ cluster }: Desk, at: SimHost, to: string): void {
   cluster.ask<Answer<'peer.drained'>>(at, 'peer.drained', { name: to }, (drained) => {
     const names = drained.ok ? drained.value.vms.map(({ id }) => id) : []
-    if (names.length > 0)
-      cluster.ask(at, 'vm.move-batch', { names, to, mode: 'auto', isEager: false }, () => {})
+    if (names.length > 0) cluster.ask(at, 'vm.move-batch', { names, to, mode: 'auto', isEager: false })
   })
 }
 
@@ -244,7 +244,7 @@ const COMMANDS: Partial<Record<Method, Command>> = {
       return tokens.length === 0 ? undefined : { params: { name: dice.pick(tokens) } }
     },
   },
-  'image.import': { weight: 1, type: always({ name: 'base', path: 'base.raw', format: 'raw' }) },
+  'image.import': { weight: 1, type: always(BASE_IMAGE) },
   'image.pull': { weight: 0.5, type: always({ name: 'base' }) },
   'image.verify': { weight: 0.2, type: always({ name: 'base' }) },
   'image.export': { weight: 0.2, type: always({ name: 'base', path: 'out.raw' }) },
@@ -289,8 +289,5 @@ export function typeOne(desk: Desk): void {
   if (row === undefined) return
   const [method, command] = row
   const typed = command.type(desk, at)
-  if (typed === undefined) return
-  // The control socket fills in defaults too.
-  const params = OPERATIONS[method].params.parse(typed.params) as object
-  cluster.ask(at, method, params, typed.answered ?? (() => {}))
+  if (typed !== undefined) cluster.type(at, method, typed.params, typed.answered)
 }

@@ -1,5 +1,5 @@
 /** Moves in progress, as both of their ends record them. */
-import { until } from '../../../protocols/tasks.ts'
+import { poll, type Routine } from '../../../node/base/routine.ts'
 import type { Cluster } from '../../cluster.ts'
 import type { SimHost } from '../../host.ts'
 
@@ -16,11 +16,9 @@ export type Move = {
   readonly destination: SimHost
 }
 
-/** Runs `run` as soon as some move is in that phase, or after MOVE_WAIT_MS without one. */
-export function whenMoving(cluster: Cluster, phase: Phase, run: (move: Move | undefined) => void): void {
-  const find = (): Move | undefined => movesOf(cluster).find((each) => phaseOf(each) === phase)
-  until(cluster.world.clock(), MOVE_WAIT_MS, find, run, POLL_MS)
-}
+/** Waits until some move is in that phase. Returns undefined after MOVE_WAIT_MS without one. */
+export const awaitMove = (cluster: Cluster, phase: Phase): Routine<Move | undefined> =>
+  poll(MOVE_WAIT_MS, () => movesOf(cluster).find((each) => phaseOf(each) === phase), POLL_MS)
 
 /** The moves that their sources record. */
 function movesOf({ hosts }: Cluster): Move[] {

@@ -42,7 +42,7 @@ function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
   if (source !== undefined && destination !== undefined) {
     destination.disks.shelf.prepareMs = PREPARE_MS
     for (const name of grantsOf(source))
-      cluster.ask(source, 'vm.move', { name, to: destination.terms.name, mode: 'cold' }, () => {})
+      cluster.ask(source, 'vm.move', { name, to: destination.terms.name, mode: 'cold' })
   }
   return {
     phase: 'preparing',

@@ -1,10 +1,7 @@
 /** A host dies, and returns later. */
 import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
-import { Traffic } from '../traffic.ts'
-import { victimOf, whyNoTarget } from '../victims.ts'
-
-const CALM_MS = 2_000
+import { whyNoTarget } from '../victims.ts'
 
 export const FAILOVER: Question = {
   name: 'failover',
@@ -16,13 +13,5 @@ export const FAILOVER: Question = {
   refuses: (plan, target) => whyNoTarget(plan, target, true),
   measures: OUTAGE_MEASURES,
   stopsLeadersOfSites: true,
-
-  run(scene, notes, target) {
-    const traffic = new Traffic(scene)
-    scene.rest(CALM_MS)
-    const [host] = victimOf(scene, 'host', target)
-    if (host === undefined) return
-    outage(scene, notes, [host], host.terms.name)
-    traffic.note(notes, OUTAGE_MEASURES)
-  },
+  run: (scene, notes, target) => outage(scene, notes, 'host', target),
 }

@@ -1,10 +1,7 @@
 /** A whole site loses power, and returns later. */
 import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
-import { Traffic } from '../traffic.ts'
-import { victimOf, whyNoTarget } from '../victims.ts'
-
-const CALM_MS = 2_000
+import { whyNoTarget } from '../victims.ts'
 
 export const SITE_LOSS: Question = {
   name: 'site-loss',
@@ -15,13 +12,5 @@ export const SITE_LOSS: Question = {
   target: 'a site, or leader for the one that leads the mesh',
   measures: OUTAGE_MEASURES,
   refuses: (plan, target) => whyNoTarget(plan, target, false),
-
-  run(scene, notes, target) {
-    const traffic = new Traffic(scene)
-    scene.rest(CALM_MS)
-    const site = victimOf(scene, 'site', target)[0]?.terms.site
-    if (site === undefined) return
-    outage(scene, notes, scene.cluster.hostsOf(site), site)
-    traffic.note(notes, OUTAGE_MEASURES)
-  },
+  run: (scene, notes, target) => outage(scene, notes, 'site', target),
 }
