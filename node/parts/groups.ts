@@ -216,7 +216,7 @@ export class Groups {
     const near = admittedOf(mesh.state.peers, copy ? (this.siteOf(group) ?? '') : site).map(
       ({ peer }) => peer,
     )
-    // Of a site that is lost, another keeper of its log may have more than this peer. Of the thousands of peers of a mesh, only
+    // Of a site that is lost, another holder of its log may have more than this peer. Of the thousands of peers of a mesh, only
     // connected ones are asked, and none that pays for its bytes.
     const sources = copy
       ? [...(copy.state.copies ?? []), ...members, ...near]

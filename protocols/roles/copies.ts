@@ -44,7 +44,7 @@ export type Look = {
 }
 
 /** The peers that should keep a copy, in order of ids. */
-export function keepersOf(look: Look): PeerId[] {
+export function chooseLogHolders(look: Look): PeerId[] {
   const { current, offers, self, uplink } = look
   const score = (offer: Offer): number => scoreOf(offer, [{ peer: self, rttMs: {} }], 0)
   const best = offers

@@ -161,9 +161,9 @@ async function health(session: Session): Promise<number> {
   if (failure === undefined) return 0
   session.note(`godwit: ${describeFailure(failure)}`)
   session.note(`  try: ${nextStep(failure) ?? ''}`)
-  const keepers = answered.value.filter(isCounted).map((each) => shownWithSites(each).peer)
-  if (keepers.length > 0)
-    session.note(`  raft recover needs a stopped peer that has the log: ${keepers.join(' or ')}`)
+  const holders = answered.value.filter(isCounted).map((each) => shownWithSites(each).peer)
+  if (holders.length > 0)
+    session.note(`  raft recover needs a stopped peer that has the log: ${holders.join(' or ')}`)
   return 4
 }
 

@@ -14,7 +14,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { COPIES_ASKED_MAX, REQUEST_MS, SURVEY_QUIET_MS } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
-import { COPIES, keepersOf, type Offer } from '../../../protocols/roles/copies.ts'
+import { COPIES, chooseLogHolders, type Offer } from '../../../protocols/roles/copies.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../../protocols/roles/copy-messages.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import { type Admitted, admittedById, admittedBySite } from '../../state/mesh-index.ts'
@@ -78,10 +78,10 @@ export class SiteCopyPlacement {
       return known === undefined ? [] : [this.#offer(known, nowMs)]
     })
     const uplink = uplinkOf(this.#config.raft.uplink, 'own')
-    const keepers = keepersOf({ current, offers, self: this.#ports.transport.self, uplink })
-    if (this.#proposing || keepers.join() === copies.toSorted().join()) return
+    const holders = chooseLogHolders({ current, offers, self: this.#ports.transport.self, uplink })
+    if (this.#proposing || holders.join() === copies.toSorted().join()) return
     this.#proposing = true
-    this.#agreement.proposeSite({ kind: 'copies', peers: keepers }, () => (this.#proposing = false))
+    this.#agreement.proposeSite({ kind: 'copies', peers: holders }, () => (this.#proposing = false))
   }
 
   /** A witness that was removed from the mesh may join again, in any site, and must not find its vote waiting. */
@@ -156,7 +156,7 @@ export class SiteCopyPlacement {
     this.#askedMs.set(peer, nowMs)
     const ask = { kind: keeps ? 'keep' : 'offer', group: this.#agreement.siteGroup } as const
     const { incarnation } = this.#reachability(peer)
-    askKeeper(this.#ports.transport, peer, ask, (answer) => {
+    askLogHolder(this.#ports.transport, peer, ask, (answer) => {
       if (!answer.ok) return
       this.#answers.set(peer, { ...answer.value, incarnation, atMs: this.#ports.clock.nowMs() })
     })
@@ -164,7 +164,7 @@ export class SiteCopyPlacement {
 }
 
 /** Asks a peer of another site about its copy of this site's log. */
-export function askKeeper(
+export function askLogHolder(
   transport: Transport,
   peer: PeerId,
   ask: Parameters<typeof copyAsk.encode>[0],

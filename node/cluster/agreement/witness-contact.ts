@@ -8,7 +8,7 @@ import type { Clock } from '../../../protocols/clock.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ARM_AFTER_MS } from '../../../protocols/limits.ts'
 import type { Transport } from '../../../protocols/transport.ts'
-import { askKeeper } from './site-copy-placement.ts'
+import { askLogHolder } from './site-copy-placement.ts'
 
 const ASK_MS = 900
 /** Longer than a round trip with two retransmissions. No longer than it takes to arm a VM, so none is armed before the first answer. */
@@ -39,7 +39,7 @@ export class WitnessContact {
     if (nowMs - contact.askedMs >= ASK_MS) {
       contact.askedMs = nowMs
       contact.waitsSinceMs = Math.min(contact.waitsSinceMs, nowMs)
-      askKeeper(this.#ports.transport, peer, { kind: 'offer', group: this.#group }, (answer) => {
+      askLogHolder(this.#ports.transport, peer, { kind: 'offer', group: this.#group }, (answer) => {
         if (answer.ok && answer.value.keeps) contact.waitsSinceMs = Infinity
       })
     }

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { COPY_LOST_MS, keepersOf, type Offer } from '../../../protocols/roles/copies.ts'
+import { COPY_LOST_MS, chooseLogHolders, type Offer } from '../../../protocols/roles/copies.ts'
 import { STABLE_MS } from '../../../protocols/roles/plan.ts'
 
 const SELF = 'a1'
@@ -58,8 +58,8 @@ const rows: readonly (readonly [what: string, current: string, offers: readonly 
 for (const [what, current, offers, keepers] of rows)
   test(`copies: ${what}`, (t) => {
     const look = { current: current.split(' ').filter(Boolean), offers, self: SELF, uplink: 'a' }
-    t.is(keepersOf(look).join(' '), keepers)
+    t.is(chooseLogHolders(look).join(' '), keepers)
     // Asked again with what was chosen, nothing changes.
-    const again = keepersOf({ ...look, current: keepers.split(' ').filter(Boolean) })
+    const again = chooseLogHolders({ ...look, current: keepers.split(' ').filter(Boolean) })
     t.is(again.join(' '), keepers)
   })
