@@ -197,6 +197,7 @@ export class Node {
       powerCommands: new Map(),
       knownAvailability: new Map(),
       startedMs: ports.clock.nowMs(),
+      isStarted: () => this.#state === 'ready',
       isReady: this.ready,
     }
     this.#loops.add(PEER_LOOPS)

@@ -129,6 +129,12 @@ export function* attempt<T>(routine: Routine<T>): Routine<Outcome<T>> {
   }
 }
 
+/** Like `attempt`, but a bug is reported and returned as the failure INTERNAL. */
+export function* attemptIsolated<T>(routine: Routine<T>): Routine<Outcome<T>> {
+  const branch = yield* spawn(routine)
+  return yield* attempt(branch.join())
+}
+
 export const sleep = (delayMs: number): Routine => suspend((resume, runner) => runner.after(delayMs, resume))
 
 /** Between two looks of `poll`. */

@@ -62,6 +62,7 @@ export type Context = {
   /** At the leader of the mesh's group: where its voters are. */
   readonly meshVoters: () => VoterPlaces
   readonly startedMs: number
+  readonly isStarted: () => boolean
   readonly isReady: () => boolean
 }
 

@@ -10,16 +10,17 @@
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import type { Bugs } from '../base/events/bugs.ts'
-import { attempt, type Routine, routineOf, type Runner, sleep, spawn } from '../base/routine.ts'
+import { attemptIsolated, type Routine, routineOf, type Runner, sleep, spawn } from '../base/routine.ts'
 import { Tasks } from '../base/tasks.ts'
 
 export type Loop<C> = {
   /** As `godwit doctor` and the metrics show it. */
   readonly name: string
   readonly on: 'every-peer' | 'site-leader' | 'mesh-leader'
+  /** It continues on a peer that was removed from its mesh, for the guests that run on there. */
+  readonly outlastsRemoval?: true
   /** The feature level that it needs: of the mesh's group on the mesh's leader, otherwise of the site's. */
   readonly level?: number
   /**
@@ -60,6 +61,8 @@ type Peer = {
   readonly bugs: Pick<Bugs, 'runner'>
   readonly ports: { readonly clock: Clock }
   readonly isReady: () => boolean
+  /** Like `isReady`, but also true of a peer that was removed. */
+  readonly isStarted: () => boolean
 }
 
 export class Loops<C extends Peer> {
@@ -192,10 +195,11 @@ class RunningLoop<C extends Peer> {
   }
 
   #dueKeys(): readonly string[] {
-    const { due, end, level = 0, on } = this.row
-    const { agreement, isReady } = this.#context
+    const { due, end, level = 0, on, outlastsRemoval } = this.row
+    const { agreement, isReady, isStarted } = this.#context
     const group = on === 'mesh-leader' ? agreement.mesh : agreement.site
-    const isActive = isReady() && group.level >= level && (on === 'every-peer' || group.role === 'leader')
+    const mayAct = outlastsRemoval ? isStarted() : isReady()
+    const isActive = mayAct && group.level >= level && (on === 'every-peer' || group.role === 'leader')
     if (this.#wasActive && !isActive) end?.(this.#context)
     this.#wasActive = isActive
     const keys = isActive && due(this.#context)
@@ -212,12 +216,6 @@ class RunningLoop<C extends Peer> {
       count: (this.#last?.count ?? 0) + 1,
     }
   }
-}
-
-/** Like `attempt`, but a bug is reported and returned as the failure INTERNAL. */
-export function* attemptIsolated<T>(routine: Routine<T>): Routine<Outcome<T>> {
-  const branch = yield* spawn(routine)
-  return yield* attempt(branch.join())
 }
 
 /** A bug that repeats writes a stack to the journal at each pass. */

@@ -6,7 +6,7 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import type { copyAnswer } from '../../../protocols/roles/copy-messages.ts'
 import { poll, type Routine, waitFor } from '../../base/routine.ts'
-import { askKeeper } from '../../cluster/agreement/site-copy-placement.ts'
+import { askLogHolder } from '../../cluster/agreement/site-copy-placement.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
@@ -65,7 +65,7 @@ function* checkWitness(context: Context, peer: FoundPeer): Routine {
   refuseIf(agreement.site.lacks(PAIRS))
   const group = agreement.siteGroup
   const answer = yield* waitFor<CopyAnswer>((done) =>
-    askKeeper(ports.transport, peer.id, { kind: 'keep', group }, done),
+    askLogHolder(ports.transport, peer.id, { kind: 'keep', group }, done),
   )
   const needed = agreement.site.level
   if ((answer.level ?? 0) < needed)

@@ -11,14 +11,22 @@
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine, sleep, suspend, waitFor } from '../../base/routine.ts'
+import {
+  attempt,
+  attemptIsolated,
+  parallel,
+  poll,
+  type Routine,
+  sleep,
+  suspend,
+  waitFor,
+} from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { heldBy } from '../../state/inventory.ts'
 import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { attemptIsolated } from '../../toolkit/loops.ts'
 import { findDue, handOver } from '../hosts/hand-over.ts'
 import { namesOf } from '../hosts/sole-copies.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'

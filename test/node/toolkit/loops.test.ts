@@ -16,6 +16,7 @@ function peerWith({ run, ...row }: Partial<Loop<unknown>>) {
     bugs: { runner: () => new Runner(clock, (error) => bugs.push(error)) },
     ports: { clock },
     isReady: () => true,
+    isStarted: () => true,
   }
   const loops = new Loops(() => peer, clock)
   const noted: Loop<unknown>['run'] = (context, key) => {
@@ -27,7 +28,7 @@ function peerWith({ run, ...row }: Partial<Loop<unknown>>) {
     loops.update()
     world.run(second * 1_000 + 100)
   }
-  return { bugs, changeAndRunTo, loops, passes, site }
+  return { bugs, changeAndRunTo, loops, passes, peer, site }
 }
 
 test('each key has one pass at a time, and a slow one holds up no other', (t) => {
@@ -114,4 +115,14 @@ test('a failure of spawned work counts once', (t) => {
   const { changeAndRunTo, loops } = peerWith({ run: () => ({ restMs: 0, failure }) })
   changeAndRunTo(5)
   t.like(loops.failures().get('tidy'), { why: 'no', count: 1, isFailing: true })
+})
+
+test('a removed peer runs only the loops that outlast its removal', (t) => {
+  const counts = [{}, { outlastsRemoval: true as const }].map((row) => {
+    const { changeAndRunTo, passes, peer } = peerWith(row)
+    peer.isReady = () => false
+    changeAndRunTo(2)
+    return passes.length
+  })
+  t.deepEqual(counts, [0, 2])
 })

@@ -83,7 +83,7 @@ export class Publications {
     }
   }
 
-  /** A removed peer runs no loops and still serves, so publications have their own timers. */
+  /** Publications are served before the peer is ready, so they have their own timers. */
   start(): void {
     for (const each of this.#all.values()) {
       this.#uses.set(each.infoHash, this.#use(each.image))

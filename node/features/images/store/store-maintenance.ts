@@ -61,6 +61,7 @@ type DamagedImage = { readonly bytes: number | undefined; retryAtMs: number }
 export const STORE_MAINTENANCE: Loop<{ readonly retention: { readonly maintenance: StoreMaintenance } }> = {
   name: 'store-maintenance',
   on: 'every-peer',
+  outlastsRemoval: true,
   due: () => true,
   delayMs: HOUSEKEEPING_MS,
   run: ({ retention }) => retention.maintenance.maintain(),

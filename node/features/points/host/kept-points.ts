@@ -49,6 +49,7 @@ const REST = { restMs: 1_000 }
 export const KEPT_POINTS: Loop<{ points: { kept: KeptPoints }; vms: Vms }> = {
   name: 'kept-points',
   on: 'every-peer',
+  outlastsRemoval: true,
   due: () => true,
   delayMs: 0,
   retryMs: REST.restMs,

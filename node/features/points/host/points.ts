@@ -52,6 +52,7 @@ type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
 export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   name: 'point-expiry',
   on: 'every-peer',
+  outlastsRemoval: true,
   due: () => true,
   // Each deletion reads all references of this peer.
   delayMs: 30_000,

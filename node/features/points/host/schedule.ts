@@ -50,6 +50,7 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
   {
     name: 'point-schedule',
     on: 'every-peer',
+    outlastsRemoval: true,
     due: ({ points }) => ['', ...points.schedule.running.keys()],
     delayMs: 0,
     *run({ points, vms }, vm) {

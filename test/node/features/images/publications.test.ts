@@ -40,7 +40,7 @@ test('a publication that cannot be recorded is not served, and an earlier one st
   const publish = (port: number, written: Outcome<void>): number | undefined => {
     store.write = (_ops, _sync, done) => done(written)
     const terms = { name: 'disk.raw', listen: `127.0.0.1:${port}`, trackers: [], private: false, path: '' }
-    runnerOf(host).run(publications.publish(image.manifest, terms, () => {}))
+    runnerOf(host).run(publications.publish(image.manifest, terms, () => {}, new AbortController().signal))
     scene.run(1_000)
     return servedOn
   }

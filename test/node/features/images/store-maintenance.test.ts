@@ -59,6 +59,7 @@ function scene(seed: number) {
     bugs: { runner: () => new Runner(clock) },
     ports: { clock },
     isReady: () => true,
+    isStarted: () => true,
     retention: { maintenance },
   }
   const loops = new Loops(() => context, clock)
