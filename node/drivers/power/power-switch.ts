@@ -1,7 +1,7 @@
 /** Port: how this host goes to sleep, and how it wakes others. Real: host-switch.ts. Each `done` gets why it failed, or nothing. */
 import type { Card } from '../../state/sleep.ts'
 
-export type Switched = (fault: string | undefined) => void
+type Switched = (fault: string | undefined) => void
 export type Woken = { readonly name: string; readonly site: string; readonly card: Card | undefined }
 
 export type PowerSwitch = {
