@@ -68,15 +68,15 @@ function questions(
 ): Partial<Record<Method, Asked>> {
   const { peer, vm, free, n } = about
   const path = join(mesh.folder, `file-${n}`)
-  const ofBackups = (['open', 'list', 'create', 'restore', 'verify', 'prune', 'drill'] as const).map(
-    (verb) => {
-      const params = leastOf(OPERATIONS[`backup.${verb}`].params, {
-        name: 'none',
-        path: join(path, 'missing'),
-      })
-      return [`backup.${verb}`, { params, refused: ['NOT_FOUND', 'FEATURE_OFF', 'BACKUP_PLACE'] }] as const
-    },
-  )
+  const ofBackups = (
+    ['open', 'list', 'create', 'restore', 'recover', 'verify', 'prune', 'drill'] as const
+  ).map((verb) => {
+    const params = leastOf(OPERATIONS[`backup.${verb}`].params, {
+      name: 'none',
+      path: join(path, 'missing'),
+    })
+    return [`backup.${verb}`, { params, refused: ['NOT_FOUND', 'FEATURE_OFF', 'BACKUP_PLACE'] }] as const
+  })
   return {
     ...Object.fromEntries(ofBackups),
     'site.protect': { params: { changes: {} }, refused: ['FEATURE_OFF'] },
