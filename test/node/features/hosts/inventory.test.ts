@@ -116,12 +116,18 @@ longSerial(
 
 longSerial(
   'the volume of a VM whose host is dead survives on its standby',
-  played(async ({ host, run, sees, volume }, t) => {
+  played(async ({ host, run, sees, stage, volume }, t) => {
     await run(`${CREATE} --volume data`)
     await run('vm protect db --rpo 0 --replica harbour-2')
     stamp(volume('data'), 'orders')
     await run('vm restart db')
     await sees('vm show db', /not armed, in sync/)
+    // That report may be from before the restart.
+    await stage.until(
+      'the log to have the copy in sync',
+      async () =>
+        Object.values(host('harbour-2').node!.context.agreement.site.state.vms)[0]?.pair?.state === 'synced',
+    )
     host('harbour-1').cutPower()
     await sees('vm list', /harbour-1 is (unreachable|lost)/)
     t.regex(await run('peer remove harbour-2 --yes', 4), /the synchronous copy of db/)
