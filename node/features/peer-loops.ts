@@ -1,4 +1,4 @@
-/** The loops that belong to no single feature, or that must not load theirs. */
+/** The loops that every peer runs, whichever features it has loaded. */
 import { routineOf, sleep } from '../base/routine.ts'
 import { fleetsOf } from '../state/mesh-fleets.ts'
 import { isRemoved } from '../state/mesh.ts'
@@ -9,8 +9,18 @@ import { proposeSite } from '../toolkit/logs.ts'
 import type { Loop } from '../toolkit/loops.ts'
 import type { Context } from './context.ts'
 import { type FeatureRow, FEATURES } from './features.ts'
-import { HOST_LOOPS } from './host-loops.ts'
-import { loadFeature } from './loader.ts'
+import { FEATURE_LOADING, loadFeature } from './loader.ts'
+import { STORE_MAINTENANCE } from './images/store/store-maintenance.ts'
+import { POINT_EXPIRY } from './points/host/points.ts'
+import { POINT_SCHEDULE } from './points/host/schedule.ts'
+import { SNAPSHOT_OFFERS } from './points/host/following.ts'
+import { KEPT_POINTS } from './points/host/kept-points.ts'
+import { VOLUME_CHORES } from './volumes/host-volumes.ts'
+import { DEVICE_RELEASE } from './vms/device-release.ts'
+import { UNKNOWN_VMS } from './moves/host/departures.ts'
+import { RESERVATION_EXPIRY } from './moves/host/reservations.ts'
+import { SITE_TIES } from './moves/host/site-ties.ts'
+import { DELETED_MOVES, FORWARDED_COMMANDS } from './moves/host/homes.ts'
 
 /** Between two looks at an interrupted job. */
 const LOOK_MS = 1_000
@@ -68,4 +78,21 @@ const FLEET_TRACING: Loop<Context> = {
   },
 }
 
-export const PEER_LOOPS = [...HOST_LOOPS, INTERRUPTED_JOBS, REMOVED_HOSTS, FLEET_TRACING]
+export const PEER_LOOPS: readonly Loop<Context>[] = [
+  FEATURE_LOADING,
+  STORE_MAINTENANCE,
+  POINT_EXPIRY,
+  POINT_SCHEDULE,
+  SNAPSHOT_OFFERS,
+  KEPT_POINTS,
+  VOLUME_CHORES,
+  DEVICE_RELEASE,
+  UNKNOWN_VMS,
+  RESERVATION_EXPIRY,
+  SITE_TIES,
+  FORWARDED_COMMANDS,
+  DELETED_MOVES,
+  INTERRUPTED_JOBS,
+  REMOVED_HOSTS,
+  FLEET_TRACING,
+]
