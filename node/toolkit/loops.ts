@@ -33,6 +33,8 @@ export type Loop<C> = {
   /** The additional pause after a pass that has failed. */
   readonly retryMs?: number
   readonly run: (context: C, key: string) => Routine<Rest | void> | Rest | void
+  /** For work with a backoff of its own, which is not due between its attempts: whether some of it still fails. */
+  readonly isFailing?: (context: C) => boolean
   /** Forgets what the passes have remembered, when this peer loses the leadership or stops. */
   readonly end?: (context: C) => void
 }
@@ -51,7 +53,7 @@ export type LoopFailure = {
   readonly atMs: number
   /** Failed passes since this peer started. */
   readonly count: number
-  /** Whether some key is still due whose last pass has failed. */
+  /** Whether work that has failed is still to be done. */
   readonly isFailing: boolean
 }
 
@@ -139,7 +141,8 @@ class RunningLoop<C extends Peer> {
   }
 
   failure(): LoopFailure | undefined {
-    return this.#last && { ...this.#last, isFailing: this.#failing.size > 0 }
+    const isFailing = this.#failing.size > 0 || this.row.isFailing?.(this.#context) === true
+    return this.#last && { ...this.#last, isFailing }
   }
 
   look(): void {

@@ -163,6 +163,14 @@ export class BackupTurns {
     return { backup: turn.why || whyLate, drill: drill === undefined ? '' : turn.drillWhy }
   }
 
+  isFailing(): boolean {
+    // The turn of a rule that was removed stays, but is not asked for any more.
+    const askedSinceMs = this.#clock.nowMs() - ASK_MS - LATE_MS
+    return this.#turns
+      .entries()
+      .some(([key, turn]) => turn.why !== '' && (this.#queue.has(key) || turn.notBeforeMs > askedSinceMs))
+  }
+
   /** The keys of the turns that run or may begin. */
   admitted(): string[] {
     for (const [key, { expiresMs, isRunning }] of this.#queue)

@@ -81,15 +81,18 @@ export const BACKUP_SCHEDULE = {
   },
 } satisfies Handlers
 
-/** Runs on the peer that has the place. A failure goes to the VM's host, which reports it. */
+/** Runs on the peer that has the place. A failure also goes to the VM's host, which reports it. */
 export const SCHEDULED_BACKUPS: Loop<Context> = {
   name: 'scheduled-backups',
   on: 'every-peer',
   due: ({ backupTurns }) => backupTurns.admitted(),
   delayMs: 0,
+  isFailing: ({ backupTurns }) => backupTurns.isFailing(),
   *run(context, key) {
     const subject = context.backupTurns.begin(key)
-    context.backupTurns.end(subject, yield* attemptIsolated(tend(context, subject)))
+    const outcome = yield* attemptIsolated(tend(context, subject))
+    context.backupTurns.end(subject, outcome)
+    must(outcome)
   },
 }
 

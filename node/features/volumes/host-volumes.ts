@@ -89,6 +89,7 @@ export const VOLUME_CHORES: Loop<{ volumes: HostVolumes }> = {
   on: 'every-peer',
   due: ({ volumes }) => ['', ...volumes.busy],
   delayMs: 0,
+  isFailing: ({ volumes }) => volumes.isFailing(),
   run: ({ volumes }, name) => (name === '' ? volumes.choose() : volumes.work(name)),
 }
 
@@ -120,6 +121,10 @@ export class HostVolumes {
     const machine = this.#ports.vms.machineOf(vm)
     if (machine?.spec === undefined) return machine !== undefined
     return diskIn(specOf({ spec: machine.spec }), slot) !== undefined
+  }
+
+  isFailing(): boolean {
+    return this.#failures.values().some(({ count }) => count > 0)
   }
 
   choose(): Rest {

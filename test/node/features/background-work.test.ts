@@ -66,3 +66,22 @@ test('scheduled backups follow each other without another request', (t) => {
   mesh.run(14_000)
   t.is(jobs.list().filter(({ kind, state }) => kind === 'backup' && state === 'done').length, 3)
 })
+
+test('loops with a backoff of their own are failing between their attempts, until one succeeds', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  mesh.create('web')
+  mesh.value('aa-1', 'backup.open', { path: '/nas', writes: true, plain: true })
+  const addBackup = { to: '/nas', via: 'aa/aa-1', every: '1m' }
+  mesh.value('aa-1', 'vm.protect', { name: 'web', changes: { every: '10s' }, addBackup })
+  const failing = (): string[] =>
+    [...mesh.context('aa-1').loops.failures()].flatMap(([name, last]) => (last?.isFailing ? name : []))
+  const makeRoom = mesh.cluster.host('aa-1').fillDisk()
+  mesh.run(90_000)
+  for (let look = 0; look < 10; look++) {
+    mesh.run(7_000)
+    t.deepEqual(failing(), ['point-schedule', 'scheduled-backups'])
+  }
+  makeRoom()
+  mesh.run(400_000)
+  t.deepEqual(failing(), [])
+})

@@ -52,6 +52,7 @@ export const KEPT_POINTS: Loop<{ points: { kept: KeptPoints }; vms: Vms }> = {
   outlastsRemoval: true,
   due: () => true,
   delayMs: 0,
+  isFailing: ({ points }) => points.kept.isFailing(),
   retryMs: REST.restMs,
   run: ({ points, vms }) => (vms.isStarted ? points.kept.advance() : REST),
 }
@@ -75,6 +76,10 @@ export class KeptPoints {
     if (copy === undefined) return undefined
     const why = this.#waits.get(copy.name)?.why
     return why === undefined ? 'running' : { why }
+  }
+
+  isFailing(): boolean {
+    return this.#waits.values().some(({ why }) => why !== undefined)
   }
 
   /** Does the next thing that is due. */

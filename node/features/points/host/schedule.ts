@@ -53,6 +53,7 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
     outlastsRemoval: true,
     due: ({ points }) => ['', ...points.schedule.running.keys()],
     delayMs: 0,
+    isFailing: ({ points }) => points.schedule.isFailing(),
     *run({ points, vms }, vm) {
       const capture = points.schedule.running.get(vm)
       if (capture !== undefined) return yield* capture()
@@ -85,6 +86,10 @@ export class Schedule {
   /** Whether the VM has been off since its newest scheduled point. */
   isUnchanged(vm: VmId): boolean {
     return this.#turns.get(vm)?.isUnchanged === true
+  }
+
+  isFailing(): boolean {
+    return this.#turns.values().some(({ failure }) => failure !== undefined)
   }
 
   /** Chooses the next points to make. The VM that has waited longest goes first. */
