@@ -67,7 +67,7 @@ export class Client {
     method: M,
     ...[params, { timeout = ANSWER_TIMEOUT } = {}]: Arguments<M>
   ): Promise<Answer<M>> {
-    return this.#explained(() => this.#session.get(method, params, durationOf('timeout', timeout)))
+    return this.#explained(() => this.#session.get(method, params, durationOf('timeout', String(timeout))))
   }
 
   /** Resolves when the job is done, also through a restart of its peer. After a timeout the job goes on. */
@@ -82,7 +82,7 @@ export class Client {
       const ended = await follow(this.#session, id, {
         see,
         isSilent: true,
-        timeoutMs: durationOf('timeout', timeout),
+        timeoutMs: durationOf('timeout', String(timeout)),
       })
       assert('job' in ended, 'only Ctrl-C ends the wait early')
       return ended.job

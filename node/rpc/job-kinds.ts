@@ -31,7 +31,7 @@ const rows = {
   'backup-restore': {
     done: 'restored',
     advice: (vm) =>
-      `godwit vm list; if ${vm} is not there, godwit backup restore again: it goes on from what was read`,
+      `godwit job list: a restore that the host of ${vm} has begun goes on. Without one, and without a new ${vm} in godwit vm list, godwit backup restore again: it goes on from what was read`,
   },
   'backup-verify': { done: 'verified', advice: (place) => `godwit backup verify ${place}` },
   'backup-prune': { done: 'went through', advice: (place) => `godwit backup prune ${place} again` },

@@ -44,7 +44,8 @@ const RULE_OPTIONS: readonly OptionRow[] = [
   },
   {
     flags: '--off',
-    summary: 'make no more points, and end a synchronous copy; points that exist stay for their time',
+    summary:
+      'make no more points or backups, and end a synchronous copy; points that exist stay for their time',
   },
 ]
 
@@ -60,7 +61,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
       ...RULE_OPTIONS,
       FAILOVER_FLAG,
       { flags: '--detach', summary: 'return without waiting until the synchronous copy is in sync' },
-      { flags: '--default', summary: "remove the VM's own rule, so that it has its site's" },
+      { flags: '--default', summary: "remove the VM's own rule with its backups, so that it has its site's" },
     ],
     examples: [
       [
@@ -138,6 +139,8 @@ async function protectVm(session: Session): Promise<number> {
     ...((isSynchronous(rule) || spec.failover === 'automatic') && { failover: spec.failover }),
   })
   noteCopy(session, vm.name, before.protect ?? {}, rule)
+  for (const { every, to } of before.protect?.backups ?? [])
+    session.note(`${vm.name} is ${rule.backups ? '' : 'no longer '}backed up to ${to} every ${every}`)
   if (spec.failover === 'automatic' && !isSynchronous(rule))
     session.note(`its automatic failover has no effect without: godwit vm protect ${name} --rpo 0`)
   if (captureMsOf(rule) === undefined) session.note(`no recovery points of ${vm.name} are made regularly`)
