@@ -14,8 +14,7 @@
  * made in the log's current generation.
  */
 import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
-import type { Failure } from '../../protocols/errors.ts'
-import { describeFailure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import {
   addCosts,

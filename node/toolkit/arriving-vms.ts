@@ -3,8 +3,7 @@
  * site's log and digest have it seconds later; the mesh's log has it all the time.
  */
 import { isOfHome } from '../../protocols/epoch.ts'
-import type { MeshMove, MeshState } from '../state/mesh.ts'
-import { homeOf, takenEpoch } from '../state/mesh.ts'
+import { homeOf, type MeshMove, type MeshState, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Context } from './context.ts'
 

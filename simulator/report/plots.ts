@@ -1,7 +1,6 @@
 /** The pictures of a report, as SVG. Their numbers stand in the tables beside them and in the CSV files. */
 import { html, type Markup } from '../../node/endpoints/status/page/markup.ts'
-import type { Measure } from '../study/result.ts'
-import { medianOf } from '../study/result.ts'
+import { type Measure, medianOf } from '../study/result.ts'
 import { type Curve, type Group, thinned } from './curves.ts'
 import { figure, largest, type Scale, scaleOf, ticksOf, withUnit } from './figures.ts'
 

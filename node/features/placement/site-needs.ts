@@ -19,10 +19,8 @@ import type { Context } from './context.ts'
 const UPGRADE = 'its site is being upgraded'
 
 export function needsOf(context: Context): Needs {
-  const {
-    agreement: { mesh, site },
-    points,
-  } = context
+  const { points } = context
+  const { mesh, site } = context.agreement
   const { hosts, vms, witness } = site.state
   const voters = votersOf(site.status().configuration).map(peerOf)
   const stateOf = (id: PeerId): SitePeer['state'] => {
@@ -60,11 +58,8 @@ export function whyStaysAwake(
   context: Context,
   needs = needsOf(context),
 ): (host: PeerId) => string | undefined {
-  const {
-    agreement: { mesh, site },
-    config,
-    points,
-  } = context
+  const { config, points } = context
+  const { mesh, site } = context.agreement
   const awake = awakePeers(context)
   const reasons = new Map<PeerId, string>()
   const needsOne = (peers: readonly PeerId[], why: string): void => {
@@ -103,10 +98,8 @@ export function whyStaysAwake(
 
 /** Why this very host has to wake. A VM or a vote may have been on its way when it went to sleep. */
 export function whyWanted(context: Context, host: PeerId): string | undefined {
-  const {
-    agreement: { site },
-    observation,
-  } = context
+  const { observation } = context
+  const { site } = context.agreement
   const { level = 0, versions = [] } = site.state.sleep?.[host]?.sleeper ?? {}
   if (level < site.known || observation.versions().some((each) => !versions.includes(each))) return UPGRADE
   const [vm] = vmsNeeding(site.state, host)

@@ -7,11 +7,8 @@ import { needsOf, whyStaysAwake } from './site-needs.ts'
 import type { Context } from './context.ts'
 
 export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
-  const {
-    agreement: { mesh, site },
-    observation,
-    ports,
-  } = context
+  const { observation, ports } = context
+  const { mesh, site } = context.agreement
   const { hosts, sleep } = site.state
   if (sleep === undefined) return snapshot
   const needs = needsOf(context)

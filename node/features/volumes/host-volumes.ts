@@ -255,11 +255,8 @@ export class HostVolumes {
    * before it replaced the disks, their point has the previous epoch.
    */
   #keptPoint({ epoch, vm }: Holder): Point | undefined {
-    const {
-      drivers: { disks },
-      holdings,
-      vms,
-    } = this.#ports
+    const { holdings, vms } = this.#ports
+    const { disks } = this.#ports.drivers
     const kept = holdings.of(vm).filter(({ role }) => role === 'kept')
     const exact = kept.findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)
     if (exact !== undefined) return exact.point

@@ -63,12 +63,8 @@ function lostGroupOf(
   context: Context,
   { id, name }: { readonly id: string; readonly name: string },
 ): LostGroup[] {
-  const {
-    agreement,
-    config: { identity },
-    copies,
-    observation,
-  } = context
+  const { agreement, copies, observation } = context
+  const { identity } = context.config
   const isGone = (peer: PeerId): boolean => isRemoved(agreement.mesh.state, peer)
   const seen = observation.digest(id)
   const { author, hosts = [], missing } = seen?.digest ?? {}
