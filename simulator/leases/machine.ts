@@ -40,10 +40,10 @@ export class Machine {
   incarnation = 0
   /** After `peer replace`, until the peer has caught up with a leader. */
   isReplaced = false
-  /** Its grant came with a replaced folder, and no log has proved it yet. */
-  isUnconfirmed = false
   /** The index that it had then. It acts on no older state of the log (node/cluster/data-folder/unconfirmed-grants.ts). */
   floor = 0
+  /** Its grant came with a replaced folder, and no log has proved it yet. */
+  isUnconfirmed = false
   grant: Grant | undefined
   promised: Epoch | undefined
   log!: Log
@@ -122,6 +122,8 @@ export class Machine {
 
   join(log: Log): void {
     this.say(`joins generation ${log.generation}`)
+    // Indexes of two generations cannot be compared, so a replaced peer asks the new leader for its floor.
+    this.isReplaced = this.incarnation > 0
     this.log = log
     this.known = log.states.length - 1
     this.peer?.changeLog()
