@@ -4,8 +4,9 @@ import { seedsHold, seedsReachAll } from './seeds.ts'
 
 test('leases: seeds hold, and reach every moment', (t) => {
   // 4753: a take by force in a log that gives way. 23454: a waiver after a take by force that was lost.
-  // 85029: such a take after a waiver.
-  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 4_753, 23_454, 85_029]
+  // 85029: such a take after a waiver. 25, 36: a replaced peer joins a later generation.
+  // 1748: a restored folder and a recovered log have both lost a take.
+  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 25, 36, 1_748, 4_753, 23_454, 85_029]
   seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 2_000, kept })
 })
 

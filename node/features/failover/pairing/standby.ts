@@ -179,19 +179,21 @@ export class Standby {
   /** Whether the disks of this grant are to be made from a copy. A recovery may have lost its origin. */
   hasTaken({ disks, origin, vm }: Grant): boolean {
     const [copy, bar] = [this.#ports.copies.of(vm), this.#notes.of(vm)?.bar]
-    if (copy === undefined || bar?.takes !== copy.id) return false
+    if (copy === undefined) return false
     if (origin !== undefined) return origin.id === copy.id
-    return (
-      bar.generation !== generationOf(this.#ports.site.state) && hasImages(disks, imagesOf(copy.point.disks))
-    )
+    if (!hasImages(disks, imagesOf(copy.point.disks))) return false
+    const generation = generationOf(this.#ports.site.state)
+    if (bar?.takes === copy.id) return bar.generation !== generation
+    // A restored folder may have lost the bar too. Disks from the images would lack every write that the copy has received.
+    return generation > 0 && this.#noteOf(vm) === undefined
   }
 
-  /** Turns the copy that was taken into the VM's disks. */
+  /** Turns the copy that was taken into the VM's disks. Without the bar of its take, the copy may be an older one from a backup. */
   promote(grant: Grant, done: Done<void>): void {
     const { copies } = this.#ports
     const { name, vm } = grant
     const copy = copies.of(vm)
-    if (copy === undefined || !this.hasTaken(grant)) {
+    if (copy === undefined || this.#notes.of(vm)?.bar?.takes !== copy.id || !this.hasTaken(grant)) {
       const why = `the synchronous copy from which ${name} was to go on is not on this host`
       return done(failed({ code: 'USAGE', why, next: `godwit vm restore ${name}` }))
     }
