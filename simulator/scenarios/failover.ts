@@ -7,7 +7,7 @@ import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { siteGroupOf } from '../../node/state/genesis.ts'
 import { isArmed } from '../../node/state/pair-status.ts'
-import { silentIn } from '../../node/state/recovery.ts'
+import { isUnknownHost, silentIn } from '../../node/state/recovery.ts'
 import type { SiteVm } from '../../node/state/site.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster } from '../cluster.ts'
@@ -217,8 +217,11 @@ function checks(desk: Desk): ScenarioResult {
     world.after(LOOK_MS, look)
     if (world.nowMs < AT.calm) return
     for (const host of cluster.hosts) host.start()
-    for (const { name, wanted } of recordsOf(cluster))
-      if (wanted === 'stopped') ask(desk, 'vm.start', { name }, () => {})
+    for (const vm of recordsOf(cluster)) {
+      // Not noted in `forced`: every host has reported, so this start excuses no second guest.
+      const params = { name: vm.name, force: needsOperator(cluster, vm) }
+      if (params.force || vm.wanted === 'stopped') ask(desk, 'vm.start', params, () => {})
+    }
     if (whyUnwell(desk, guests) === undefined) world.finish()
   }
   look()
@@ -236,6 +239,13 @@ function checks(desk: Desk): ScenarioResult {
       if (why !== undefined) throw new Violation('armed again', why)
     },
   }
+}
+
+/** Its host was replaced, and waits only for hosts that may have joined after the log was saved (docs/guides/quorum.md). */
+function needsOperator({ hosts }: Cluster, { host, id }: SiteVm): boolean {
+  const context = hosts.find(({ terms }) => terms.id === host)?.node?.context
+  if (context?.unconfirmedGrants.whyUnconfirmed(id)?.endsWith('vm start --force') !== true) return false
+  return silentIn(context.agreement.site.state).every((peer) => peer === host || isUnknownHost(peer))
 }
 
 function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefined {
