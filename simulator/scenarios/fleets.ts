@@ -1,7 +1,7 @@
 /**
  * Good, broken and pruning revisions go out to shops that are cut off, crash, and whose staff change their VMs (fleets/actions.ts).
  *
- *   the first revision is stable ─▶ revisions and faults ─▶ a last good revision, which every shop must reach
+ *   the first revision is stable ─▶ revisions and faults ─▶ a last good revision, which every shop must reach ─▶ one shop is pruned
  */
 import type { Revision } from '../../node/features/fleets/rules/revision.ts'
 import { projectNamed } from '../../node/state/projects.ts'
@@ -108,7 +108,6 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
     if (dice.chance(rate)) world.after(dice.below(LOOK_MS), () => dice.pick(actions)(stage, dice.pick(shops)))
     if (updating.length > 0 && dice.chance(rate / 3))
       world.after(dice.below(LOOK_MS), () => crash(stage, dice.pick(updating)))
-    if (hosts.some((host) => reportAt(host)?.state === 'pruned')) moment('pruned')
     yield 'the end of the faults'
   }
 
@@ -120,15 +119,34 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
   for (let why; (why = unsettled(stage, shops, last[0])) !== undefined;) {
     for (const shop of shops)
       if (shop.hosts.some((host) => reportAt(host)?.state === 'held')) order(stage, shop, 'resume')
-    // Pilots whose VMs are stopped or deleted prove nothing.
-    office.node?.ask('fleet.status', { name: FLEET }, (status) => {
-      if (status.ok && (status.value as { state: string }).state === 'stalled')
-        type(stage, office, 'fleet.steer', { name: FLEET, step: 'promote' })
-    })
+    promoteIfStalled(stage)
     for (let looks = 0; looks < 4; looks++) yield why
   }
   if (hosts.some((host) => reportAt(host)?.conflicts !== undefined)) moment('conflict')
   if (fleet.agreed()?.revisions.some(({ end }) => end === 'withdrawn')) moment('withdrawn')
+  yield* pruneOne(stage, shops)
+}
+
+/** A shop is pruned in the second wave, which seldom opens during the faults. */
+function* pruneOne(stage: Stage, shops: readonly FleetSite[]): Generator<string> {
+  const { dice, fleet, moment } = stage
+  const { hosts, name } = dice.pick(shops)
+  const sites = shops.map((shop) => shop.name).filter((site) => site !== name)
+  fleet.publish({ sites, prune: [name], count: 2, memoryMiB: 32, update: AT_ONCE })
+  while (!hosts.every((host) => reportAt(host)?.state === 'pruned')) {
+    promoteIfStalled(stage)
+    yield `${name} to be pruned`
+  }
+  moment('pruned')
+}
+
+/** Pilots whose VMs are stopped or deleted prove nothing. */
+function promoteIfStalled(stage: Stage): void {
+  const { office } = stage
+  office.node?.ask('fleet.status', { name: FLEET }, (status) => {
+    if (status.ok && (status.value as { state: string }).state === 'stalled')
+      type(stage, office, 'fleet.steer', { name: FLEET, step: 'promote' })
+  })
 }
 
 function drawRelease({ dice }: Stage, sites: readonly string[]): Release {
