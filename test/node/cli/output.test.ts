@@ -12,6 +12,7 @@ import {
   type FakeIo,
   fakeIo,
   groupView,
+  jobView,
   refusing,
   served,
   statusView,
@@ -244,6 +245,9 @@ test('an unknown column or format is refused with the known ones', async (t) => 
 })
 
 long('off a terminal nothing is ANSI; on one, NO_COLOR and --no-color keep it so', async (t) => {
+  // A command would follow a running job for a day.
+  const peer = await served({ 'job.show': { ...jobView, state: 'done' } })
+  t.teardown(() => peer.end())
   const folder = mkdtempSync(join(tmpdir(), 'godwit-output-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   for (const { name, arguments: words = [] } of COMMANDS) {
