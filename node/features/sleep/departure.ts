@@ -3,8 +3,8 @@
  *
  *   its VMs move ─▶ other hosts take its sole copies ─▶ others take its duties ─▶ its card is armed ─▶ `stopping` ─▶ sleep.command
  *
- * Duties go by themselves once the logs say that the host is leaving, and come back when they say that it is awake. So a failure only
- * has to be committed. After a restart of the peer all stages run again.
+ * Other peers take over the host's duties once the logs say `leaving`, and it can get them again once they say `awake`. So a failed
+ * departure needs no undoing but that entry. After a restart of the peer all stages run again.
  *
  * Invariant: the command runs only in the process that has committed `stopping`, and only while the log still says so.
  */

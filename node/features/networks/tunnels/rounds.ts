@@ -122,7 +122,7 @@ function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms): Routine<OwnE
   return yield* host.apply()
 }
 
-/** An offer may have waited through a cut, after which the path has come back by itself. */
+/** An offer may have been delayed while the link was down, and the existing path may work again by now. */
 function* pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer): Routine<TunnelPath | undefined> {
   if (offered.key !== tunnel.key) return undefined
   if (tunnel.path === undefined || !isBetter(tunnel.path, offered.path)) return offered.path
