@@ -11,7 +11,7 @@ import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { heldBy } from '../../state/inventory.ts'
-import { isWitness } from '../../state/site.ts'
+import { isWitness, type SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
@@ -102,12 +102,21 @@ function byLog(context: Context, host: PeerId): Answer<'peer.lives'> {
   const remains = [
     ...strandedAt(context, host).map(({ name }) => `the synchronous copy of ${name}`),
     ...lostVolumes.map((name) => `the lost volume ${name}`),
+    ...takenWhileSilent(context, host).map(({ name }) => `the earlier disks and snapshots of ${name}`),
   ]
   return {
     vms: [...vms, ...arriving].map(({ name }) => name).toSorted(),
     volumes: volumes.slice(0, NAMED_MAX),
     remains: remains.slice(0, NAMED_MAX),
   }
+}
+
+/** The VMs that have failed over from a host that cannot hand over what they have left there. */
+function takenWhileSilent({ agreement, config, observation }: Context, host: PeerId): SiteVm[] {
+  const { hosts, vms } = agreement.site.state
+  const name = hosts[host]?.name
+  if (name === undefined || host === config.identity.peer || observation.liveness.reaches(host)) return []
+  return Object.values(vms).filter(({ origin }) => origin?.takeover?.from.split('/').at(-1) === name)
 }
 
 /** From the site's last digest, and from this peer's copy of its log. A host that has joined a site without a leader knows nothing. */

@@ -114,6 +114,30 @@ longSerial(
   }),
 )
 
+test.serial(
+  'a silent host from which a VM has failed over is removed only by force, or once it has handed its snapshots over',
+  played(async ({ history, host, run, sees }, t) => {
+    await run(CREATE)
+    await run('vm snapshot create db one')
+    const before = await history()
+    await run('vm protect db --replica harbour-2 --rpo 30s')
+    await run('peer drain harbour-1')
+    await sees('vm points db', /harbour-2/)
+    host('harbour-1').cutPower()
+    await sees('vm list', /harbour-1 is (unreachable|lost)/)
+    await run('vm failover db --force --yes')
+    t.regex(await run('peer remove harbour-1 --yes', 4), /still has the earlier disks and snapshots of db/)
+    t.regex(
+      await run('peer remove harbour-1 --force --dry-run'),
+      /take along the earlier disks and snapshots/,
+    )
+    host('harbour-1').start()
+    await sees('peer remove harbour-1 --force --dry-run', /take along.* the kept disks of db/)
+    await run('peer remove harbour-1 --yes')
+    t.deepEqual((await history()).slice(0, 1), before)
+  }),
+)
+
 longSerial(
   'the volume of a VM whose host is dead survives on its standby',
   played(async ({ host, run, sees, stage, volume }, t) => {
