@@ -3,6 +3,7 @@
  * guest must find the last stamp that was acknowledged, or one that follows it. Only a command that says so may take a disk back, and then
  * only to an earlier state of the same disk.
  */
+import { volumeIn } from '../../../node/state/volumes.ts'
 import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
 import { packState } from '../../../node/vm/firmware-state.ts'
 import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
@@ -76,12 +77,13 @@ export class Data {
   look(): void {
     const { nowMs } = this.#shops.world
     const vms = this.#shops.vms()
-    for (const { id, isOfFleet, record, site, spec } of vms.values()) {
+    for (const { id, isOfFleet, record, site } of vms.values()) {
       if (isOfFleet) this.#tills.add(id)
       if (compareHomes(record.epoch, this.#homes.get(id)?.epoch ?? [0, 0, 0, 0]) <= 0) continue
       this.#homes.set(id, { epoch: record.epoch, site })
+      // A recovery point also brings a volume that was being removed when it was made.
       for (const disk of this.#disks)
-        if (disk.vm === id && spec.disks.some(({ volume }) => volume === disk.volume)) disk.site = site
+        if (disk.vm === id && (disk.volume === undefined || volumeIn(record, disk.volume))) disk.site = site
     }
     for (const guest of this.#shops.guests()) {
       const epochs = this.#epochs.get(guest.vm) ?? []
@@ -182,6 +184,9 @@ export class Data {
         `${here.site}/${spec.name}`,
         `${volume ?? `disk ${slot}`} has ${describe(found)} on ${host.terms.name}, after ${describe(known?.last)}`,
       )
+    // A lost host that returns runs its guest for a moment. The disks have left with the VM all the same.
+    const home = this.#homes.get(vm)
+    if (known && home && compareHomes(guest.epoch, home.epoch) < 0) here.site = known.site
     const disk: Disk = Object.assign(known ?? { volume }, here, { last: known?.last, isLost: false })
     if (known === undefined || !follows(found, known.last)) disk.last = found
     this.#disks.add(disk)
