@@ -68,5 +68,12 @@ export function listed(names: readonly string[]): string {
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
+/** Cuts a reason that is too long for its field after a whole word, and shows that it goes on. */
+export function shortened(text: string, lengthMax: number): string {
+  if (text.length <= lengthMax) return text
+  const end = text.lastIndexOf(' ', lengthMax - 1)
+  return `${text.slice(0, end > lengthMax / 2 ? end : lengthMax - 1).toWellFormed()}…`
+}
+
 /** Makes the message of a library a part of a sentence. */
 export const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1)

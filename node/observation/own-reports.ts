@@ -10,6 +10,7 @@ import {
   SAMPLE_VMS_MAX,
 } from '../../protocols/limits.ts'
 import type { Digest, Sample } from '../../protocols/telemetry/messages.ts'
+import { shortened } from '../base/text.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { countBy, totalsOf } from './vm-facts.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
@@ -96,7 +97,7 @@ export function ownSample(
         name,
         state: view?.state ?? 'unknown',
         epoch: printEpoch(epoch),
-        why: (view?.why ?? '').slice(0, 200),
+        why: shortened(view?.why ?? '', 200),
         ...marksOf(view),
         cpuSeconds: used?.cpuSeconds ?? 0,
         memoryBytes: used?.memoryBytes ?? 0,

@@ -7,6 +7,7 @@ import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
+import { shortened } from '../../base/text.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import { parseSpan } from '../../vm/protection.ts'
@@ -80,7 +81,7 @@ export class BackupTurns {
       const failing = own.find(({ whys }) => whys[kind] !== '')
       if (failing === undefined) continue
       const { to, via } = failing.wanted.rule
-      return { backupFault: { kind, why: failing.whys[kind].slice(0, UNPROTECTED_WHY_MAX), to, via } }
+      return { backupFault: { kind, why: shortened(failing.whys[kind], UNPROTECTED_WHY_MAX), to, via } }
     }
     return {}
   }

@@ -7,6 +7,7 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import { type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
+import { shortened } from '../../base/text.ts'
 import { cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -42,8 +43,8 @@ export const STANDBY_PREPARATION = {
     const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
     const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
     return {
-      ...(lacks && { lacks: lacks.slice(0, UNPROTECTED_WHY_MAX) }),
-      ...(fault && { fault: fault.slice(0, UNPROTECTED_WHY_MAX) }),
+      ...(lacks && { lacks: shortened(lacks, UNPROTECTED_WHY_MAX) }),
+      ...(fault && { fault: shortened(fault, UNPROTECTED_WHY_MAX) }),
       isFetching: outcome === undefined,
     }
   },

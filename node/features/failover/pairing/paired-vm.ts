@@ -9,6 +9,7 @@ import {
   UNPROTECTED_WHY_MAX,
 } from '../../../../protocols/limits.ts'
 import type { Pair } from '../../../../protocols/pairs.ts'
+import { shortened } from '../../../base/text.ts'
 import type { PairNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import { pairOf } from '../../../state/pair-status.ts'
@@ -129,7 +130,7 @@ export class PairedVm {
     const mark = (state: CopyMark['state'], why: string): CopyMark => ({
       state,
       at,
-      why: why.slice(0, UNPROTECTED_WHY_MAX),
+      why: shortened(why, UNPROTECTED_WHY_MAX),
     })
     if (note?.state === 'armed' && isSame(note, agreed)) return mark('armed', '')
     if (note?.lease !== undefined && note.state !== 'armed')

@@ -14,6 +14,7 @@ import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import { shortened } from '../../../base/text.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
 import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
@@ -96,7 +97,7 @@ export class Points {
   /** What operators see of the protection of a VM of this host. Without new points its replicas are late too, so that cause goes first. */
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
-    const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
+    const why = failure && shortened(describeFailure(failure), UNPROTECTED_WHY_MAX)
     return {
       ...this.sender.marksOf(vm),
       ...(why && { unprotected: { kind: 'paused', why } }),

@@ -12,6 +12,7 @@ import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import { type ImageId, type PeerId, peerId, ulid, type VmId, vmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
 import { boolean, integer, type Of, record, text } from '../../../../protocols/shape.ts'
+import { shortened } from '../../../base/text.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
@@ -135,7 +136,7 @@ export class ReplicaSender {
     const late = streams.find(({ isLate }) => isLate)
     return {
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
-      ...(late && { unprotected: { kind: 'late', why: whyLate(late).slice(0, UNPROTECTED_WHY_MAX) } }),
+      ...(late && { unprotected: { kind: 'late', why: shortened(whyLate(late), UNPROTECTED_WHY_MAX) } }),
     }
   }
 

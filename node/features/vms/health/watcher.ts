@@ -4,6 +4,7 @@ import type { HealthMark } from '../../../../protocols/health.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
+import { shortened } from '../../../base/text.ts'
 import { healthNote } from '../../../../storage/health-records.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Grant } from '../../../../storage/records.ts'
@@ -197,7 +198,7 @@ export class HealthWatcher {
       const at = results.findIndex((why) => why !== '')
       const check = checks[at]
       const why = check === undefined ? '' : `${nameOfCheck(check, written.indexOf(check))}: ${results[at]}`
-      this.#feed(vm, { kind: 'tried', why: why.slice(0, UNPROTECTED_WHY_MAX) }, watch)
+      this.#feed(vm, { kind: 'tried', why: shortened(why, UNPROTECTED_WHY_MAX) }, watch)
     }
     const guest = { id: vm, name, spec: this.#startedSpec(grant) }
     tryChecks(this.#ports, guest, checks, this.#tasks.guard(tried), timeoutMs)
