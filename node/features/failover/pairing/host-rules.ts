@@ -98,7 +98,7 @@ export function isInDoubt(
 }
 
 export const IN_DOUBT =
-  'its host and the log of its site were both restored: it waits for all other hosts of the site'
+  "its host and its site's log were both restored, and a host that has not reported since may have taken it over"
 
 /** Undefined while the note is up to date. */
 function nextNote(sight: Sight): PairNote | undefined {
