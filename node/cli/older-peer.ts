@@ -20,17 +20,18 @@ export async function askOlder(
   refused: Failure,
 ): Promise<Outcome<Answered> | undefined> {
   const isOlder = `on ${client.hello.peer}, which runs an older godwit until it restarts,`
-  if (refused.code === 'UNSUPPORTED' && refused.what === method)
-    return failed({ code: 'UNSUPPORTED', what: `${method} ${isOlder}` })
+  // Loaded only when it is needed, because it brings the whole peer with it.
+  const operations = () => import('../rpc/operations.ts')
+  if (refused.code === 'UNSUPPORTED' && refused.what === method) {
+    const isKnown = (await operations()).isMethod(method)
+    return failed({ code: 'UNSUPPORTED', what: isKnown ? `${method} ${isOlder}` : `the method ${method}` })
+  }
   if (refused.code === 'USAGE' && OLDER_CARDS.test(refused.why))
     return failed({ code: 'UNSUPPORTED', what: `a card of this kind ${isOlder}` })
   const options = unknownOptions(refused)
   if (options === undefined) return undefined
-  // Loaded only here, because it brings the whole peer with it.
-  const [{ isMethod, OPERATIONS }, { omitDefaults }] = await Promise.all([
-    import('../rpc/operations.ts'),
-    import('../vm/defaults.ts'),
-  ])
+  const { isMethod, OPERATIONS } = await operations()
+  const { omitDefaults } = await import('../vm/defaults.ts')
   const lean = isMethod(method) ? omitDefaults(OPERATIONS[method].params, params) : params
   const outcome = isDeepStrictEqual(lean, params)
     ? failed(refused)

@@ -37,6 +37,10 @@ test('an option or command that an older peer does not know is reported as such'
     await askOlder(client, { ...request, method: 'vm.restart' }, { code: 'UNSUPPORTED', what: 'vm.restart' }),
     failed({ code: 'UNSUPPORTED', what: `vm.restart ${older}` }),
   )
+  t.deepEqual(
+    await askOlder(client, { ...request, method: 'vm.lsit' }, { code: 'UNSUPPORTED', what: 'vm.lsit' }),
+    failed({ code: 'UNSUPPORTED', what: 'the method vm.lsit' }),
+  )
   for (const why of ['image.import: path: is invalid', 'vm.create: spec: unknown'])
     t.is(await askOlder(client, request, { code: 'USAGE', why }), undefined)
 })
