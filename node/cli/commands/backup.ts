@@ -3,6 +3,7 @@ import { resolve } from 'node:path'
 import { siteIdOfVm } from '../../../protocols/ids.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
+import { specChangesFor } from '../../vm/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
@@ -263,7 +264,11 @@ async function setRule(
   terms?: Omit<BackupRule, 'to' | 'via'>,
 ): Promise<number> {
   const name = session.word('vm')
-  const { vm } = await withDisks(session, name)
+  const shown = await withDisks(session, name)
+  const { vm } = shown
+  // A rule that is refused should not leave a repository behind.
+  const changes = terms && specChangesFor(shown, { addBackup: { to, via: vm.host, ...terms } })
+  if (changes) await session.get('vm.set', { name, changes, dryRun: true })
   const addBackup = terms && { to, via: (await open(session, to, true)).via, ...terms }
   const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))

@@ -14,7 +14,8 @@ import type { Call, FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
-import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
+import { endInterrupted, type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
 import { fullNameOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
@@ -70,7 +71,22 @@ function* restoreInPlace(context: Context, job: Job, vm: FoundVm, point: string)
   const held = { vmSite: vm.site, of: vm.id, point }
   job.progress({ phase: 'starting', step: null, result: held })
   const { job: restoreJob } = yield* askHere(context, 'vm.restore', { name: vm.id, point, memory: true })
-  job.progress({ result: { ...held, restoreJob } })
+  job.progress({ phase: 'restoring', result: { ...held, restoreJob } })
+  return yield* followRestore(context, job, restoreJob)
+}
+
+/** The restore at the VM's host goes on without this peer, so the job follows it again after a restart. */
+export function resumeRestore(context: Context, interrupted: Interrupted): void {
+  const { id, kind, result, subject } = interrupted.view
+  const { restoreJob, vmSite = '' } = result
+  if (restoreJob === undefined) return endInterrupted(context, interrupted)
+  resumeJob(context, id, { kind, subject }, function* (job) {
+    job.phase('restoring')
+    return { vmSite, ...(yield* followRestore(context, job, restoreJob)) }
+  })
+}
+
+function* followRestore(context: Context, job: Job, restoreJob: string): Routine<JobResult> {
   const outcome = yield* attempt(awaitJob(context, job, context.config.identity.peer, restoreJob))
   if (!outcome.ok) {
     // `awaitJob` keeps only the text of a failure, and programs decide by its code.

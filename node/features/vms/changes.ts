@@ -20,7 +20,7 @@ import { ask, askHere } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { answerOf, atSite, committedAtLeader, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
-import { isHostLost, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
+import { findPeer, isHostLost, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
 import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
@@ -81,6 +81,8 @@ export const VM_CHANGES = {
   /** It goes through `vm.set`, which an older leader knows too. */
   *'vm.protect'(context, call) {
     const { id: name } = yield* atSite(context, call)
+    const via = call.params.addBackup?.via
+    if (via !== undefined) must(findPeer(context, via))
     for (let attempts = 1; ; attempts++) {
       const shown = yield* askHere(context, 'vm.show', { name })
       const changes = specChangesFor(shown, call.params)

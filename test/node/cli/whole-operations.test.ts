@@ -70,6 +70,33 @@ test('the job of backup.recover ends when the VM is back, and passes no signers'
     t.like(await restore('backup.recover'), { code: 'SIGNATURE_NEEDED', cpus: 2, result })
   }))
 
+test('the job of backup.recover follows the restore again after its peer was killed', (t) =>
+  simulated(async (stage) => {
+    const { ask, type } = deskOf(t, stage)
+    await type('vm create till --site hill --image guest --yes')
+    await type(`vm backup ${name} --to /nas --plain`)
+    await ask('vm.set', { name, changes: { cpus: 2 } }, 'hill-1')
+    const { job } = await ask('backup.recover', { name, path: '/nas' })
+    const host = stage.cluster.host(AT)
+    const view = () => host.node?.context.jobs.get(job)
+    await stage.until('the restore', () => view()?.phase === 'restoring')
+    host.kill()
+    host.start()
+    await stage.until('its end', () => view()?.endedAt != null)
+    t.like(view(), { state: 'done', result: { vmSite: 'hill' } })
+    t.is((await ask('vm.show', { name })).spec.cpus, 1)
+  }))
+
+test('a backup rule that is refused leaves no repository, and needs a peer that exists', (t) =>
+  simulated(async (stage) => {
+    const { type } = deskOf(t, stage)
+    await type('vm create till --image guest --no-start')
+    t.regex(await type('vm backup till --to /nas --plain --every 1s', 2), /every/)
+    t.like(await stage.ask(AT, 'backup.open', { path: '/nas', plain: true }), { ok: false })
+    const addBackup = { to: '/nas', via: 'harbour/nobody', every: '1d' }
+    t.like(await stage.ask(AT, 'vm.protect', { name: 'till', addBackup }), { failure: { code: 'NOT_FOUND' } })
+  }))
+
 test('fleet.rollback publishes once, and only what the operator could publish', (t) =>
   simulated(async (stage) => {
     const { apply, ask } = deskOf(t, stage)
