@@ -3,22 +3,22 @@
  * checks (`answerChecks`), and migration/move/checks.ts has the rule. The way back is a new move: what this host still has of the guest's
  * memory and disks is older than what the guest has done since.
  *
- *   checking ──bad──▶ returning ──the new move has ended──▶ over
- *       └── good, or no answer ───────────────────────────────▲
- *
  * It is in memory only. A VM whose watch a restart has ended stays where it is, and the job fails.
  */
 import { type Failure, describeFailure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import type { Checks } from '../../../../protocols/move/messages.ts'
-import type { Done } from '../../../../protocols/outcome.ts'
-import { judge, startWatch, type Watch } from '../../../../migration/move/checks.ts'
-import { TRY_MS, withoutCheck } from '../../../drivers/guest-access/checks.ts'
-import type { Answer, Asked, RequestName } from '../../../rpc/operations.ts'
-import { type Dependencies, nameOf } from './outcome.ts'
+import { judge, startWatch } from '../../../../migration/move/checks.ts'
 import type { Source } from '../../../../migration/move/source.ts'
+import { attempt, poll, type Routine, sleep } from '../../../base/routine.ts'
+import { TRY_MS, withoutCheck } from '../../../drivers/guest-access/checks.ts'
+import type { Asked, RequestName } from '../../../rpc/operations.ts'
+import { ask } from '../../../toolkit/ask.ts'
 import { nameOfCheck } from '../../../vm/check-text.ts'
+import { type Dependencies, nameOf } from './outcome.ts'
 
+/** Another site records the VM a moment after its host has confirmed it, and until then a check finds no VM. */
+const ARRIVAL_MS = 1_000
 /** Between two looks at the VM. */
 const PAUSE_MS = 3_000
 /** The checks take their time, and agents answer one question after the other. */
@@ -27,125 +27,118 @@ const ANSWER_MS = TRY_MS + 4_000
 const RETRY_MS = 60_000
 /** A move back of which nothing was heard for this long. It ends itself after 30 minutes without progress. */
 const LOST_MS = 35 * 60_000
+/** An operator has stopped, moved or deleted the VM meanwhile, or its host may not try checks. */
+const ENDS = ['NOT_FOUND', 'ILLEGAL_STATE', 'FORBIDDEN', 'GUESTS_CLOSED', 'UNSUPPORTED']
 
 /** How it ended, and on which host the VM is. */
 type End = (failure: Failure | undefined, host: PeerId) => void
+type FailedCheck = { readonly check: string; readonly why: string }
 
 export class Checking {
-  phase: 'checking' | 'returning' | 'over' = 'checking'
+  isOver = false
   readonly #deps: Dependencies
   readonly #move: Readonly<Source>
-  readonly #checks: Checks
   /** The VM's new host. */
   readonly #host: PeerId
   readonly #end: End
-  readonly #watch: Watch
-  /** The check that failed, and why. */
-  #failed = { check: '', why: '' }
-  /** The job of the move back. */
-  #back: string | undefined
-  /** An answer was lost, so the move back may have begun. */
-  #mayBeMoving = false
-  #isWaiting = false
-  /** When to look again. */
-  #nextMs = 0
-  /** Since when the way back is not known to go on. */
-  #silentMs = 0
+  #isReturning = false
+  #isCancelled = false
 
   constructor(deps: Dependencies, move: Source, checks: Checks, host: PeerId, end: End) {
     this.#deps = deps
     this.#move = move
-    this.#checks = checks
     this.#host = host
     this.#end = end
-    const { failure, hasLostMemory, isMemorySent, startFailure } = move
-    const hasFailed = failure !== undefined && startFailure !== ''
-    const arrival = hasFailed ? 'failed' : isMemorySent && !hasLostMemory ? 'carried' : 'booted'
-    this.#watch = startWatch(checks.list, arrival, deps.clock.nowMs())
-  }
-
-  /** Called every second. */
-  tick(): void {
-    if (this.phase === 'over' || this.#isWaiting || this.#deps.clock.nowMs() < this.#nextMs) return
-    if (this.phase === 'checking') this.#check()
-    else if (this.#isHome()) this.#finish(this.#deps.self)
-    else if (this.#back === undefined) this.#moveBack()
-    else this.#follow(this.#back)
+    deps.runner.run(this.#run(checks))
   }
 
   /** The VM stays where it is. */
   cancel(): void {
     const what = `the check of ${this.#move.name}, which stays on ${nameOf(this.#deps, this.#host)},`
-    if (this.phase === 'checking') return this.#over({ code: 'CANCELLED', what })
-    if (this.#back !== undefined) this.#ask('job.cancel', { name: this.#back, force: false }, () => {})
+    this.#isCancelled = true
+    if (!this.#isReturning) this.#finish({ code: 'CANCELLED', what })
   }
 
   /** Ends the watch without a result. The VM stays where it is. */
   abandon(why: string): void {
-    this.#over({ code: 'CHECK_UNFINISHED', vm: this.#move.name, host: nameOf(this.#deps, this.#host), why })
+    this.#finish({ code: 'CHECK_UNFINISHED', vm: this.#move.name, host: nameOf(this.#deps, this.#host), why })
   }
 
-  #check(): void {
-    this.#ask('guest.check', { name: this.#move.vm, checks: this.#checks.list }, (outcome) => {
-      if (this.phase !== 'checking') return
-      // An operator has stopped, moved or deleted it meanwhile.
-      if (!outcome.ok && ENDS.has(outcome.failure.code)) return this.abandon(describeFailure(outcome.failure))
-      const results = outcome.ok ? outcome.value.results : undefined
-      const verdict = judge(this.#watch, results, this.#deps.clock.nowMs())
-      if (verdict.kind === 'good') this.#over(undefined)
-      else if (verdict.kind === 'unknown') this.abandon('its host does not answer')
-      else if (verdict.kind === 'bad') this.#fail(verdict)
-    })
+  *#run(checks: Checks): Routine {
+    const deps = this.#deps
+    const bad = yield* this.#watch(checks)
+    if (bad === undefined) return this.#finish(undefined)
+    const stuck = checks.stays ? '' : yield* this.#moveBack(checks)
+    const now = checks.stays || stuck !== '' ? this.#host : deps.self
+    const places = { host: nameOf(deps, this.#host), now: nameOf(deps, now), back: nameOf(deps, deps.self) }
+    const check = nameOfCheck(bad.check, checks.list.indexOf(bad.check))
+    // An older host repeats the command in its answer, and a command may have a password.
+    const why = withoutCheck(bad.why, bad.check)
+    this.#finish({ code: 'CHECK_FAILED', vm: this.#move.name, check, why, ...places, stuck }, now)
   }
 
-  #fail({ check, why }: { readonly check: string; readonly why: string }): void {
-    // An older host hides nothing.
-    this.#failed = {
-      check: nameOfCheck(check, this.#checks.list.indexOf(check)),
-      why: withoutCheck(why, check),
+  /** Returns undefined if all checks hold, or the watch has ended without a result. */
+  *#watch({ list }: Checks): Routine<FailedCheck | undefined> {
+    const { clock } = this.#deps
+    const watch = startWatch(list, arrivalOf(this.#move), clock.nowMs())
+    yield* sleep(ARRIVAL_MS)
+    while (!this.isOver) {
+      const answer = yield* this.#ask('guest.check', { name: this.#move.vm, checks: list })
+      const verdict = judge(watch, answer.ok ? answer.value.results : undefined, clock.nowMs())
+      if (!answer.ok && ENDS.includes(answer.failure.code)) this.abandon(describeFailure(answer.failure))
+      if (verdict.kind === 'unknown') this.abandon('its host does not answer')
+      if (this.isOver || verdict.kind === 'good') break
+      if (verdict.kind === 'bad') return verdict
+      yield* sleep(PAUSE_MS)
     }
-    if (this.#checks.stays) return this.#finish(this.#host)
-    this.phase = 'returning'
-    this.#silentMs = this.#deps.clock.nowMs()
-    this.#nextMs = 0
+    return undefined
   }
 
-  #moveBack(): void {
-    const { bytesPerSecond, vm, wishes } = this.#move
-    const { bridges } = this.#checks
-    const terms = {
+  /** Returns why the VM is not back, or an empty text. */
+  *#moveBack({ bridges }: Checks): Routine<string> {
+    const { clock, jobs, self } = this.#deps
+    const { bytesPerSecond, m, vm, wishes } = this.#move
+    const order = {
       name: vm,
-      to: this.#deps.self,
+      to: self,
       // It has failed already: a power-off is no worse.
       mode: wishes?.mode === 'cold' ? 'cold' : 'auto',
       ...(bytesPerSecond !== undefined && { bwlimit: bytesPerSecond }),
       ...(Object.keys(bridges).length > 0 && { bridges }),
     } as const
-    this.#ask('vm.move', terms, (outcome) => {
-      if (outcome.ok) {
-        this.#back = outcome.value.job
-        return
-      }
-      const { code } = outcome.failure
-      this.#mayBeMoving ||= code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'
-      // An operator moves it already, and a second request would fetch it from there.
-      const timeoutMs = this.#mayBeMoving ? LOST_MS : code === 'BUSY' ? 0 : RETRY_MS
-      if (this.#isSilentFor(timeoutMs)) this.#finish(this.#host, describeFailure(outcome.failure))
-    })
+    this.#isReturning = true
+    jobs.progress(m, { phase: 'returning' })
+    const beganMs = clock.nowMs()
+    let mayBeMoving = false
+    while (!this.isOver && !this.#isHome()) {
+      const started = yield* this.#ask('vm.move', order)
+      if (started.ok) return yield* this.#follow(started.value.job)
+      const { code } = started.failure
+      mayBeMoving ||= code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'
+      // With BUSY an operator moves it already, and a second request would fetch it from there.
+      const retryMs = code === 'BUSY' || this.#isCancelled ? 0 : RETRY_MS
+      if (clock.nowMs() - beganMs >= (mayBeMoving ? LOST_MS : retryMs))
+        return describeFailure(started.failure)
+      yield* poll(PAUSE_MS, () => this.#isHome())
+    }
+    return ''
   }
 
-  #follow(job: string): void {
-    this.#ask('job.show', { name: job }, (outcome) => {
-      if (this.phase === 'over') return
-      const { error, state } = outcome.ok ? outcome.value : { error: undefined, state: 'running' }
-      if (outcome.ok) this.#silentMs = this.#deps.clock.nowMs()
-      const site = outcome.ok ? outcome.value.waitsForBudget : undefined
-      if (site !== undefined)
-        this.#finish(this.#host, `its move back waits for a monthly budget (godwit site overdraw ${site})`)
-      else if (state === 'done') this.#finish(this.#deps.self)
-      else if (state !== 'running') this.#finish(this.#host, error)
-      else if (this.#isSilentFor(LOST_MS)) this.#finish(this.#host, 'nothing is known of its move back')
-    })
+  *#follow(job: string): Routine<string> {
+    const { clock } = this.#deps
+    let heardMs = clock.nowMs()
+    while (!(yield* poll(PAUSE_MS, () => this.isOver || this.#isHome()))) {
+      if (this.#isCancelled) yield* this.#ask('job.cancel', { name: job, force: false })
+      const shown = yield* this.#ask('job.show', { name: job })
+      if (shown.ok) {
+        const { error, state, waitsForBudget: site } = shown.value
+        if (site !== undefined)
+          return `its move back waits for a monthly budget (godwit site overdraw ${site})`
+        if (state !== 'running') return error
+        heardMs = clock.nowMs()
+      } else if (clock.nowMs() - heardMs >= LOST_MS) return 'nothing is known of its move back'
+    }
+    return ''
   }
 
   /** Also when its new host, which has the job of the move back, was restarted or is gone. */
@@ -155,44 +148,18 @@ export class Checking {
     return record?.host === self && record.move === undefined && vms.runs(this.#move.vm)
   }
 
-  #isSilentFor(ms: number): boolean {
-    return this.#deps.clock.nowMs() - this.#silentMs >= ms
+  #ask<M extends RequestName>(method: M, params: Asked<M>) {
+    return attempt(ask(this.#deps, this.#host, method, params, { timeoutMs: ANSWER_MS }))
   }
 
-  #ask<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {
-    const { clock, rpc } = this.#deps
-    this.#isWaiting = true
-    rpc.call(
-      this.#host,
-      method,
-      params,
-      (outcome) => {
-        this.#isWaiting = false
-        this.#nextMs = clock.nowMs() + PAUSE_MS
-        done(outcome)
-      },
-      { timeoutMs: ANSWER_MS },
-    )
-  }
-
-  /** @param stuck Why the VM has not moved back, although it should have. */
-  #finish(now: PeerId, stuck = ''): void {
-    const deps = this.#deps
-    const places = { host: nameOf(deps, this.#host), now: nameOf(deps, now), back: nameOf(deps, deps.self) }
-    this.#over({ code: 'CHECK_FAILED', vm: this.#move.name, ...this.#failed, ...places, stuck }, now)
-  }
-
-  #over(failure: Failure | undefined, host = this.#host): void {
-    if (this.phase === 'over') return
-    this.phase = 'over'
+  #finish(failure: Failure | undefined, host = this.#host): void {
+    if (this.isOver) return
+    this.isOver = true
     this.#end(failure, host)
   }
 }
 
-const ENDS: ReadonlySet<string> = new Set<Failure['code']>([
-  'NOT_FOUND',
-  'ILLEGAL_STATE',
-  'FORBIDDEN',
-  'GUESTS_CLOSED',
-  'UNSUPPORTED',
-])
+function arrivalOf({ failure, hasLostMemory, isMemorySent, startFailure }: Readonly<Source>) {
+  if (failure !== undefined && startFailure !== '') return 'failed'
+  return isMemorySent && !hasLostMemory ? 'carried' : 'booted'
+}

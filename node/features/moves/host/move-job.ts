@@ -56,19 +56,12 @@ export class MoveJob {
   }
 
   get isOver(): boolean {
-    return !this.#isMoving && (this.#checking?.phase ?? 'over') === 'over'
+    return !this.#isMoving && (this.#checking?.isOver ?? true)
   }
 
   /** The move itself is in doubt again. */
   endChecks(): void {
     this.#checking?.abandon('a group was recovered from before the move')
-  }
-
-  tick(): void {
-    this.report()
-    if (this.#checking === undefined) return
-    this.#checking.tick()
-    this.#deps.jobs.progress(this.#source.m, { phase: this.#checking.phase })
   }
 
   /** Called after each event of the move, and when agreed state has changed. */

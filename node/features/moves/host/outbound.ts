@@ -148,7 +148,7 @@ export class Outbound {
       this.feed({ kind: 'cancel', why: 'its destination was removed from the mesh' })
 
     this.feed({ kind: 'tick' })
-    if (this.ended) this.job.tick()
+    if (this.ended) this.job.report()
   }
 
   /** A bug ends only the move until that has touched the guest. After that it ends the peer, whose next start goes by what is on disk. */
