@@ -1,7 +1,8 @@
 /**
  * What runs a VM's spec: QEMU, runc, or a program of the operator. Needs no zod, so that the CLI may load it.
  *
- * A container is a VM's disks, run another way (docs/internals/decisions/0025-containers.md). Both isolations read them alike, with unshifted owners:
+ * A container keeps its data in disks, as a VM does (docs/internals/decisions/0025-containers.md). Both isolations read them alike, with
+ * unshifted owners:
  *
  *   slot 0    its image, which is only read: EROFS, followed by the image's settings
  *   slot 1    its changes: ext4 with `files/` and `work/` of an overlay

@@ -95,8 +95,7 @@ export class CoreDriver {
     const { clock, dice, store } = ports
     this.owner = owner
     const { generation, member: self } = owner
-    // With two hosts in a site the second one is a learner, and must hold an entry before it is acknowledged (DESIGN
-    // section 3).
+    // With two hosts in a site the second one is a learner, and must hold an entry before it is acknowledged (design.md, section 2).
     const heldForLearner = group !== 'mesh'
     const raft = create(
       { cluster, group, generation, self, ...timing, level, dice, heldForLearner },

@@ -8,7 +8,7 @@
  * A removal checks for VMs again after the drain, because one may have been on its way to the peer before.
  *
  * `--force` skips what a dead peer cannot do: its votes are replaced afterwards, and its VMs are listed as orphans. A removed peer keeps its
- * grants and disks (DESIGN section 3), and may join again with a new token.
+ * grants and disks (design.md, section 3), and may join again with a new token.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
