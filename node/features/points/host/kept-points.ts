@@ -16,6 +16,7 @@ import { describeFailure } from '../../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, waitFor } from '../../../base/routine.ts'
+import { backoffMs } from '../../../base/tasks.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Events } from '../../../base/events/event-log.ts'
@@ -41,8 +42,8 @@ type Ports = Stores & {
 const SUPERSEDED_MS = 7 * 86_400_000
 /** The disks of a move are read once the CPU is no longer needed for that move, or for its way back. */
 const SETTLE_MS = 10_000
-/** After a failure. The copy stays as it is meanwhile. */
-const AGAIN_MS = 300_000
+/** After failures in a row. Each attempt may read whole disks, but a volume in them is lost until one succeeds. */
+const RETRY_MS = [10_000, 300_000] as const
 /** The driver does not announce a new kept copy. */
 const REST = { restMs: 1_000 }
 
@@ -62,7 +63,7 @@ export class KeptPoints {
   readonly #holdings: Holdings
   readonly #capturer: Capturer
   /** By the name of the copy. `why`: of its last failure. */
-  readonly #waits = new Map<string, { readonly untilMs: number; readonly why?: string }>()
+  readonly #waits = new Map<string, { untilMs: number; why?: string; failures?: number }>()
 
   constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
     this.#ports = ports
@@ -97,9 +98,10 @@ export class KeptPoints {
     if (outcome.ok) return
     if (outcome.failure.code === 'BUSY') return yield* sleep(REST.restMs)
     const why = describeFailure(outcome.failure)
-    if (this.#waits.get(copy.name)?.why === undefined)
-      events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
-    this.#waits.set(copy.name, { untilMs: clock.nowMs() + AGAIN_MS, why })
+    const { failures = 0 } = this.#waits.get(copy.name) ?? {}
+    if (failures === 0) events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
+    const untilMs = clock.nowMs() + backoffMs(...RETRY_MS, failures)
+    this.#waits.set(copy.name, { untilMs, why, failures: failures + 1 })
     refuse(outcome.failure)
   }
 
