@@ -10,7 +10,9 @@ import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const REPLICAS = {
-  'replica.offer': ({ points }, { params }) => waitFor((done) => points.receiver.offer(params, done)),
+  *'replica.offer'({ points }, { params }) {
+    return { isStored: yield* points.receiver.offer(params) }
+  },
 
   'replica.list': (context) => viewsOf(context),
 

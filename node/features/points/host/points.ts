@@ -35,11 +35,12 @@ import { limitOf } from '../../../vm/runtime-limits.ts'
 import { revisionOfDisks } from '../../../state/fleet-vms.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import { parallel, type Routine, waitFor } from '../../../base/routine.ts'
+import { parallel, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 
 type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
+    readonly runner: Runner
     readonly store: Store
     readonly events: Events
     readonly agreement: Pick<Agreement, 'mesh' | 'site'>
@@ -90,7 +91,6 @@ export class Points {
   }
 
   stop(): void {
-    this.receiver.stop()
     this.sender.stop()
   }
 

@@ -5,16 +5,14 @@
  *
  * Invariant: the VM's site is not trusted with the past. No offer changes a stored point or shortens its life.
  */
-import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/epoch.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICA_DOWNLOADS_MAX, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../../protocols/points.ts'
-import { type Routine, type Runner, waitFor } from '../../../base/routine.ts'
+import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
-import { Tasks } from '../../../base/tasks.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Params } from '../../../rpc/operations.ts'
@@ -26,25 +24,16 @@ import { extendedKeepMs, lastStored } from './expiry.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
 export type ReceiverPorts = {
-  readonly clock: Clock
-  readonly runner: Runner
   readonly events: Events
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly pull: Pull
-  use(image: ImageId): { release(): void }
+  readonly use: (image: ImageId) => { release(): void }
   readonly discard: (images: readonly ImageId[]) => void
 }
 
 type Offer = Params<'replica.offer'>
-type Answer = Done<{ isStored: boolean }>
-type Arrival = {
-  readonly point: Point
-  /** The offer that waits for its answer. */
-  answer: Answer | undefined
-  /** For the next offer, if none was waiting. */
-  failure?: Failure
-  cancel(): void
-}
+/** One that has failed stays until an offer has got its failure. */
+type Arrival = { readonly point: Point; readonly cancellation: AbortController; readonly work: Branch<void> }
 
 /** Stands for "for ever" in a record. */
 const KEEP_MS_MAX = 2 ** 50
@@ -54,7 +43,6 @@ const ABANDONED_MAX = 64
 export class ReplicaReceiver {
   readonly #ports: ReceiverPorts
   readonly #holdings: Holdings
-  readonly #tasks: Tasks
   readonly #arrivals = new Map<VmId, Arrival>()
   /** Images of unfinished downloads. The next point has most of their chunks, so they stay until it is stored. */
   readonly #abandoned = new Map<VmId, ImageId[]>()
@@ -62,33 +50,26 @@ export class ReplicaReceiver {
   constructor(ports: ReceiverPorts, holdings: Holdings) {
     this.#ports = ports
     this.#holdings = holdings
-    this.#tasks = new Tasks(ports.clock)
   }
 
-  stop(): void {
-    this.#tasks.stop()
-  }
-
-  /** Answers once the point is stored, or after REPLICA_ANSWER_MS. The host repeats its offer until then. */
-  offer(offer: Offer, done: Answer): void {
+  /** Returns whether the point is stored, after REPLICA_ANSWER_MS at the latest. The host repeats its offer until it is. */
+  *offer(offer: Offer): Routine<boolean> {
     const { point, vm } = offer
     const held = this.#holdings.of(vm).find((each) => each.point.id === point.id)
-    if (held?.role === 'replica') return done(ok({ isStored: true }))
-    const refused = held === undefined ? this.#refusal(offer) : invalid('a point of another peer')
-    if (refused !== undefined) return done(failed(refused))
+    if (held?.role === 'replica') return true
+    refuseIf(held === undefined ? this.#refusal(offer) : invalid('a point of another peer'))
     const known = this.#arrivals.get(vm)
-    if (known?.failure !== undefined) this.#arrivals.delete(vm)
-    if (known?.point.id === point.id)
-      return known.failure === undefined ? this.#wait(known, done) : done(failed(known.failure))
-    if (known !== undefined && known.failure === undefined) {
+    if (known?.point.id !== point.id && known !== undefined && isRunning(known)) {
       // The next offer finds it ended, so two points of a VM are never stored at once.
-      known.cancel()
-      return done(ok({ isStored: false }))
+      known.cancellation.abort()
+      return false
     }
-    const running = [...this.#arrivals.values()].filter(({ failure }) => failure === undefined)
-    if (running.length >= REPLICA_DOWNLOADS_MAX)
-      return done(failed({ code: 'PEER_BUSY', peer: 'the holder', what: 'replicas in transfer' }))
-    this.#download(offer, done)
+    const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer)
+    const outcome = yield* poll(REPLICA_ANSWER_MS, () => arrival.work.outcome)
+    if (outcome === undefined) return false
+    if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
+    must(outcome)
+    return true
   }
 
   /** A refusal for a log that is behind on this peer ends when it has caught up. */
@@ -119,47 +100,37 @@ export class ReplicaReceiver {
     return { code: 'PEER_BUSY', peer: 'the holder', what: `replicas of ${point.name}` }
   }
 
-  #wait(arrival: Arrival, done: Answer): void {
-    arrival.answer?.(ok({ isStored: false }))
-    arrival.answer = done
-    this.#tasks.after(REPLICA_ANSWER_MS, () => {
-      if (arrival.answer !== done) return
-      arrival.answer = undefined
-      done(ok({ isStored: false }))
-    })
+  *#begin(offer: Offer): Routine<Arrival> {
+    if ([...this.#arrivals.values()].filter(isRunning).length >= REPLICA_DOWNLOADS_MAX)
+      refuse({ code: 'PEER_BUSY', peer: 'the holder', what: 'replicas in transfer' })
+    const cancellation = new AbortController()
+    const arrival = {
+      point: offer.point,
+      cancellation,
+      work: yield* spawn(this.#receive(offer, cancellation)),
+    }
+    this.#arrivals.set(offer.vm, arrival)
+    return arrival
   }
 
-  #download(offer: Offer, done: Answer): void {
+  *#receive(offer: Offer, { signal }: AbortController): Routine {
     const { host, point, vm } = offer
-    const arrival: Arrival = { point, answer: undefined, cancel: () => {} }
-    this.#arrivals.set(vm, arrival)
-    this.#wait(arrival, done)
-    const uses = imagesIn(point).map((image) => this.#ports.use(image))
-    const end = (outcome: Outcome<unknown>): void => {
-      for (const each of uses) each.release()
-      const abandoned = this.#abandoned.get(vm) ?? []
-      if (outcome.ok) {
-        this.#abandoned.delete(vm)
-        if (abandoned.length > 0) this.#ports.discard(abandoned)
-      } else this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
-      const { answer } = arrival
-      arrival.answer = undefined
-      if (!outcome.ok && answer === undefined) arrival.failure = outcome.failure
-      else this.#arrivals.delete(vm)
-      answer?.(outcome.ok ? ok({ isStored: true }) : outcome)
-    }
+    const { discard, pull, use } = this.#ports
     const earlier = this.#holdings.of(vm).at(-1)?.point.disks ?? []
     const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier[at]?.image }))
-    const download = this.#ports.pull(
-      { images: contentOf(disks, point), holders: [host], purpose: 'replicas' },
-      () => {},
-      this.#tasks.guard((pulled) => {
-        arrival.cancel = () => {}
-        if (pulled.ok) this.#ports.runner.run(this.#store(offer), end)
-        else end(pulled)
-      }),
-    )
-    arrival.cancel = () => download.cancel()
+    const wanted = { images: contentOf(disks, point), holders: [host], purpose: 'replicas' } as const
+    const abandoned = this.#abandoned.get(vm) ?? []
+    this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
+    const uses = imagesIn(point).map((image) => use(image))
+    try {
+      yield* cancellable(signal, (done) => pull(wanted, () => {}, done))
+      yield* this.#store(offer)
+    } finally {
+      for (const each of uses) each.release()
+    }
+    this.#arrivals.delete(vm)
+    this.#abandoned.delete(vm)
+    if (abandoned.length > 0) discard(abandoned)
   }
 
   *#store({ everyMs, keep, point, vm }: Offer): Routine {
@@ -177,6 +148,8 @@ export class ReplicaReceiver {
     return this.#holdings.of(vm).filter(({ role }) => role === 'replica')
   }
 }
+
+const isRunning = ({ work }: Arrival): boolean => work.outcome === undefined
 
 const invalid = (expected: string): Failure => ({
   code: 'FRAME_INVALID',
