@@ -85,6 +85,7 @@ asRoot('a peer without root runs QEMU as itself, in the sandbox also on a bridge
   // As distributions set it up for such a peer.
   const setUp = `
     chmod 755 . && chown ${NOBODY} work && mkdir own && mount -t tmpfs tmpfs own
+    cp -a /dev/net/tun own && chmod 666 own/tun && mount --bind own/tun /dev/net/tun
     cp /usr/lib/qemu/qemu-bridge-helper own && chmod u+s own/qemu-bridge-helper
     mount --bind own/qemu-bridge-helper /usr/lib/qemu/qemu-bridge-helper`
   const { facts } = await launch(t, { spec: { nics: [bridged] }, setUp, user: NOBODY })
