@@ -48,7 +48,7 @@ test.before(async () => {
   )
   await sites.mesh.form(tower, quay)
   await sh(
-    `cd ${tower.folder}; mount -t tmpfs -o size=900m disks disks; cd disks; mkdir bases vms kept copies`,
+    `cd ${tower.folder}; cp -a disks moved; mount -t tmpfs -o size=900m disks disks; cp -a moved/. disks`,
   )
   const config = ['--config.cmd=/serve', '--config.stopsignal=SIGINT']
   await sites.godwit(
