@@ -177,6 +177,8 @@ export class Chain {
   #writeOff(host: SimHost): void {
     const { shops } = this
     shops.dead.add(host)
+    // A snapshot may have followed its VM to this host since the last look.
+    this.#results.look()
     this.#results.died(host)
     this.data.died(host, (id, volume) => {
       const vm = shops.vms().get(id)
