@@ -16,6 +16,7 @@ import type { VmMarks } from '../../vm/vm-marks.ts'
 
 /** Why the last backup and the last drill have failed; empty if they have not. */
 type Whys = { readonly backup: string; readonly drill: string }
+type Answer = Whys & { readonly isPending?: boolean | undefined }
 type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
 
 type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; failure?: Failure | undefined }
@@ -23,7 +24,7 @@ type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; fai
 type Turn = {
   why: string
   drillWhy: string
-  /** The rule by which `notBeforeMs` was set. */
+  /** The rule by which `notBeforeMs` was set. Empty until a turn has ended. */
   rule: string
   notBeforeMs: number
   drillNotBeforeMs: number
@@ -95,7 +96,7 @@ export class BackupTurns {
   }
 
   /** Those of all rules of this host's VMs for which it is time to ask. */
-  toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Whys> })[] {
+  toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Answer> })[] {
     const nowMs = this.#clock.nowMs()
     const byKey = new Map(all.map((each) => [`${each.vm} ${each.rule.via} ${each.rule.to}`, each]))
     for (const key of this.#asking.keys()) if (!byKey.has(key)) this.#asking.delete(key)
@@ -113,14 +114,15 @@ export class BackupTurns {
     })
   }
 
-  #answered(asking: Asking, outcome: Outcome<Whys>): void {
+  #answered(asking: Asking, outcome: Outcome<Answer>): void {
     const { name, rule, vm } = asking.wanted
     const nowMs = this.#clock.nowMs()
     const everyMs = msOf(rule.every)
     const before = asking.whys
     asking.nextMs = nowMs + askMsOf(rule)
     asking.failure = outcome.ok ? undefined : outcome.failure
-    if (outcome.ok) Object.assign(asking, { whys: outcome.value, heardMs: nowMs })
+    if (outcome.ok)
+      Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
     else if (nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = { ...before, backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}` }
     const why = asking.whys.backup
@@ -148,7 +150,7 @@ export class BackupTurns {
   }
 
   /** Queues the turn if it is time to look at the place. Returns the failures of earlier turns. */
-  request(vm: VmId, rule: BackupRule): Whys {
+  request(vm: VmId, rule: BackupRule): Answer {
     const { drill, every, to } = rule
     const nowMs = this.#clock.nowMs()
     const turn = this.#turnOf(vm, to)
@@ -161,7 +163,8 @@ export class BackupTurns {
     // A backup may never end, as on a network disk that hangs.
     const isLate = isStarved || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, msOf(every))
     const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
-    return { backup: turn.why || whyLate, drill: drill === undefined ? '' : turn.drillWhy }
+    const isPending = turn.rule === '' && !isLate
+    return { backup: turn.why || whyLate, drill: drill === undefined ? '' : turn.drillWhy, isPending }
   }
 
   isFailing(): boolean {

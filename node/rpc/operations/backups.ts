@@ -125,7 +125,12 @@ export const BACKUP_QUESTIONS = {
   /** From the VM's host to the peer of a rule: starts what is due. Answers why the last backup and the last drill have failed, if so. */
   'backup.tend': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),
-    answer: z.object({ backup: z.string().max(2_000), drill: z.string().max(2_000) }),
+    // `isPending`: no turn has ended since this peer started, so the failures that the host knows still stand.
+    answer: z.object({
+      backup: z.string().max(2_000),
+      drill: z.string().max(2_000),
+      isPending: z.boolean().optional(),
+    }),
     askers: 'mesh',
   },
 } as const

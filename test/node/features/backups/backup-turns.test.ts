@@ -1,7 +1,7 @@
-/** More scheduled backups are due than a peer runs at once. */
+/** The turns of scheduled backups: more are due than a peer runs at once, and the peer restarts. */
 import test from 'ava'
 import { BackupTurns } from '../../../../node/features/backups/backup-turns.ts'
-import { ok } from '../../../../protocols/outcome.ts'
+import { failed, ok } from '../../../../protocols/outcome.ts'
 import { World } from '../../../../simulator/world.ts'
 
 const rule = { to: '/mnt/usb', via: 'hill/crane', every: '1m' }
@@ -40,4 +40,23 @@ test('a backup for which no host asks any more holds up no other', (t) => {
   askFor(20, ['d'])
   endFirst?.(ok(0))
   t.deepEqual(admitted(), ['b', 'd'])
+})
+
+test('a failure stands through a restart of the writer, until its next turn has ended', (t) => {
+  const world = new World(1)
+  const peer = () => new BackupTurns({ clock: world.clock(0), events: { record() {} } })
+  const host = peer()
+  const reported = (writer: BackupTurns): string | undefined => {
+    world.run(world.nowMs + 15_000)
+    for (const { answered, vm } of host.toAsk([{ vm: 'a', name: 'till', rule }]))
+      answered(ok(writer.request(vm, rule)))
+    return host.marksOf('a').backupFault?.why
+  }
+  const [earlier, restarted] = [peer(), peer()]
+  t.is(reported(earlier), undefined)
+  earlier.end(earlier.begin('a /mnt/usb'), failed({ code: 'USAGE', why: 'no room' }))
+  t.is(reported(earlier), 'no room')
+  t.is(reported(restarted), 'no room')
+  restarted.end(restarted.begin('a /mnt/usb'), ok(60_000))
+  t.is(reported(restarted), undefined)
 })
