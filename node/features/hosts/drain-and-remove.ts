@@ -205,7 +205,7 @@ function checkUnused(context: Context, { id }: FoundPeer, { remains, vms, volume
   const peer = uniqueNameOf(context, id)
   if (vms.length > 0) refuse({ code: 'PEER_IN_USE', peer, vms: vms.slice(0, NAMED_MAX) })
   if (volumes[0] !== undefined) refuse(refusal(volumes[0], 'kept', peer))
-  const why = 'no other host that answers has that data'
+  const why = 'no other host that answers has that data, so start the missing host first'
   if (remains.length > 0) refuse({ code: 'LAST_COPIES', peer, copies: remains.slice(0, 8), why })
 }
 
