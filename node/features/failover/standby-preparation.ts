@@ -13,6 +13,8 @@ import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { networkOf } from './pairing/readiness.ts'
 import { imagesToStart } from '../../placement/start-needs.ts'
+import { whyPortTaken } from '../../placement/taken-ports.ts'
+import { heldBy } from '../../state/inventory.ts'
 import { standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -40,7 +42,8 @@ export const STANDBY_PREPARATION = {
       refuse({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm })
     const supply = supplyFor(context, vm, params.userData)
     const outcome = yield* poll(ANSWER_MS, () => supply.outcome)
-    const lacks = spelled(whyNoStartHere(context, vm, params.network === networkOf(ports)))
+    const lacks =
+      spelled(whyNoStartHere(context, vm, params.network === networkOf(ports))) ?? whyNotBoth(context, vm)
     const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
     return {
       ...(lacks && { lacks: shortened(lacks, UNPROTECTED_WHY_MAX) }),
@@ -49,6 +52,14 @@ export const STANDBY_PREPARATION = {
     }
   },
 } satisfies Handlers
+
+/** Two VMs of one host can have the same port while the change of one waits for its next start. The older one stays armed. */
+function whyNotBoth({ agreement, config }: Context, vm: SiteVm): string | undefined {
+  const older = heldBy(agreement.site.state, config.identity.peer).copies.filter(
+    (other) => other.id < vm.id && specOf(other).failover === 'automatic',
+  )
+  return whyPortTaken(vm, vm.host, older)
+}
 
 function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
   const vm = agreement.site.state.vms[id]
