@@ -138,7 +138,7 @@ export class Guests {
       rpc,
       pull: images.pull,
       spentOn: deps.budgets.spentOn,
-      use: (image) => images.retention.use(image),
+      use: (...ids) => images.retention.use(...ids),
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
@@ -161,7 +161,7 @@ export class Guests {
       vms,
       holdings: this.points.holdings,
       pull: images.pull,
-      use: (image) => images.retention.use(image),
+      use: (...ids) => images.retention.use(...ids),
       discard: (unused) => images.retention.discard(unused),
       reaches: (peer) => deps.observation().liveness.reaches(peer),
       isBlocked: () => demands.blocked() !== undefined,

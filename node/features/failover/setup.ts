@@ -250,13 +250,13 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
   return {
     fetch(point, from, done) {
       const content = contentOf(point.disks, point)
-      const uses = imagesOf(content).map((image) => images.retention.use(image))
+      const use = images.retention.use(...imagesOf(content))
       const pulled: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
       const download = images.pull({ images: content, holders: [from] }, () => {}, pulled)
       return {
         release() {
           download.cancel()
-          for (const use of uses) use.release()
+          use.release()
         },
       }
     },

@@ -17,7 +17,7 @@ type Work = {
   branch?: Branch<DiskState>
   endedMs?: number
   download?: { cancel(): void }
-  uses?: { release(): void }[]
+  use?: { release(): void }
 }
 
 /** A request waits this long for its work to end. */
@@ -38,7 +38,7 @@ export const FLEET_HOST_WORK = {
     const isBegun = worksOf(context).get(`${name} true`)?.subject === subject
     const key = `${name} ${isNext || isBegun}`
     const fetched = yield* follow(context, { key, subject, freshMs: Infinity }, function* (work) {
-      work.uses = imagesOf(images).map((image) => context.retention.use(image))
+      work.use = context.retention.use(...imagesOf(images))
       yield* waitFor((done) => (work.download = context.pull({ images, holders }, () => {}, done)))
       return images
     })
@@ -128,8 +128,8 @@ function* follow(
 }
 
 function forget(works: Map<string, Work>, key = ''): void {
-  const { download, uses = [] } = works.get(key) ?? {}
+  const { download, use } = works.get(key) ?? {}
   download?.cancel()
-  for (const use of uses) use.release()
+  use?.release()
   works.delete(key)
 }

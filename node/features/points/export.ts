@@ -42,17 +42,13 @@ export const VM_EXPORT = {
     const point = yield* readPoint(context, found)
     const holders = otherHolders(context, found)
     const images = contentOf([], { variables: point.variables, userData: point.userData } as Point)
-    const uses = images.map(({ image }) => context.retention.use(image))
-    try {
-      if (images.length > 0) yield* waitFor((done) => context.pull({ images, holders }, () => {}, done))
-      const variables = Buffer.from((yield* readBytes(context.ports, point.variables)) ?? [])
-      const userData = Buffer.from((yield* readBytes(context.ports, point.userData)) ?? [])
-      const spec = withoutDiskHistory(specOf(point))
-      const own = isWithheld(spec) && { cloudInit: { ...spec.cloudInit, userData: String(userData) } }
-      return { spec: JSON.stringify({ ...spec, ...own }), variables: variables.toString('base64') }
-    } finally {
-      for (const use of uses) use.release()
-    }
+    using _use = context.retention.use(...images.map(({ image }) => image))
+    if (images.length > 0) yield* waitFor((done) => context.pull({ images, holders }, () => {}, done))
+    const variables = Buffer.from((yield* readBytes(context.ports, point.variables)) ?? [])
+    const userData = Buffer.from((yield* readBytes(context.ports, point.userData)) ?? [])
+    const spec = withoutDiskHistory(specOf(point))
+    const own = isWithheld(spec) && { cloudInit: { ...spec.cloudInit, userData: String(userData) } }
+    return { spec: JSON.stringify({ ...spec, ...own }), variables: variables.toString('base64') }
   },
 
   *'point.export'(context, { params }) {

@@ -31,9 +31,9 @@ function admit(context: Context, params: Params<'vm.files'>, point: Point): Answ
   const { files } = context.ports.drivers.namedIn(point)
   if (files === undefined) refuse({ code: 'UNSUPPORTED', what: 'reading files with the driver of this VM' })
   const read = (take: (bytes: Uint8Array) => boolean, end: Done<void>): Reading => {
-    const uses = disks.map(({ image }) => context.retention.use(image))
+    const use = context.retention.use(...disks.map(({ image }) => image))
     return files({ name, disks, action, path, filesystem }, take, (outcome) => {
-      for (const each of uses) each.release()
+      use.release()
       end(outcome)
     })
   }

@@ -68,7 +68,8 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
 
 /** Protects the images of a point from deletion until the job ends. */
 export function usePoint({ retention }: Context, job: Job, point: Point): void {
-  for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
+  const use = retention.use(...imagesIn(point))
+  job.atEnd(() => use.release())
 }
 
 /** Runs a step of a job for which something outside the job waits. `listener` gets its outcome, also after a bug. */

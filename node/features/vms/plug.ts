@@ -42,19 +42,15 @@ function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ k
   const images = first.changes.flatMap(({ image, slot }) =>
     image === undefined ? [] : (diskIn(first.spec, slot)?.source ?? GAP),
   )
-  const uses = imagesOf(images).map((image) => retention.use(image))
-  try {
-    if (images.length > 0) yield* waitFor((done) => context.pull({ images }, () => {}, done))
-    // A download takes time, in which the guest may have started again or begun to move.
-    const plugs = plugsOf(context, vm, spec, keys)
-    if (plugs !== undefined) {
-      if (vms.grantOf(vm)?.spec !== spec) refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set' })
-      yield* waitFor((done) => vms.power.plug(vm, plugs, done))
-    }
-    return { keys: [...first.keys] }
-  } finally {
-    for (const use of uses) use.release()
+  using _use = retention.use(...imagesOf(images))
+  if (images.length > 0) yield* waitFor((done) => context.pull({ images }, () => {}, done))
+  // A download takes time, in which the guest may have started again or begun to move.
+  const plugs = plugsOf(context, vm, spec, keys)
+  if (plugs !== undefined) {
+    if (vms.grantOf(vm)?.spec !== spec) refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set' })
+    yield* waitFor((done) => vms.power.plug(vm, plugs, done))
   }
+  return { keys: [...first.keys] }
 }
 
 /** Undefined for a guest that is off. @throws GodwitError with the reason why it cannot get the change now. */

@@ -27,7 +27,7 @@ import type { Drivers } from '../../drivers/drivers.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import type { Pull } from '../images/store/downloads.ts'
-import type { Reference } from '../images/store/references.ts'
+import type { Reference, Use } from '../images/store/references.ts'
 import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Holding, Holdings } from '../points/host/holdings.ts'
 import type { Vms } from '../../reconcile/vms.ts'
@@ -62,7 +62,7 @@ type Ports = {
   readonly store: Store
   readonly vms: Vms
   readonly pull: Pull
-  readonly use: (image: ImageId) => { release(): void }
+  readonly use: (...images: ImageId[]) => Use
   readonly discard: (images: readonly ImageId[]) => void
   readonly reaches: (peer: PeerId) => boolean
   readonly isBlocked: () => boolean
@@ -316,17 +316,13 @@ export class HostVolumes {
   ): Routine<VolumeRecord> {
     const { agreement, manifests, pull } = this.#ports
     const { image } = content
-    const use = this.#ports.use(image)
-    try {
-      const holders = record.host ? [record.host] : []
-      yield* waitFor((done) => pull({ images: [content], holders }, () => {}, done))
-      const manifest = yield* readManifest(manifests, image)
-      const volume = { ...record, content, dataBytes: dataBytesOf(manifest) }
-      yield* this.#shelf.put({ volume, image, generation: generation ?? agreement.site.generation })
-      return volume
-    } finally {
-      use.release()
-    }
+    using _use = this.#ports.use(image)
+    const holders = record.host ? [record.host] : []
+    yield* waitFor((done) => pull({ images: [content], holders }, () => {}, done))
+    const manifest = yield* readManifest(manifests, image)
+    const volume = { ...record, content, dataBytes: dataBytesOf(manifest) }
+    yield* this.#shelf.put({ volume, image, generation: generation ?? agreement.site.generation })
+    return volume
   }
 
   /** Also while a command that names this host may still be committed. */

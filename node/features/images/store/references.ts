@@ -18,6 +18,9 @@ import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
 import type { SiteImage, SiteVm } from '../../../state/site.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 
+/** Keeps images on this peer until it is released, or its `using` scope ends. */
+export type Use = Disposable & { release(): void }
+
 /** What decides whether an image may be deleted. Read again before each deletion, because it changes. */
 export type RetentionFacts = {
   references(): ReadonlyMap<ImageId, readonly Owner[]>

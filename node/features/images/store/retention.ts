@@ -43,6 +43,7 @@ import { uniqueName } from '../../../state/peer-names.ts'
 import type { Counters } from '../../../observation/counters.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { StoreMaintenance } from './store-maintenance.ts'
+import type { Use } from './references.ts'
 
 type Ports = {
   readonly chunks: ChunkStore
@@ -82,7 +83,7 @@ export class Retention {
   readonly #ports: Ports
   readonly #owners: (() => readonly Reference[])[] = []
   /** One for each job that uses an image. */
-  readonly #uses = new Set<{ readonly image: ImageId }>()
+  readonly #uses = new Set<readonly ImageId[]>()
   /** Discarded while references were unknown: at most one entry for each manifest. */
   readonly #toDiscard = new Set<ImageId>()
 
@@ -107,11 +108,10 @@ export class Retention {
     this.maintenance = new StoreMaintenance(upkeep, garbage, this.guard(ports.downloads.pull), ports.counts)
   }
 
-  /** Keeps the image on this peer until `release` is called. */
-  use(image: ImageId): { release(): void } {
-    const use = { image }
-    this.#uses.add(use)
-    return { release: () => void this.#uses.delete(use) }
+  use(...images: ImageId[]): Use {
+    const release = (): void => void this.#uses.delete(images)
+    this.#uses.add(images)
+    return { release, [Symbol.dispose]: release }
   }
 
   /**
@@ -135,7 +135,7 @@ export class Retention {
   /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
   guard(pull: Pull): Pull {
     return (wanted, onCost, done) => {
-      const uses = wanted.images.map(({ image }) => this.use(image))
+      const use = this.use(...wanted.images.map(({ image }) => image))
       let exceeded: Failure | undefined
       const what = `image ${(wanted.images[0]?.image ?? '').slice(0, 12)}`
       const watch = this.quota.watch(what, (failure) => {
@@ -150,7 +150,7 @@ export class Retention {
         },
         (outcome) => {
           done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
-          for (const each of [...uses, watch]) each.release()
+          for (const each of [use, watch]) each.release()
         },
       )
       return download
@@ -186,7 +186,7 @@ export class Retention {
       ...this.#owners.flatMap((owner) => owner()),
       ...this.#ports.disks.keptCopies().map(keptReference),
       { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
-      { kind: 'use', images: [...this.#uses].map(({ image }) => image) },
+      { kind: 'use', images: [...this.#uses].flat() },
     ]
   }
 

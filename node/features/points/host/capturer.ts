@@ -35,6 +35,7 @@ import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../../../vm/disk-slots.ts'
 import type { SnapshotTerms } from '../../../reconcile/wanted-state.ts'
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
+import type { Use } from '../../images/store/references.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
@@ -45,7 +46,7 @@ export type CapturerPorts = Stores & {
   /** Undefined for a VM of no fleet. */
   revisionOf(vm: VmId): DiskRevision | undefined
   /** Keeps an image until `release`. */
-  use(image: string): { release(): void }
+  readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
   reserve(what: string, bytes: number, done: Done<Reservation>): void
@@ -208,20 +209,16 @@ export class Capturer {
       spec: specFor(draft),
       number: (before?.number ?? 0) + 1,
     }
-    const uses = imagesIn(point).map((image) => this.#ports.use(image))
-    try {
-      // Until now the images had no reference, so `image prune` may have deleted one.
-      for (const image of imagesIn(point)) {
-        const found = yield* attempt(readManifest(this.#ports.manifests, image))
-        if (!found.ok && found.failure.code === 'NOT_FOUND')
-          refuse({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' })
-        must(found)
-      }
-      yield* waitFor((done) => this.#holdings.add({ point, ...terms }, done))
-      return point
-    } finally {
-      for (const each of uses) each.release()
+    using _use = this.#ports.use(...imagesIn(point))
+    // Until now the images had no reference, so `image prune` may have deleted one.
+    for (const image of imagesIn(point)) {
+      const found = yield* attempt(readManifest(this.#ports.manifests, image))
+      if (!found.ok && found.failure.code === 'NOT_FOUND')
+        refuse({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' })
+      must(found)
     }
+    yield* waitFor((done) => this.#holdings.add({ point, ...terms }, done))
+    return point
   }
 
   #freeName(vm: VmId, atMs: number): string {

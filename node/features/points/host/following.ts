@@ -90,16 +90,12 @@ export class Following {
     const named = { name: vm, id }
     const point = yield* ask(this.#ports, holder, 'point.read', named)
     if (point.vm !== vm || point.id !== id) return false
-    const uses = imagesIn(point).map((image) => this.#ports.use(image))
-    try {
-      const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
-      yield* waitFor((done) => this.#ports.pull(wanted, () => {}, done))
-      // An operator may have deleted it meanwhile.
-      yield* ask(this.#ports, holder, 'point.read', named)
-      yield* waitFor((done) => this.#holdings.add({ point, role: 'own' }, done))
-      return true
-    } finally {
-      for (const each of uses) each.release()
-    }
+    using _use = this.#ports.use(...imagesIn(point))
+    const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
+    yield* waitFor((done) => this.#ports.pull(wanted, () => {}, done))
+    // An operator may have deleted it meanwhile.
+    yield* ask(this.#ports, holder, 'point.read', named)
+    yield* waitFor((done) => this.#holdings.add({ point, role: 'own' }, done))
+    return true
   }
 }

@@ -20,14 +20,14 @@ import { homeOf } from '../../../state/mesh.ts'
 import { isWitness } from '../../../state/site.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import { lifetimeMs } from '../../../vm/protection.ts'
+import type { CapturerPorts } from './capturer.ts'
 import { extendedKeepMs, lastStored } from './expiry.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
-export type ReceiverPorts = {
+export type ReceiverPorts = Pick<CapturerPorts, 'use'> & {
   readonly events: Events
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly pull: Pull
-  readonly use: (image: ImageId) => { release(): void }
   readonly discard: (images: readonly ImageId[]) => void
 }
 
@@ -121,13 +121,9 @@ export class ReplicaReceiver {
     const wanted = { images: contentOf(disks, point), holders: [host], purpose: 'replicas' } as const
     const abandoned = this.#abandoned.get(vm) ?? []
     this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
-    const uses = imagesIn(point).map((image) => use(image))
-    try {
-      yield* cancellable(signal, (done) => pull(wanted, () => {}, done))
-      yield* this.#store(offer)
-    } finally {
-      for (const each of uses) each.release()
-    }
+    using _use = use(...imagesIn(point))
+    yield* cancellable(signal, (done) => pull(wanted, () => {}, done))
+    yield* this.#store(offer)
     this.#arrivals.delete(vm)
     this.#abandoned.delete(vm)
     if (abandoned.length > 0) discard(abandoned)

@@ -27,12 +27,13 @@ import { ask } from '../../../toolkit/ask.ts'
 import { DEFAULT_KEEP, DEFAULT_RPO, historyMsOf, rpoMsOf } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
+import type { CapturerPorts } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { holdersFor, inOrderFor } from '../../../state/replica-targets.ts'
 import type { Schedule } from './schedule.ts'
 import { isResting } from '../../../state/sleep.ts'
 
-export type SenderPorts = {
+export type SenderPorts = Pick<CapturerPorts, 'use'> & {
   readonly self: PeerId
   readonly site: string
   readonly clock: Clock
@@ -44,7 +45,6 @@ export type SenderPorts = {
   /** The name of the site for whose budget bulk data to that peer has to wait. */
   readonly spentOn: (peer: PeerId) => string | undefined
   ruleOf(grant: Grant): Protection
-  use(image: ImageId): { release(): void }
   readonly discard: (images: readonly ImageId[]) => void
 }
 
@@ -208,10 +208,10 @@ export class ReplicaSender {
     stream.isSending = true
     // The point may expire here during a long transfer.
     const images = imagesIn(newest.point)
-    const uses = images.map((image) => this.#ports.use(image))
+    const use = this.#ports.use(...images)
     this.#runner.run(this.#offer(stream, holder, newest, rule), () => {
       stream.isSending = false
-      for (const each of uses) each.release()
+      use.release()
       if (!this.#holdings.has(stream.vm, newest.point.id)) this.#ports.discard(images)
     })
   }
