@@ -96,6 +96,10 @@ drill('workloads of Podman in a mesh', async (t) => {
       'does not exist',
     ),
   )
+  await until('heron to offer its runtime', async () => {
+    const { code } = await mesh.godwit(quay, `${create('a', 'a=b')} --host heron --dry-run`.split(' '))
+    return code === 0
+  })
   await refused('vm create web --runtime incus', /has no runtime incus/)
   await refused(create('typo', 'existing=nothing'), /Podman has no container nothing/)
   await ok('vm delete typo --yes')
