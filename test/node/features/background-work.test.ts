@@ -62,7 +62,9 @@ test('scheduled backups follow each other without another request', (t) => {
   const vms = ['web', 'db', 'mail'].map((name) => mesh.running(name, 'aa-1'))
   mesh.value('aa-1', 'backup.open', { path: rule.to, writes: true })
   for (const name of vms)
-    rpc.callLocal('backup.tend', { name, rule }, (whys) => t.deepEqual(whys, ok({ backup: '', drill: '' })))
+    rpc.callLocal('backup.tend', { name, rule }, (whys) =>
+      t.deepEqual(whys, ok({ backup: '', drill: '', isPending: true })),
+    )
   mesh.run(14_000)
   t.is(jobs.list().filter(({ kind, state }) => kind === 'backup' && state === 'done').length, 3)
 })

@@ -45,7 +45,6 @@ export type CapturerPorts = Stores & {
   readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
   /** Undefined for a VM of no fleet. */
   revisionOf(vm: VmId): DiskRevision | undefined
-  /** Keeps an image until `release`. */
   readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
