@@ -68,11 +68,11 @@ export function listed(names: readonly string[]): string {
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
-/** Cuts a reason that is too long for its field after a whole word, and shows that it goes on. */
+/** Cuts a reason that is too long for its field, and shows that. A longer word keeps its start, because advice finds an image by it. */
 export function shortened(text: string, lengthMax: number): string {
   if (text.length <= lengthMax) return text
   const end = text.lastIndexOf(' ', lengthMax - 1)
-  return `${text.slice(0, end > lengthMax / 2 ? end : lengthMax - 1).toWellFormed()}…`
+  return `${text.slice(0, end > 0 && end >= lengthMax - 8 ? end : lengthMax - 1).toWellFormed()}…`
 }
 
 /** Makes the message of a library a part of a sentence. */
