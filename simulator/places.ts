@@ -1,8 +1,8 @@
-/** Twin of the folders and buckets that hold backups, and of the rules by which a host may use one (storage/backup/places.ts). */
+/** Twin of the folders and buckets that hold backups, and of the rules by which a host may use one (storage/backup/place.ts). */
 import { hash } from 'node:crypto'
 import { GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
-import type { Backup, Opened, Opening } from '../storage/backup/backups.ts'
+import { type Backup, type Opened, type Opening, silentPlace } from '../storage/backup/backups.ts'
 import { unusable } from '../storage/backup/objects.ts'
 import { type Drill, noRepository } from '../storage/backup/repository.ts'
 import { keyIn } from '../storage/backup/sealing.ts'
@@ -30,6 +30,8 @@ export type KnownPlace = {
 export class SimPlaces {
   /** While set, no place can be read or written. */
   isDown = false
+  /** Places that hang. */
+  readonly silent = new Set<string>()
   /** By path or URL. */
   readonly repositories = new Map<string, SimRepository>()
 
@@ -85,7 +87,7 @@ export class SimPlaces {
   }
 
   #reach(place: string): SimRepository | undefined {
-    if (this.isDown) throw unusable(place, 'it does not answer')
+    if (this.isDown || this.silent.has(place)) throw silentPlace(place)
     return this.repositories.get(place)
   }
 }

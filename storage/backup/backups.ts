@@ -2,9 +2,11 @@
  * Port: the repositories of backups that this peer uses, each named by its *place*: the absolute path of a folder, or s3://bucket/path.
  * Keys and credentials go in through `open` and stay on this host. Real: peer-backups.ts.
  */
+import type { GodwitError } from '../../protocols/errors.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkStore, ManifestStore } from '../images/chunk-store.ts'
+import { isFolder, unusable } from './objects.ts'
 import type { Backup, Drill, Listing, Named } from './repository.ts'
 
 export type { Backup, Listing, Named }
@@ -48,7 +50,19 @@ export type Verified = {
   readonly faults: readonly { readonly backup: Backup; readonly why: string }[]
 }
 
+/** Of a task whose place does not answer. */
+export const SILENT_PHASE = 'waiting for its place'
+
+export const silentPlace = (place: string): GodwitError =>
+  unusable(
+    place,
+    'it does not answer',
+    `check ${isFolder(place) ? 'the disk or server that is mounted there' : 'its server, and the link to it'}`,
+  )
+
 export type Backups = {
+  /** Whether the place has not answered for PLACE_SILENT_MS. Its tasks wait meanwhile, and new calls fail. */
+  isSilent(place: string): boolean
   /** Checks a place, and remembers how to use it. The other functions refuse a place that was never opened. */
   open(place: string, opening: Opening, done: Done<Opened>): void
   /** The URL that an operator has given for the server of a bucket. */

@@ -2,7 +2,8 @@
 import { inWorker } from '../files/pack-pool.ts'
 import type { Chain } from '../images/patch.ts'
 import type { Blob } from './blob-table.ts'
-import { type Index, readBlobs, type Reader } from './packs.ts'
+import type { Index } from './pack-index.ts'
+import { readBlobs, type Reader } from './packs.ts'
 
 /** Of the blobs that are in memory together. */
 const BATCH_BYTES = 16 * 1024 ** 2

@@ -1,46 +1,41 @@
 /** Reads the images of a backup into this peer's store. Chunks that are here already are not read, so a second attempt resumes. */
-import { toPromise } from '../images/answer-promise.ts'
-import type { ManifestDraft } from '../images/chunk-store.ts'
-import { chunkLength, type Manifest, sizeFault } from '../images/manifest.ts'
+import { chunkLength, sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { Stores, Task } from './backups.ts'
+import type { Task } from './backups.ts'
 import { readChains, rebuild } from './chains.ts'
+import type { LocalImages } from './local-images.ts'
 import { damaged, mapAtOnce } from './objects.ts'
 import type { Reader } from './packs.ts'
 import type { Backup, StoredImage } from './repository.ts'
 import { changed, GROUP_PARTS, idsIn, readParts, rowOf } from './trees.ts'
 
-export async function load(reader: Reader, stores: Stores, { images }: Backup, task: Task): Promise<void> {
-  const hold = stores.chunks.hold()
+export async function load(
+  reader: Reader,
+  local: LocalImages,
+  { images }: Backup,
+  task: Task,
+): Promise<void> {
   const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
   let earlierBytes = 0
-  try {
-    for (const image of images) {
-      const fault = sizeFault(image)
-      if (fault !== undefined) throw damaged(reader.repository.objects.place, `an image is invalid: ${fault}`)
-      const { bytes, chunkBytes } = image
-      const draft = await toPromise<ManifestDraft>((done) =>
-        stores.manifests.begin({ bytes, chunkBytes }, image.image, done),
-      )
-      try {
-        for (const [number, group] of image.groups.entries())
-          for (const { at, part } of await readParts(reader, group)) {
-            const first = (number * GROUP_PARTS + at) * PART_CHUNKS
-            task.progress({ phase: 'reading', doneBytes: earlierBytes + first * chunkBytes, totalBytes })
-            draft.set(first, part)
-            await loadChunks(reader, stores, { image, first, part }, task)
-          }
-        await toPromise<void>((done) => stores.chunks.sync(done, hold))
-      } catch (error) {
-        draft.drop()
-        throw error
-      }
-      await toPromise<Manifest>((done) => draft.finish(done))
-      earlierBytes += bytes
+  for (const image of images) {
+    const fault = sizeFault(image)
+    if (fault !== undefined) throw damaged(reader.repository.objects.place, `an image is invalid: ${fault}`)
+    const { bytes, chunkBytes } = image
+    const draft = await local.begin({ bytes, chunkBytes }, image.image)
+    try {
+      for (const [number, group] of image.groups.entries())
+        for (const { at, part } of await readParts(reader, group)) {
+          const first = (number * GROUP_PARTS + at) * PART_CHUNKS
+          task.progress({ phase: 'reading', doneBytes: earlierBytes + first * chunkBytes, totalBytes })
+          await local.set(draft, first, part)
+          await loadChunks(reader, local, { image, first, part }, task)
+        }
+      await local.finish(draft)
+    } finally {
+      await local.drop(draft)
     }
-  } finally {
-    hold.release()
+    earlierBytes += bytes
   }
 }
 
@@ -48,7 +43,7 @@ type Part = { readonly image: StoredImage; readonly first: number; readonly part
 
 async function loadChunks(
   reader: Reader,
-  { chunks }: Stores,
+  local: LocalImages,
   { first, image, part }: Part,
   task: Task,
 ): Promise<void> {
@@ -56,7 +51,7 @@ async function loadChunks(
     idsIn(part).map(({ at, id }) => [id.toString('hex'), chunkLength(image, first + at)]),
   )
   const ids = [...lengths.keys()]
-  const held = await toPromise<boolean[]>((done) => chunks.has(ids, done))
+  const held = await local.has(ids)
   const rows = ids.filter((_, at) => !held[at]).map((id) => rowOf(reader, Buffer.from(id, 'hex')))
   for await (const batch of readChains(reader, rows)) {
     task.signal.throwIfAborted()
@@ -64,13 +59,11 @@ async function loadChunks(
       const id = blob.id.toString('hex')
       const frame = chain && (chain.length === 1 ? chain[0] : await rebuild(id, chain, true))
       if (frame === undefined) throw changed(reader, blob)
-      await toPromise<void>((done) => chunks.write(id, frame, lengths.get(id) as number, done)).catch(
-        (error: unknown) => {
-          throw error instanceof GodwitError && error.failure.code === 'CHUNK_CORRUPT'
-            ? changed(reader, blob)
-            : error
-        },
-      )
+      await local.write(id, frame, lengths.get(id) as number).catch((error: unknown) => {
+        throw error instanceof GodwitError && error.failure.code === 'CHUNK_CORRUPT'
+          ? changed(reader, blob)
+          : error
+      })
     })
   }
 }

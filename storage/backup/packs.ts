@@ -1,30 +1,8 @@
-/**
- * Blobs in packs: finding, reading and writing them. Each pack begins with the table of its blobs. Index objects repeat the tables of many
- * packs to save requests, and nothing depends on them: a pack that no index has is read itself, and one that is gone counts as gone.
- */
-import { HASH_BYTES } from '../images/merkle.ts'
-import { type Blob, BlobTable } from './blob-table.ts'
-import { damaged, ifDamaged, mapAtOnce, type Range } from './objects.ts'
+/** Blobs in packs: reading and writing them. Each pack begins with the table of its blobs. pack-index.ts finds them. */
+import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
+import { damaged, mapAtOnce, type Range } from './objects.ts'
+import type { Index } from './pack-index.ts'
 import { randomName, type Repository } from './repository.ts'
-
-/** `isSuspect`: it was found damaged, so new backups use nothing of it. `table`: absent if it cannot be read. */
-export type Pack = {
-  readonly id: string
-  readonly bytes: number
-  readonly isSuspect: boolean
-  table?: Buffer
-}
-
-export type Index = {
-  readonly blobs: BlobTable
-  /** The rows from this one on need a suspect pack. */
-  readonly soundRows: number
-  readonly packs: Pack[]
-  /** Names of the index objects. */
-  readonly objects: readonly string[]
-  /** Packs that no index object has. */
-  readonly unindexed: readonly Pack[]
-}
 
 export type Reader = {
   readonly repository: Repository
@@ -37,100 +15,13 @@ export type Reader = {
 const PACK_BYTES = 8 * 1024 ** 2
 /** Chunks that are nearly all zeros take 50 bytes. */
 const PACK_BLOBS = 8_192
-const INDEX_BYTES = 8 * 1024 ** 2
-const ID_BYTES = 16
-/** Of a table: the id of a blob, and its sealed length. The id of its base follows if the length has the bit IS_PATCH. */
-const ENTRY_BYTES = HASH_BYTES + 4
-const IS_PATCH = 2 ** 31
+export const INDEX_BYTES = 8 * 1024 ** 2
+export const ID_BYTES = 16
 /** Reading this much that is not wanted is cheaper than another request. */
 const GAP_BYTES = 256 * 1024
 
-const PACK = /^packs\/[0-9a-f]{2}\/([0-9a-f]{32})$/
-const INDEX = /^index\/[0-9a-f]{32}$/
-
 export const packName = (id: string): string => `packs/${id.slice(0, 2)}/${id}`
 export const suspectName = (id: string): string => `damaged/${id}`
-
-export async function readIndex(repository: Repository): Promise<Index> {
-  const { objects, sealer } = repository
-  const [files, indexes, marks] = await Promise.all([
-    objects.list('packs/'),
-    objects.list('index/'),
-    objects.list('damaged/'),
-  ])
-  const suspects = new Set(marks.map(({ name }) => name))
-  const byId = new Map<string, Pack>()
-  for (const { bytes, name } of files) {
-    const id = PACK.exec(name)?.[1]
-    if (id !== undefined) byId.set(id, { id, bytes, isSuspect: suspects.has(suspectName(id)) })
-  }
-  const names = indexes.flatMap(({ name }) => (INDEX.test(name) ? [name] : []))
-  await mapAtOnce(names, async (name) => {
-    const sealed = await objects.get(name).catch(ifDamaged)
-    const content = (sealed && sealer.open(name, sealed)) ?? Buffer.alloc(0)
-    for (let at = 0; at + ID_BYTES + 4 <= content.length;) {
-      const pack = byId.get(content.toString('hex', at, at + ID_BYTES))
-      const start = at + ID_BYTES + 4
-      at = start + content.readUInt32BE(start - 4)
-      if (pack !== undefined) pack.table = content.subarray(start, at)
-    }
-  })
-  const packs = [...byId.values()]
-  const unindexed = packs.filter(({ table }) => table === undefined)
-  await mapAtOnce(unindexed, (pack) => readTable(repository, pack))
-  const blobs = new BlobTable()
-  const waiting = addBlobs(repository, blobs, packs, false, [])
-  const soundRows = blobs.size
-  addBlobs(repository, blobs, packs, true, waiting)
-  return { blobs, soundRows, packs, objects: names, unindexed }
-}
-
-/** A patch: its pack, the place of its entry in the table, and its start. */
-type Waiting = readonly [pack: number, at: number, start: number]
-
-/**
- * Of two places of a blob the first counts. Whole blobs come first, and a patch only after its base. So no chain is a circle, although two
- * hosts may have patched two chunks against each other, and a patch without a base counts as missing. So does what a pack has lost because
- * it was cut short.
- *
- * @returns the patches that have no base.
- */
-function addBlobs(
-  { sealer }: Repository,
-  blobs: BlobTable,
-  packs: readonly Pack[],
-  ofSuspects: boolean,
-  earlier: readonly Waiting[],
-): Waiting[] {
-  let waiting = [...earlier]
-  for (const [pack, { bytes, isSuspect, table }] of packs.entries()) {
-    if (table === undefined || isSuspect !== ofSuspects) continue
-    for (let [at, start] = [0, 4 + table.length + sealer.addedBytes]; at + ENTRY_BYTES <= table.length;) {
-      const { base, id, length } = entryAt(table, at)
-      if (start + length > bytes) break
-      if (base === undefined) blobs.add({ id, pack, start, length })
-      else waiting.push([pack, at, start])
-      at += ENTRY_BYTES + (base?.length ?? 0)
-      start += length
-    }
-  }
-  for (let before = Infinity; waiting.length < before;) {
-    before = waiting.length
-    waiting = waiting.filter(([pack, at, start]) => {
-      const entry = entryAt(packs[pack]?.table as Buffer, at)
-      const base = blobs.find(entry.base as Buffer)
-      if (base !== -1) blobs.add({ ...entry, pack, start, base })
-      return base === -1
-    })
-  }
-  return waiting
-}
-
-function entryAt(table: Buffer, at: number): { id: Buffer; length: number; base: Buffer | undefined } {
-  const field = table.readUInt32BE(at + HASH_BYTES)
-  const base = field < IS_PATCH ? undefined : table.subarray(at + ENTRY_BYTES, at + ENTRY_BYTES + HASH_BYTES)
-  return { id: table.subarray(at, at + HASH_BYTES), length: field % IS_PATCH, base }
-}
 
 /** Undefined for a whole blob. */
 export const baseIdOf = ({ blobs }: Index, { base }: Blob): Buffer | undefined =>
@@ -139,21 +30,12 @@ export const baseIdOf = ({ blobs }: Index, { base }: Blob): Buffer | undefined =
 const labelOf = (id: Buffer, base: Buffer | undefined): string =>
   id.toString('hex') + (base?.toString('hex') ?? '')
 
-async function readTable({ objects, sealer }: Repository, pack: Pack): Promise<void> {
-  const name = packName(pack.id)
-  const head = pack.bytes < 4 ? undefined : await objects.get(name, { start: 0, length: 4 })
-  const length = head?.length === 4 ? head.readUInt32BE(0) : 0
-  if (length === 0 || length > Math.min(INDEX_BYTES, pack.bytes - 4)) return
-  const sealed = await objects.get(name, { start: 4, length })
-  const table = sealed && sealer.open(name, sealed)
-  if (table !== undefined) pack.table = table
-}
-
 /** @returns the bytes that it has written. */
 export async function writeIndex({ objects, sealer }: Repository, packs: readonly Pack[]): Promise<number> {
   let [parts, bytes, written]: [Buffer[], number, number] = [[], 0, 0]
   for (const [number, { id, table }] of packs.entries()) {
-    if (table !== undefined) parts.push(Buffer.from(id, 'hex'), u32(table.length), table)
+    if (table !== undefined)
+      parts.push(Buffer.from(id, 'hex'), u32(table.length), table.subarray(0, table.length))
     bytes += table?.length ?? 0
     if (bytes === 0 || (bytes < INDEX_BYTES && number < packs.length - 1)) continue
     const name = `index/${randomName()}`

@@ -3,14 +3,12 @@
  *
  * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
  */
-import { giveBack } from '../../protocols/buffers.ts'
 import { inWorker } from '../files/pack-pool.ts'
-import { toPromise } from '../images/answer-promise.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
 import type { Chain } from '../images/patch.ts'
 import { isZeros } from '../images/runs.ts'
-import type { Stores } from './backups.ts'
 import { linksOf, movable, readChains } from './chains.ts'
+import type { LocalImages } from './local-images.ts'
 import { ifDamaged } from './objects.ts'
 import type { Reader } from './packs.ts'
 import type { StoredImage } from './repository.ts'
@@ -57,31 +55,28 @@ function idAt(node: Buffer | undefined, place: number): Buffer | undefined {
 /** Reads chunks from this peer's store, and makes a patch of each for which that pays. */
 export async function blobsFor(
   reader: Reader,
-  stores: Stores,
+  local: LocalImages,
   chunks: readonly NewChunk[],
 ): Promise<NewBlob[]> {
   const { index } = reader
   const blobs: NewBlob[] = await Promise.all(
-    chunks.map(async ({ id }) => ({ id, frame: await frameOf(stores, id) })),
+    chunks.map(async ({ id }) => ({ id, frame: await local.read(id.toString('hex')) })),
   )
   const wanted = chunks.flatMap(({ base }, at) => {
     const blob = blobs[at] as NewBlob
     return base !== undefined && blob.frame.length >= FRAME_BYTES_MIN ? [{ ...blob, at, row: base }] : []
   })
-  const bases = await readBases(reader, stores, new Set(wanted.map(({ row }) => row)))
+  const bases = await readBases(reader, local, new Set(wanted.map(({ row }) => row)))
   const tried = wanted.filter(({ row }) => bases.has(row))
   if (tried.length === 0) return blobs
   const { chains, transfer } = movable(tried.map(({ frame, row }) => [...(bases.get(row) as Chain), frame]))
-  for (const frame of [...bases.values()].flat()) giveBack(frame)
   const patches = await inWorker('patch', chains, transfer)
   for (const [each, { at, frame, id, row }] of tried.entries()) {
     const patch = patches[each]
     const [, ...earlier] = linksOf(index, row)
     // The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep.
-    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length) {
+    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length)
       blobs[at] = { id, frame: patch, base: index.blobs.at(row).id }
-      giveBack(frame)
-    }
   }
   return blobs
 }
@@ -89,13 +84,13 @@ export async function blobsFor(
 /** From this peer's store if it still has them, which saves a download. Without those that are damaged. */
 async function readBases(
   reader: Reader,
-  stores: Stores,
+  local: LocalImages,
   rows: ReadonlySet<number>,
 ): Promise<Map<number, Chain>> {
   const bases = new Map<number, Chain>()
   await Promise.all(
     [...rows].map((row) =>
-      frameOf(stores, reader.index.blobs.at(row).id).then(
+      local.read(reader.index.blobs.at(row).id.toString('hex')).then(
         (frame) => bases.set(row, [frame]),
         () => {},
       ),
@@ -106,6 +101,3 @@ async function readBases(
     for (const { chain, row } of batch) if (chain !== undefined) bases.set(row, chain)
   return bases
 }
-
-const frameOf = ({ chunks }: Stores, id: Buffer): Promise<Uint8Array> =>
-  toPromise((done) => chunks.read(id.toString('hex'), done))

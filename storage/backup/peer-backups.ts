@@ -1,117 +1,198 @@
-/** The port of backups.ts on real folders and buckets. */
-import { failureOf } from '../../protocols/errors.ts'
+/**
+ * The port of backups.ts on real folders and buckets. Each place that is in use has a process of its own (place-process.ts). So neither
+ * the size of a repository nor a mount that hangs takes anything from the peer, or from the work on another place.
+ *
+ *   none ──a call──▶ working ◀──▶ silent ──a job is cancelled, or GIVE_UP_MS──▶ killed ──it exits──▶ none
+ *                       └──IDLE_MS without a call, or another place needs a process──▶ none
+ *
+ * While a place is silent its jobs wait, and all other calls fail at once.
+ *
+ * Invariant: a place has one process at a time. The next one deletes the locks of the last, which must not write any more by then.
+ */
+import { hash, randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import { GodwitError } from '../../protocols/errors.ts'
+import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import { Child } from '../files/child.ts'
 import { answer } from '../images/answer-promise.ts'
-import type { Backups, Stores, Task } from './backups.ts'
-import { load } from './load.ts'
-import { isDamage, mapAtOnce } from './objects.ts'
-import { type Index, packName, type Reader, readIndex } from './packs.ts'
-import { Places } from './places.ts'
-import { nameOf, randomName, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
-import { save } from './save.ts'
-import { keepSpare, usingSpare } from './spare.ts'
-import { sweep } from './sweep.ts'
-import { verify } from './verify.ts'
+import { type Backups, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
+import { type LocalImages, localImages } from './local-images.ts'
+import { unusable } from './objects.ts'
+import type { Work } from './place-process.ts'
+import type { PlaceTerms } from './place-work.ts'
 
-/** Of a read during which sweeps move what it needs. */
-const ATTEMPTS = 3
+/** The backups of a schedule follow each other, and share the index in memory. */
+const IDLE_MS = 30_000
+/** By then other hosts take its locks for dead (locks.ts). */
+const GIVE_UP_MS = 10 * 60_000
+/** For the jobs of a peer that stops to release their locks. */
+const CLOSE_MS = 5_000
+/** Threads for files. With Node's four, slow writes would hold up the probe of silence.ts. */
+const FILE_THREADS = '48'
 
-/** @param folder For keys and credentials. @param peer The id of this peer. */
+/** @param folder Gets `backup-places` for keys and credentials, and `backup-cache`. @param peer The id of this peer. */
 export function openBackups(
   folder: string,
   peer: string,
   stores: Stores,
+  silentMs = PLACE_SILENT_MS,
 ): Backups & { close(): Promise<void> } {
-  const places = new Places(folder)
-  const owner = { peer, run: randomName().slice(0, 8) }
-  const closing = new AbortController()
-  const running = new Set<Promise<unknown>>()
+  const processes = new Map<string, PlaceProcess>()
+  let run = newRun()
+  let isClosed = false
 
-  /** Requests are not aborted with the task, so that its lock is still released. */
-  function at<T>(
-    place: string,
-    { writes = false, count }: Pick<Task, 'count'> & { readonly writes?: boolean },
-    done: Done<T>,
-    work: (repository: Repository) => Promise<T>,
-  ): void {
-    const result = places.connect(place, writes, closing.signal, count).then(work)
-    const ended: Promise<unknown> = result.catch(() => {}).then(() => running.delete(ended))
-    running.add(ended)
-    answer(
-      done,
-      () => result,
-      (error) =>
-        (error as Error).name === 'AbortError'
-          ? { code: 'CANCELLED', what: `the work on ${place}` }
-          : failureOf(error),
-    )
+  function start(place: string): PlaceProcess {
+    for (const other of processes.values()) other.endIfIdle()
+    const name = hash('sha256', place).slice(0, 32)
+    const file = join(folder, 'backup-places', `${name}.json`)
+    const terms = {
+      place,
+      file,
+      cacheFolder: join(folder, 'backup-cache', name),
+      owner: { peer, run },
+      silentMs,
+    }
+    const started = new PlaceProcess(terms, stores, (isClean) => {
+      processes.delete(place)
+      // Only then: two places may be one repository, and each would take the other's locks for dead.
+      if (!isClean) run = newRun()
+    })
+    processes.set(place, started)
+    return started
   }
 
-  const untilClosed = (task: Task): Task => ({
-    ...task,
-    signal: AbortSignal.any([task.signal, closing.signal]),
-  })
+  function call<T>(place: string, method: Work['method'], args: unknown[], done: Done<T>, task?: Task): void {
+    answer(done, async () => {
+      const ending = processes.get(place)?.exiting
+      if (ending !== undefined) await ending
+      if (isClosed) throw cancelled(place)
+      return (processes.get(place) ?? start(place)).call<T>(method, args, task)
+    })
+  }
 
   return {
-    open: (place, opening, done) => answer(done, () => places.open(place, opening)),
-    endpoint: (place, done) => answer(done, () => places.endpoint(place)),
-    list: (place, vm, done) => at(place, {}, done, (repository) => readBackups(repository, vm)),
-    save: (place, order, task, done) =>
-      at(place, { ...task, writes: true }, done, async (repository) => {
-        const backup = await save(repository, stores, order, owner, untilClosed(task))
-        await keepSpare(repository.objects)
-        return backup
-      }),
-    load: (place, backup, task, done) =>
-      at(place, task, done, (repository) =>
-        unlocked(repository, (reader) => load(reader, stores, backup, untilClosed(task))),
-      ),
-    verify: (place, backups, task, done) =>
-      at(place, task, done, async (repository) => {
-        const check = (reader: Reader) => verify(reader, backups, untilClosed(task))
-        const { bytes, faults } = await unlocked(repository, check, (found) => found.faults.length > 0)
-        // Another host may have pruned it meanwhile.
-        const records = await mapAtOnce(faults, ({ backup }) => repository.objects.get(nameOf(backup)))
-        return { bytes, faults: faults.filter((_, each) => records[each] !== undefined) }
-      }),
-    forget: (place, backups, done) =>
-      at(
-        place,
-        {},
-        done,
-        async ({ objects }) => void (await mapAtOnce(backups, (each) => objects.remove(nameOf(each)))),
-      ),
-    sweep: (place, task, done) =>
-      at(place, task, done, (repository) =>
-        usingSpare(repository.objects, () => sweep(repository, owner, untilClosed(task))),
-      ),
-    lastDrill: (place, vm, done) => at(place, {}, done, (repository) => readDrill(repository, vm)),
-    noteDrill: (place, vm, drill, done) =>
-      at(place, {}, done, (repository) => writeDrill(repository, vm, drill)),
+    isSilent: (place) => processes.get(place)?.isSilent === true,
+    open: (place, opening, done) => call(place, 'open', [opening], done),
+    endpoint: (place, done) => call(place, 'endpoint', [], done),
+    list: (place, vm, done) => call(place, 'list', [vm], done),
+    save: (place, order, task, done) => call(place, 'save', [order], done, task),
+    load: (place, backup, task, done) => call(place, 'load', [backup], done, task),
+    verify: (place, backups, task, done) => call(place, 'verify', [backups], done, task),
+    forget: (place, backups, done) => call(place, 'forget', [backups], done),
+    sweep: (place, task, done) => call(place, 'sweep', [], done, task),
+    lastDrill: (place, vm, done) => call(place, 'lastDrill', [vm], done),
+    noteDrill: (place, vm, drill, done) => call(place, 'noteDrill', [vm, drill], done),
     async close() {
-      closing.abort()
-      await Promise.all(running)
+      isClosed = true
+      await Promise.all(processes.values().map((each) => each.close()))
     },
   }
 }
 
-/** Readers take no lock, so that a disk that is mounted read-only will do. A fault counts only if no pack was deleted meanwhile. */
-async function unlocked<T>(
-  repository: Repository,
-  read: (reader: Reader) => Promise<T>,
-  hasFault: (result: T) => boolean = () => false,
-): Promise<T> {
-  const isOutdated = async ({ packs }: Index): Promise<boolean> => {
-    const present = new Set((await repository.objects.list('packs/')).map(({ name }) => name))
-    return packs.some(({ id }) => !present.has(packName(id)))
+type Figures = Parameters<Task['progress']>[0]
+/** `phase`: the last that the task has reported. */
+type OpenCall = { readonly task: Task | undefined; readonly fail: (error: Error) => void; phase: string }
+
+class PlaceProcess {
+  isSilent = false
+  readonly #place: string
+  readonly #child: Child
+  readonly #open = new Map<number, OpenCall>()
+  readonly #killed = Promise.withResolvers<void>()
+  #giveUp: NodeJS.Timeout | undefined
+  #lastId = 0
+
+  constructor(terms: PlaceTerms, stores: Stores, onExit: (isClean: boolean) => void) {
+    const ended = new AbortController()
+    const images = localImages(stores, ended.signal)
+    this.#place = terms.place
+    this.#child = new Child({
+      file: new URL('place-process.ts', import.meta.url),
+      args: [JSON.stringify(terms)],
+      env: { UV_THREADPOOL_SIZE: FILE_THREADS },
+      idleMs: IDLE_MS,
+      errorOf: (why) => unusable(terms.place, `the process that works on it has ended: ${why}`),
+      handlers: {
+        images: async ({ args, method }: { method: keyof LocalImages; args: unknown[] }) => ({
+          value: await (Reflect.apply(images[method], undefined, args) as Promise<unknown>),
+        }),
+        progress: ({ figures, id }: { id: number; figures: Figures }) => ({
+          value: this.#progress(id, figures),
+        }),
+        count: ({ bytes, id }: { id: number; bytes: number }) => ({
+          value: this.#open.get(id)?.task?.count?.(bytes),
+        }),
+        silence: (isSilent: boolean) => ({ value: this.#setSilent(isSilent) }),
+      },
+    })
+    void this.#child.exited.then((isClean) => {
+      clearTimeout(this.#giveUp)
+      ended.abort()
+      onExit(isClean)
+    })
   }
-  for (let attempt = 1; ; attempt++) {
-    const index = await readIndex(repository)
+
+  async call<T>(method: Work['method'], args: readonly unknown[], task: Task | undefined): Promise<T> {
+    if (task?.signal.aborted) throw cancelled(this.#place)
+    if (this.isSilent) throw silentPlace(this.#place)
+    const id = ++this.#lastId
+    const failed = Promise.withResolvers<never>()
+    const cancel = (): void => {
+      this.#child.calls.call('cancel', id).catch(() => {})
+      if (this.isSilent) this.#kill()
+    }
+    this.#open.set(id, { task, fail: failed.reject, phase: 'starting' })
+    task?.signal.addEventListener('abort', cancel)
     try {
-      const result = await read({ repository, index })
-      if (!hasFault(result) || attempt === ATTEMPTS || !(await isOutdated(index))) return result
-    } catch (error) {
-      if (!isDamage(error) || attempt === ATTEMPTS || !(await isOutdated(index))) throw error
+      return await Promise.race([this.#child.calls.call<T>('work', { id, method, args }), failed.promise])
+    } finally {
+      task?.signal.removeEventListener('abort', cancel)
+      this.#open.delete(id)
     }
   }
+
+  /** The exit of a process that takes no more calls, unless it hangs. */
+  get exiting(): Promise<unknown> | undefined {
+    return this.#child.isEnding && !this.isSilent ? this.#child.exited : undefined
+  }
+
+  endIfIdle(): void {
+    if (this.#open.size === 0 && !this.isSilent) this.#child.retire()
+  }
+
+  async close(): Promise<void> {
+    this.#child.retire()
+    const timer = setTimeout(() => this.#kill(), this.isSilent ? 0 : CLOSE_MS)
+    await Promise.race([this.#child.exited, this.#killed.promise])
+    clearTimeout(timer)
+  }
+
+  #progress(id: number, figures: Figures): void {
+    const call = this.#open.get(id)
+    if (call !== undefined && figures.phase !== undefined) call.phase = figures.phase
+    call?.task?.progress(figures)
+  }
+
+  #setSilent(isSilent: boolean): void {
+    this.isSilent = isSilent
+    clearTimeout(this.#giveUp)
+    if (isSilent) this.#giveUp = setTimeout(() => this.#kill(), GIVE_UP_MS).unref()
+    for (const { fail, phase, task } of this.#open.values()) {
+      task?.progress({ phase: isSilent ? SILENT_PHASE : phase })
+      if (isSilent && task === undefined) fail(silentPlace(this.#place))
+      if (isSilent && task?.signal.aborted) this.#kill()
+    }
+  }
+
+  #kill(): void {
+    for (const { fail, task } of this.#open.values()) if (task?.signal.aborted) fail(cancelled(this.#place))
+    this.#child.kill(this.isSilent ? silentPlace(this.#place) : cancelled(this.#place))
+    this.#killed.resolve()
+  }
 }
+
+const newRun = (): string => randomBytes(4).toString('hex')
+
+const cancelled = (place: string): GodwitError =>
+  new GodwitError({ code: 'CANCELLED', what: `the work on ${place}` })

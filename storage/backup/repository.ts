@@ -24,9 +24,14 @@ import {
   type Objects,
   unusable,
 } from './objects.ts'
+import type { IndexCache } from './pack-index.ts'
 import { encrypting, PLAIN, type Sealer } from './sealing.ts'
 
-export type Repository = { readonly objects: Objects; readonly sealer: Sealer }
+export type Repository = {
+  readonly objects: Objects
+  readonly sealer: Sealer
+  readonly indexCache?: IndexCache
+}
 
 const FORMAT = 'godwit-backup'
 const VERSION = 1

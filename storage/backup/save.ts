@@ -6,18 +6,18 @@
  *
  * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were written.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { contentOf } from '../../protocols/points.ts'
 import { WORKERS } from '../files/pack-pool.ts'
-import { toPromise } from '../images/answer-promise.ts'
 import { pack } from '../images/chunk-content.ts'
-import { dataBytesOf, type Manifest, partsOf } from '../images/manifest.ts'
-import { HASH_BYTES, partCount } from '../images/merkle.ts'
-import type { Order, Stores, Task } from './backups.ts'
-import { BlobTable } from './blob-table.ts'
+import { groupCount, HASH_BYTES, PART_BYTES } from '../images/merkle.ts'
+import type { Order, Task } from './backups.ts'
+import type { Pack } from './blob-table.ts'
+import { IdSet } from './id-table.ts'
+import type { LocalImages } from './local-images.ts'
 import { lockToWrite, type Owner } from './locks.ts'
 import { mapAtOnce } from './objects.ts'
-import { Packer, readIndex, writeIndex } from './packs.ts'
+import { readIndex } from './pack-index.ts'
+import { Packer, writeIndex } from './packs.ts'
 import { type BaseAt, basesIn, blobsFor, type NewBlob } from './patches.ts'
 import {
   type Backup,
@@ -33,20 +33,20 @@ import { blobIdOf, GROUP_PARTS, idsIn } from './trees.ts'
 const BATCH = 16
 /** Batches in progress: while the workers compare some, the next are read. */
 const AHEAD = WORKERS + 2
+/** Packs whose tables stay in memory until they go into an index object: those of 16 GiB. */
+const INDEX_PACKS = 2_048
 
 export async function save(
   repository: Repository,
-  stores: Stores,
+  local: LocalImages,
   order: Order,
   owner: Owner,
   task: Task,
 ): Promise<Backup> {
   const { objects } = repository
   const names = [...new Set(contentOf(order.point.disks, order.point).map(({ image }) => image))]
-  const manifests = await mapAtOnce(names, (image) =>
-    toPromise<Manifest>((done) => stores.manifests.get(image, done)),
-  )
-  const totalBytes = manifests.reduce((sum, each) => sum + dataBytesOf(each), 0)
+  const sizes = await mapAtOnce(names, async (image) => ({ image, ...(await local.sizeOf(image)) }))
+  const totalBytes = sizes.reduce((sum, { dataBytes }) => sum + dataBytes, 0)
   const waits = (): void => task.progress({ phase: 'waiting for a prune' })
   const lock = await lockToWrite(objects, owner, task.signal, waits)
   const packer = new Packer(repository)
@@ -61,15 +61,20 @@ export async function save(
       readLastBackup(repository, order.point.vm),
     ])
     const reader = { repository, index }
-    const added = new BlobTable()
+    const added = new IdSet()
     let doneBytes = 0
+    let addedBytes = 0
+
+    const indexWritten = async (others: readonly Pack[] = []): Promise<void> => {
+      const written = packer.written.splice(0)
+      const indexBytes = await writeIndex(repository, [...others, ...written])
+      addedBytes += written.reduce((sum, each) => sum + each.bytes, indexBytes)
+    }
 
     /** Whether the caller has to add the blob. */
     const claim = (id: Buffer): boolean => {
       const row = index.blobs.find(id)
-      if ((row !== -1 && row < index.soundRows) || added.find(id) !== -1) return false
-      added.add({ id, pack: 0, start: 0, length: 0 })
-      return true
+      return (row === -1 || row >= index.soundRows) && added.add(id)
     }
 
     const addNode = async (content: Buffer | undefined): Promise<Buffer> => {
@@ -79,20 +84,19 @@ export async function save(
       return id
     }
 
-    /** @returns a copy of the part; undefined if it has only zeros. */
+    /** @returns the part; undefined if it has only zeros. */
     const addChunks = async (
-      borrowed: Buffer,
+      part: Buffer,
       chunkBytes: number,
       bases: () => Promise<BaseAt>,
     ): Promise<Buffer | undefined> => {
-      const part = Buffer.from(borrowed)
       const ids = idsIn(part)
       const missing = ids.filter(({ id }) => claim(id))
       const baseAt = missing.length === 0 ? undefined : await bases()
       for (let first = 0; first < missing.length; first += BATCH) {
         task.signal.throwIfAborted()
         const chunks = missing.slice(first, first + BATCH).map(({ at, id }) => ({ id, base: baseAt?.(at) }))
-        const batch = blobsFor(reader, stores, chunks)
+        const batch = blobsFor(reader, local, chunks)
         // Its failure is thrown when its turn comes.
         batch.catch(() => {})
         batches.push(batch)
@@ -104,31 +108,32 @@ export async function save(
     }
 
     const images: StoredImage[] = []
-    for (const manifest of manifests) {
-      const { bytes, chunkBytes, image } = manifest
+    for (const { bytes, chunkBytes, image } of sizes) {
       const groups: string[] = []
-      const parts: (Buffer | undefined)[] = []
       const before = last?.point.disks[order.point.disks.findIndex((disk) => disk.image === image)]
       const bases = basesIn(
         reader,
         last?.images.find((each) => each.image === before?.image),
       )
-      for (const part of partsOf(manifest)) {
-        const number = groups.length * GROUP_PARTS + parts.length
-        parts.push(await addChunks(part, chunkBytes, () => bases(number)))
-        if (parts.length < GROUP_PARTS && number + 1 < partCount(manifest)) continue
+      for (let group = 0; group < groupCount({ bytes, chunkBytes }); group++) {
+        task.signal.throwIfAborted()
+        const hashes = await local.group(image, group)
+        const parts = hashes === undefined ? Array.from<Buffer | undefined>({ length: GROUP_PARTS }) : []
+        for (let at = 0; hashes !== undefined && at < hashes.length; at += PART_BYTES) {
+          const number = group * GROUP_PARTS + parts.length
+          parts.push(await addChunks(hashes.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
+        }
         await packBatches(0)
         // One after the other in a pack, so that one request reads them.
         const ids: Buffer[] = []
-        for (const each of parts.splice(0)) ids.push(await addNode(each))
+        for (const each of parts) ids.push(await addNode(each))
         groups.push((await addNode(Buffer.concat(ids))).toString('hex'))
-        await nextTurn(undefined, { signal: task.signal })
+        if (packer.written.length >= INDEX_PACKS) await indexWritten()
       }
       images.push({ image, bytes, chunkBytes, groups })
     }
     await packer.finish()
-    const indexBytes = await writeIndex(repository, [...index.unindexed, ...packer.written])
-    const addedBytes = packer.written.reduce((sum, each) => sum + each.bytes, indexBytes)
+    await indexWritten(index.packs.filter((each) => each.index === undefined))
     const backup = { ...order, images, addedBytes }
     task.signal.throwIfAborted()
     await lock.confirm()

@@ -8,17 +8,17 @@
  */
 import { PARTIAL } from '../files/durable.ts'
 import type { Task } from './backups.ts'
-import type { Blob } from './blob-table.ts'
+import type { Blob, Pack } from './blob-table.ts'
 import { type Lock, lockToSweep, type Owner } from './locks.ts'
 import { damaged, mapAtOnce, unusable } from './objects.ts'
+import { type Index, readIndex } from './pack-index.ts'
 import {
   baseIdOf,
-  type Pack,
+  INDEX_BYTES,
   Packer,
   packName,
   readBlobs,
   type Reader,
-  readIndex,
   suspectName,
   writeIndex,
 } from './packs.ts'
@@ -90,14 +90,31 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
     await packer.finish()
     await remove(batch.map(({ pack }) => pack))
   }
-  if (gone.size > 0 || index.objects.length > 1) {
-    await writeIndex(repository, [...index.packs.filter((pack) => !gone.has(pack)), ...packer.written])
-    await mapAtOnce(index.objects, (name) => objects.remove(name))
-  }
+  await renewIndex(repository, index, gone, packer.written)
   const files = await mapAtOnce(['packs/', 'index/', 'points/'], (folder) => objects.list(folder))
   const left = files.flat().filter(({ name }) => LEFT.test(name) && name.endsWith(PARTIAL))
   await mapAtOnce(left, ({ name }) => objects.remove(name))
   return bytesOf([...gone, ...left]) - bytesOf(packer.written)
+}
+
+/** Replaces the index objects that are small, or much unused. Other hosts keep their copies of the rest. */
+async function renewIndex(
+  repository: Repository,
+  { objects, packs }: Index,
+  gone: ReadonlySet<Pack>,
+  written: readonly Pack[],
+): Promise<void> {
+  const left = packs.filter((pack) => !gone.has(pack))
+  const byObject = Map.groupBy(left, ({ index }) => index)
+  const isGood = (name: string, bytes: number): boolean => {
+    const usedBytes = (byObject.get(name) ?? []).reduce((sum, { table }) => sum + (table?.length ?? 0), 0)
+    return usedBytes >= NEEDED_SHARE_MIN * Math.max(bytes, INDEX_BYTES)
+  }
+  const old = [...objects].flatMap(([name, bytes]) => (isGood(name, bytes) ? [] : [name]))
+  if (gone.size === 0 && old.length <= 1) return
+  const moved = [undefined, ...old].flatMap((name) => byObject.get(name) ?? [])
+  await writeIndex(repository, [...moved, ...written])
+  await mapAtOnce(old, (name) => repository.objects.remove(name))
 }
 
 const bytesOf = (all: readonly { bytes: number }[]): number => all.reduce((sum, { bytes }) => sum + bytes, 0)

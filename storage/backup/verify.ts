@@ -1,9 +1,10 @@
 /** Reads all that some backups need, and checks each chunk against its id. */
 import type { Task, Verified } from './backups.ts'
-import type { Blob } from './blob-table.ts'
+import type { Blob, Pack } from './blob-table.ts'
 import { readChains, rebuild } from './chains.ts'
 import { isDamage, mapAtOnce } from './objects.ts'
-import { type Index, type Pack, type Reader, suspectName } from './packs.ts'
+import type { Index } from './pack-index.ts'
+import { type Reader, suspectName } from './packs.ts'
 import type { Backup } from './repository.ts'
 import { changed, idsIn, readParts, rowOf } from './trees.ts'
 

@@ -1,8 +1,8 @@
-/** The process in which hypercore runs (remote-core.ts). Invariant: it does not outlive its peer, which holds the lock of the data folder. */
+/** The process in which hypercore runs (remote-core.ts). */
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import Core, { type HypercoreOptions } from 'hypercore'
-import { type Message, ThreadCalls } from '../files/thread-calls.ts'
+import { serveParent } from '../files/child.ts'
 
 export type Method = Exclude<keyof Core, 'key' | 'length'>
 /** A core that is not open in this process is opened first. */
@@ -19,24 +19,12 @@ export type CoreAnswer =
 
 const cores = new Map<number, Promise<Core>>()
 
-const calls = new ThreadCalls(
-  // With a callback, a send to a peer that has died is no uncaught error.
-  { send: (message) => void process.send?.(message, undefined, {}, () => {}) },
-  {
-    core: async (call: CoreCall) => ({ value: await answer(call) }),
-    key: (publicKey: Uint8Array) => ({ value: Core.key(publicKey) }),
-    close: async (id: number) => ({ value: await close(id) }),
-    exit: () => Promise.allSettled([...cores.keys()].map(close)).then(() => process.exit()),
-  },
-)
-
-process.title = 'godwit-journal'
-const die = (): void => void process.kill(process.pid, 'SIGKILL')
-if (!process.connected) die()
-process.on('disconnect', die)
-process.on('message', (message: Message) => calls.receive(message))
-// A signal for all processes of a service must not take the last entries of a peer that stops.
-process.on('SIGTERM', () => {})
+serveParent('godwit-journal', {
+  core: async (call: CoreCall) => ({ value: await answer(call) }),
+  key: (publicKey: Uint8Array) => ({ value: Core.key(publicKey) }),
+  close: async (id: number) => ({ value: await close(id) }),
+  exit: () => Promise.allSettled([...cores.keys()].map(close)).then(() => process.exit()),
+})
 
 async function answer({ args, id, method, options, path }: CoreCall): Promise<CoreAnswer> {
   try {

@@ -48,7 +48,8 @@ const IDLE_PEER: Uses = {
   '{node/features/networks/routing,protocols/cards}':
     'any peer passes on where the addresses of networks are',
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
-  'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
+  'storage/backup/{backups,peer-backups,local-images,objects}.ts':
+    'the port, without the code of its processes',
   'node{,/parts,/toolkit,/toolkit/jobs,/features}': 'the peer itself, its runners, and the list of features',
   'node/{cluster/*,state,state/*,placement}': 'its part in the groups',
   'node/placement/{planner,policy,sites}': 'the schemas of policies, prices and plans',

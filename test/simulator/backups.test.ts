@@ -29,7 +29,7 @@ contract('backups in the simulator', (t) => {
 contract('backups in a folder', async (t) => {
   const host = async (name: string) => {
     const stores = await newHost(t)
-    return { ...stores, backups: openBackups(join(stores.folder, 'keys'), name, stores) }
+    return { ...stores, backups: openBackups(stores.folder, name, stores) }
   }
   const hosts = [await host('a'), await host('b')] as const
   const place = join(hosts[0].folder, 'backups')

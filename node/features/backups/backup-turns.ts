@@ -7,12 +7,19 @@ import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
+import { type Backups, silentPlace } from '../../../storage/backup/backups.ts'
 import { shortened } from '../../base/text.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import { parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
+
+type Ports = {
+  readonly backups?: Pick<Backups, 'isSilent'> | undefined
+  readonly clock: Clock
+  readonly events: Events
+}
 
 /** Why the last backup and the last drill have failed; empty if they have not. */
 type Whys = { readonly backup: string; readonly drill: string }
@@ -52,8 +59,10 @@ const LOOK_MS = 3_600_000
 const SWEEP_MS = 6 * 3_600_000
 /** The hosts of other sites ask, too. */
 const TURNS_MAX = 10_000
-/** Backups that a schedule runs at once; each has three packs in memory. */
+/** Backups that a schedule runs at once for one place; each has three packs in memory. */
 const AT_ONCE = 2
+/** Each has a process. Those that hang do not count. */
+const PLACES_AT_ONCE = 4
 /** A question may come this late, as over a slow link, and its turn still keeps its place in the queue. */
 const LATE_MS = 10_000
 
@@ -63,6 +72,7 @@ const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, msOf(rule.every) 
 export class BackupTurns {
   readonly #clock: Clock
   readonly #events: Events
+  readonly #isSilent: (place: string) => boolean
   readonly #asking = new Map<string, Asking>()
   readonly #turns = new Map<string, Turn>()
   /** Turns that run or are due, the oldest first. One that waits expires when its host stops asking. */
@@ -70,7 +80,8 @@ export class BackupTurns {
   readonly #sweeps = new Map<string, { sweptMs: number; hasWaste: boolean }>()
   #isDrilling = false
 
-  constructor({ clock, events }: { readonly clock: Clock; readonly events: Events }) {
+  constructor({ backups, clock, events }: Ports) {
+    this.#isSilent = (place) => backups?.isSilent(place) === true
     this.#clock = clock
     this.#events = events
   }
@@ -123,7 +134,8 @@ export class BackupTurns {
     asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
-    else if (nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
+    // A writer that has left the mesh is not worth waiting for.
+    else if (outcome.failure.code === 'NOT_FOUND' || nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = { ...before, backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}` }
     const why = asking.whys.backup
     if (why !== '' && before.backup === '')
@@ -160,11 +172,15 @@ export class BackupTurns {
     if (this.#queue.has(key) || JSON.stringify(rule) !== turn.rule || nowMs >= turn.notBeforeMs)
       this.#queue.set(key, { vm, rule, turn, sinceMs, expiresMs, isRunning })
     const isStarved = !isRunning && nowMs - sinceMs > msOf(every)
-    // A backup may never end, as on a network disk that hangs.
     const isLate = isStarved || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, msOf(every))
     const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
-    const isPending = turn.rule === '' && !isLate
-    return { backup: turn.why || whyLate, drill: drill === undefined ? '' : turn.drillWhy, isPending }
+    const whySilent = this.#isSilent(to) ? describeFailure(silentPlace(to).failure) : ''
+    const isPending = turn.rule === '' && !isLate && whySilent === ''
+    return {
+      backup: whySilent || turn.why || whyLate,
+      drill: drill === undefined ? '' : turn.drillWhy,
+      isPending,
+    }
   }
 
   isFailing(): boolean {
@@ -179,7 +195,13 @@ export class BackupTurns {
   admitted(): string[] {
     for (const [key, { expiresMs, isRunning }] of this.#queue)
       if (!isRunning && expiresMs < this.#clock.nowMs()) this.#queue.delete(key)
-    return [...this.#queue.keys().take(AT_ONCE)]
+    const places = [...Map.groupBy(this.#queue, ([, { rule }]) => rule.to)]
+    const isWorking = ([, turns]: (typeof places)[number]): boolean =>
+      turns.some(([, { isRunning }]) => isRunning)
+    const answering = places.filter(([place]) => !this.#isSilent(place))
+    const chosen = [...answering.filter(isWorking), ...answering.filter((each) => !isWorking(each))]
+    const turns = chosen.slice(0, PLACES_AT_ONCE).flatMap(([, own]) => own.slice(0, AT_ONCE))
+    return turns.map(([key]) => key)
   }
 
   begin(key: string): DueTurn {

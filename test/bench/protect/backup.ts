@@ -67,7 +67,7 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
   const disk = new Disk(join(folder, 'disk.raw'), bytes)
   try {
     const stores = { chunks, manifests: must(await openManifestStore(join(folder, 'manifests'))) }
-    const backups = openBackups(join(folder, 'places'), 'peer', stores)
+    const backups = openBackups(folder, 'peer', stores)
     const place = join(folder, 'godwit')
     await toPromise((done) => backups.open(place, { plain: false, writes: true, isNew: true }, done))
     let base = buildManifest(bytes, CHUNK_BYTES, Buffer.alloc((bytes / CHUNK_BYTES) * HASH_BYTES))

@@ -4,7 +4,8 @@ import test, { type ExecutionContext } from 'ava'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { linksOf } from '../../../storage/backup/chains.ts'
 import { load } from '../../../storage/backup/load.ts'
-import { readIndex } from '../../../storage/backup/packs.ts'
+import { localImages } from '../../../storage/backup/local-images.ts'
+import { readIndex } from '../../../storage/backup/pack-index.ts'
 import { DEPTH_MAX } from '../../../storage/backup/patches.ts'
 import { nameOf, type Repository } from '../../../storage/backup/repository.ts'
 import { sweep } from '../../../storage/backup/sweep.ts'
@@ -38,7 +39,7 @@ async function depthOf(repository: Repository, chunk: Buffer): Promise<number> {
 
 async function restores(t: ExecutionContext, repository: Repository, backup: Backup, disk: Buffer[]) {
   const host = await newHost(t)
-  await load({ repository, index: await readIndex(repository) }, host, backup, TASK)
+  await load({ repository, index: await readIndex(repository) }, localImages(host), backup, TASK)
   t.deepEqual(
     (await chunksOf(host, backup.point)).map((chunk, at) => chunk?.equals(disk[at] as Buffer)),
     disk.map(() => true),

@@ -12,7 +12,7 @@ import { newHost, pointOf, TASK, wordsOf } from './support.ts'
 test('the mount point of a disk that was pulled out stays empty, and another peer reads the disk with its key', async (t) => {
   const [host, other] = [await newHost(t), await newHost(t)]
   const [usb, pulled] = [join(host.folder, 'usb'), join(other.folder, 'usb')]
-  const [crane, heron] = [host, other].map((each) => openBackups(join(each.folder, 'places'), 'peer', each))
+  const [crane, heron] = [host, other].map((each) => openBackups(each.folder, 'peer', each))
   const open = (at: typeof crane, place: string, terms: Partial<Opening>): Promise<Opened> =>
     toPromise((done) => at?.open(place, { plain: false, writes: true, isNew: false, ...terms }, done))
   const point = await pointOf(host, ['a', '', 'b'])
@@ -22,7 +22,7 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
   await t.throwsAsync(save(), { message: /never used it/ })
   const { isFresh, key } = await open(crane, usb, {})
   t.deepEqual([isFresh, await open(crane, usb, {})], [true, { key, isFresh: false }])
-  t.is(statSync(join(host.folder, 'places')).mode & 0o077, 0)
+  t.is(statSync(join(host.folder, 'backup-places')).mode & 0o077, 0)
   const backup = await save()
   renameSync(usb, pulled)
   mkdirSync(usb)

@@ -2,7 +2,8 @@
 import type { ExecutionContext } from 'ava'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { readIndex } from '../../../storage/backup/packs.ts'
+import { localImages } from '../../../storage/backup/local-images.ts'
+import { readIndex } from '../../../storage/backup/pack-index.ts'
 import {
   createRepository,
   openRepository,
@@ -41,7 +42,7 @@ export const saved = (
   point: Point,
   owner = CRANE,
   task = TASK,
-): Promise<Backup> => save(repository, host, { point, storedMs: 1 }, owner, task)
+): Promise<Backup> => save(repository, localImages(host), { point, storedMs: 1 }, owner, task)
 
 /** The numbers of the points that can be restored. */
 export async function whole(repository: Repository): Promise<number[]> {

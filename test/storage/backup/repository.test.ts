@@ -4,7 +4,8 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { load } from '../../../storage/backup/load.ts'
 import { STALE_MS } from '../../../storage/backup/locks.ts'
 import { MARKER } from '../../../storage/backup/objects.ts'
-import { readIndex } from '../../../storage/backup/packs.ts'
+import { localImages } from '../../../storage/backup/local-images.ts'
+import { readIndex } from '../../../storage/backup/pack-index.ts'
 import { nameOf, openRepository, readBackups, type Repository } from '../../../storage/backup/repository.ts'
 import { newKey } from '../../../storage/backup/sealing.ts'
 import { sweep } from '../../../storage/backup/sweep.ts'
@@ -42,7 +43,7 @@ for (const isPlain of [false, true])
       const other = await newHost(t)
       const [, listed] = (await readBackups(repository)).backups as [Backup, Backup]
       t.deepEqual(listed, second)
-      await load({ repository, index: await readIndex(repository) }, other, listed, TASK)
+      await load({ repository, index: await readIndex(repository) }, localImages(other), listed, TASK)
       t.is((await wordsOf(other, listed.point)).join(), changed.join())
       t.is(
         [...repository.objects.all.values()].some(({ content }) => content.includes('secret')),

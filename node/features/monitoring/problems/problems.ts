@@ -4,6 +4,7 @@
  *
  * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
  */
+import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, VmView } from '../../../rpc/views.ts'
 import { budgetSentence, minuteOf } from '../../../rpc/budget-text.ts'
 import { describeClock } from '../../../base/clock-difference.ts'
@@ -618,6 +619,20 @@ const rows = {
     ...remedy(forLateReplica),
   }),
   'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
+  'silent-place': row<JobView>({
+    level: 'act',
+    of: ({ jobs, vms }) =>
+      jobs.filter(
+        ({ phase, subject }) =>
+          phase === SILENT_PHASE &&
+          !vms.some((vm) => vm.name === subject && vm.backupFault?.kind === 'backup'),
+      ),
+    title: (jobs) =>
+      `A place of backups does not answer: ${listed(jobs.map(({ kind, subject }) => `${kind} ${subject}`))}`,
+    text: () => 'Its disk or server hangs. The work goes on when it answers, and fails after ten minutes.',
+    next: ([{ id }]) => ['godwit', 'job', 'cancel', id],
+    does: () => 'give it up now',
+  }),
   'failed-drill': backupFault(
     'drill',
     vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),

@@ -1,12 +1,11 @@
 /**
- * What this peer knows of the places of its backups: their keys and credentials, in one file each that only its user can read.
+ * What this peer knows of one place of its backups: its keys and credentials, in a file that only its user can read.
  *
  * Invariants: a key is on disk before anything is encrypted with it, and is never deleted. A repository is made only for an operator's
  * command, and where this peer has seen one before only with `isNew`.
  */
-import { hash } from 'node:crypto'
 import { mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/durable.ts'
 import type { Login, Opened, Opening, Task } from './backups.ts'
@@ -14,6 +13,7 @@ import { folderObjects, whyUnmounted } from './folder.ts'
 import { counting, isFolder, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
 import { encrypting, keyIn, newKey } from './sealing.ts'
+import type { SilenceWatch } from './silence.ts'
 
 type Known = {
   readonly place: string
@@ -26,57 +26,60 @@ type Known = {
   readonly isUsed: boolean
 }
 
-export class Places {
-  readonly #folder: string
+export class Place {
+  readonly #place: string
+  readonly #file: string
+  readonly #silence: SilenceWatch
+  readonly #closing: AbortSignal
   #last: Promise<unknown> = Promise.resolve()
 
-  constructor(folder: string) {
-    this.#folder = folder
+  constructor(place: string, file: string, silence: SilenceWatch, closing: AbortSignal) {
+    this.#place = place
+    this.#file = file
+    this.#silence = silence
+    this.#closing = closing
   }
 
   /** One at a time, because each may rewrite the file. */
-  open(place: string, opening: Opening): Promise<Opened> {
-    const opened = this.#last.then(() => this.#open(place, opening))
+  open(opening: Opening): Promise<Opened> {
+    const opened = this.#last.then(() => this.#open(opening))
     this.#last = opened.catch(() => {})
     return opened
   }
 
-  async endpoint(place: string): Promise<string | undefined> {
-    return (await this.#read(place))?.login?.endpoint
+  async endpoint(): Promise<string | undefined> {
+    return (await this.#read())?.login?.endpoint
   }
 
-  async connect(
-    place: string,
-    writes: boolean,
-    signal?: AbortSignal,
-    count?: Task['count'],
-  ): Promise<Repository> {
-    const known = await this.#read(place)
+  async connect(writes: boolean, count?: Task['count']): Promise<Repository> {
+    const place = this.#place
+    const known = await this.#read()
     if (known?.isUsed !== true)
       throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
-    const objects = await objectsAt(known, signal)
+    const objects = await this.#objects(known)
     const marker = await readMarker(objects)
     if (marker === undefined) throw noRepository(place)
     return openRepository(count ? counting(objects, count) : objects, keyFor(marker, known, writes))
   }
 
-  async #open(place: string, { isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {
+  async #open({ isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {
+    const place = this.#place
     const given =
       typed === undefined
         ? undefined
         : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
-    const before = (await this.#read(place)) ?? { place, keys: [], plain: false, isUsed: false }
+    const before = (await this.#read()) ?? { place, keys: [], plain: false, isUsed: false }
     const keys = [...new Set([given ?? [], before.keys].flat())]
     // Credentials with which an operator only reads do not replace those that a schedule needs.
     const keepsLogin =
-      !writes && login !== undefined && isSameServer(before, login) && (await isReachable(before))
+      !writes && login !== undefined && isSameServer(before, login) && (await this.#isReachable(before))
     let known: Known = {
       ...before,
       keys,
       plain: before.plain || plain,
       login: keepsLogin ? before.login : { ...before.login, ...login },
     }
-    const objects = await objectsAt(known)
+    const objects = await this.#objects(known)
     let marker = await readMarker(objects)
     if (marker === undefined) {
       if (!writes) throw noRepository(place)
@@ -98,8 +101,8 @@ export class Places {
     return { ...(key && { key }), isFresh }
   }
 
-  async #read(place: string): Promise<Known | undefined> {
-    const path = this.#pathOf(place)
+  async #read(): Promise<Known | undefined> {
+    const path = this.#file
     try {
       return JSON.parse(await readFile(path, 'utf8')) as Known
     } catch (error) {
@@ -112,29 +115,26 @@ export class Places {
   }
 
   async #write(known: Known): Promise<void> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
-    await writeWhole(this.#pathOf(known.place), (file) => file.writeFile(JSON.stringify(known)), 0o600)
+    await mkdir(dirname(this.#file), { recursive: true, mode: 0o700 })
+    await writeWhole(this.#file, (file) => file.writeFile(JSON.stringify(known)), 0o600)
   }
 
-  #pathOf(place: string): string {
-    return join(this.#folder, `${hash('sha256', place).slice(0, 32)}.json`)
+  /** The client of S3 is loaded only for a bucket. */
+  async #objects({ login, place }: Known): Promise<Objects> {
+    if (!place.startsWith('s3://')) return this.#silence.watch(folderObjects(place))
+    const { bucketObjects } = await import('./bucket.ts')
+    return this.#silence.watch(bucketObjects(place, login, this.#closing))
   }
-}
 
-/** The client of S3 is loaded only by a peer that has a bucket. */
-async function objectsAt({ login, place }: Known, signal?: AbortSignal): Promise<Objects> {
-  if (!place.startsWith('s3://')) return folderObjects(place)
-  const { bucketObjects } = await import('./bucket.ts')
-  return bucketObjects(place, login, signal)
+  #isReachable(known: Known): Promise<boolean> {
+    return this.#objects(known)
+      .then(readMarker)
+      .then(Boolean, () => false)
+  }
 }
 
 const isSameServer = ({ login }: Known, { endpoint = login?.endpoint }: Login): boolean =>
   endpoint === login?.endpoint
-
-const isReachable = (known: Known): Promise<boolean> =>
-  objectsAt(known)
-    .then(readMarker)
-    .then(Boolean, () => false)
 
 /**
  * The key to open it with; any other makes `openRepository` say why not. Someone who can write to the place can replace the marker, so a

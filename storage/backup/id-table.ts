@@ -1,0 +1,69 @@
+/** Rows of numbers that are found by an id, outside of the heap: a Map would take 200 bytes for each of millions of blobs. */
+import { HASH_BYTES } from '../images/merkle.ts'
+
+/** In a fuller table look-ups become slow. */
+const LOAD_MAX = 0.7
+
+/** The first word of a row is its *key*, the first four bytes of its id. The caller tells ids with equal keys apart. */
+export class IdTable {
+  size = 0
+  readonly #width: number
+  #words = new Uint32Array(0)
+  /** Open addressing: the number of a row plus one. */
+  #slots = new Uint32Array(1)
+
+  /** @param width Words in a row. */
+  constructor(width: number) {
+    this.#width = width
+  }
+
+  /** The number of the row; -1 if there is none. */
+  find(key: number, isSame: (row: number) => boolean): number {
+    const mask = this.#slots.length - 1
+    for (let slot = key & mask; ; slot = (slot + 1) & mask) {
+      const row = (this.#slots[slot] as number) - 1
+      if (row === -1 || (this.word(row, 0) === key && isSame(row))) return row
+    }
+  }
+
+  word(row: number, column: number): number {
+    return this.#words[row * this.#width + column] as number
+  }
+
+  add(words: readonly number[]): void {
+    if (this.size * this.#width === this.#words.length) this.reserve(1_024)
+    this.#words.set(words, this.size * this.#width)
+    this.#place(this.size++)
+  }
+
+  /** Makes room for this many more rows, and then for a quarter more. */
+  reserve(more: number): void {
+    if ((this.size + more) * this.#width <= this.#words.length) return
+    const rows = Math.ceil(1.25 * (this.size + more))
+    this.#words = new Uint32Array(this.#words.buffer.transfer(4 * rows * this.#width))
+    if (rows <= LOAD_MAX * this.#slots.length) return
+    this.#slots = new Uint32Array(2 ** Math.ceil(Math.log2(rows / LOAD_MAX)))
+    for (let row = 0; row < this.size; row++) this.#place(row)
+  }
+
+  #place(row: number): void {
+    const mask = this.#slots.length - 1
+    let slot = this.word(row, 0) & mask
+    while (this.#slots[slot] !== 0) slot = (slot + 1) & mask
+    this.#slots[slot] = row + 1
+  }
+}
+
+export class IdSet {
+  readonly #rows = new IdTable(HASH_BYTES / 4)
+
+  /** Whether it is new. */
+  add(id: Buffer): boolean {
+    const words = Array.from({ length: HASH_BYTES / 4 }, (_, column) => id.readUInt32BE(4 * column))
+    const isSame = (row: number): boolean =>
+      words.every((word, column) => this.#rows.word(row, column) === word)
+    if (this.#rows.find(id.readUInt32BE(0), isSame) !== -1) return false
+    this.#rows.add(words)
+    return true
+  }
+}

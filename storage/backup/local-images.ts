@@ -1,0 +1,72 @@
+/** The images of this peer, as the process of a place (place-process.ts) reads and writes them. Each call is one message. */
+import { GodwitError } from '../../protocols/errors.ts'
+import type { ChunkId, ImageId } from '../../protocols/ids.ts'
+import { toPromise } from '../images/answer-promise.ts'
+import type { ManifestDraft } from '../images/chunk-store.ts'
+import type { Hold } from '../images/chunks-in-use.ts'
+import { dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
+import type { DiskSize } from '../images/merkle.ts'
+import type { Stores } from './backups.ts'
+
+/** All throw GodwitError. */
+export type LocalImages = {
+  sizeOf(image: ImageId): Promise<DiskSize & { readonly dataBytes: number }>
+  /** The hashes of a group's chunks; undefined for a whole group of zeros. */
+  group(image: ImageId, number: number): Promise<Buffer | undefined>
+  read(id: ChunkId): Promise<Uint8Array>
+  has(ids: readonly ChunkId[]): Promise<boolean[]>
+  write(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<void>
+  /** Starts a manifest, and returns its number. Until it is finished or dropped, no chunk that is looked up or written is collected. */
+  begin(size: DiskSize, image: ImageId): Promise<number>
+  set(draft: number, index: number, hashes: Uint8Array): Promise<void>
+  /** Done when the manifest and its chunks are synced. */
+  finish(draft: number): Promise<void>
+  /** Does nothing after `finish` has stored the manifest. */
+  drop(draft: number): Promise<void>
+}
+
+/** @param ended Drops all drafts: the process that has begun them is gone. */
+export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal): LocalImages {
+  const drafts = new Map<number, { readonly draft: ManifestDraft; readonly hold: Hold }>()
+  let last = 0
+  const manifestOf = (image: ImageId) => toPromise<Manifest>((done) => manifests.get(image, done))
+  function draftOf(number: number): { draft: ManifestDraft; hold: Hold } {
+    const found = drafts.get(number)
+    if (found === undefined) throw new GodwitError({ code: 'CANCELLED', what: 'the reading of a backup' })
+    return found
+  }
+  function drop(number: number): void {
+    drafts.get(number)?.draft.drop()
+    drafts.get(number)?.hold.release()
+    drafts.delete(number)
+  }
+  ended?.addEventListener('abort', () => drafts.keys().forEach(drop))
+
+  return {
+    async sizeOf(image) {
+      const manifest = await manifestOf(image)
+      return { bytes: manifest.bytes, chunkBytes: manifest.chunkBytes, dataBytes: dataBytesOf(manifest) }
+    },
+    async group(image, number) {
+      const manifest = await manifestOf(image)
+      return isZeroGroup(manifest.hashes.tops, number) ? undefined : groupOf(manifest, number)
+    },
+    read: (id) => toPromise((done) => chunks.read(id, done)),
+    has: (ids) => toPromise((done) => chunks.has(ids, done)),
+    write: (id, frame, chunkBytes) => toPromise((done) => chunks.write(id, frame, chunkBytes, done)),
+    async begin(size, image) {
+      const draft = await toPromise<ManifestDraft>((done) => manifests.begin(size, image, done))
+      drafts.set(++last, { draft, hold: chunks.hold() })
+      if (ended?.aborted) drop(last)
+      return last
+    },
+    set: async (number, index, hashes) => draftOf(number).draft.set(index, hashes),
+    async finish(number) {
+      await toPromise<void>((done) => chunks.sync(done, draftOf(number).hold))
+      const { draft, hold } = draftOf(number)
+      drafts.delete(number)
+      await toPromise<Manifest>((done) => draft.finish(done)).finally(() => hold.release())
+    },
+    drop: async (number) => drop(number),
+  }
+}

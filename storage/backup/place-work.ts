@@ -1,0 +1,102 @@
+/** The operations of backups.ts on one real folder or bucket. They run in the process of that place (place-process.ts). */
+import type { Backup, Named, Opening, Order, Task } from './backups.ts'
+import { IndexFiles } from './index-files.ts'
+import { load } from './load.ts'
+import type { LocalImages } from './local-images.ts'
+import type { Owner } from './locks.ts'
+import { isDamage, mapAtOnce } from './objects.ts'
+import { type Index, IndexCache, readIndex } from './pack-index.ts'
+import { packName, type Reader } from './packs.ts'
+import { Place } from './place.ts'
+import { type Drill, nameOf, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
+import { save } from './save.ts'
+import type { SilenceWatch } from './silence.ts'
+import { keepSpare, usingSpare } from './spare.ts'
+import { sweep } from './sweep.ts'
+import { verify } from './verify.ts'
+
+export type PlaceTerms = {
+  readonly place: string
+  /** For its keys and credentials. */
+  readonly file: string
+  /** For the copies of its index. */
+  readonly cacheFolder: string
+  readonly owner: Owner
+  readonly silentMs: number
+}
+
+/** Of a read during which sweeps move what it needs. */
+const ATTEMPTS = 3
+
+export type PlaceWork = ReturnType<typeof placeWork>
+
+/** @param closing Aborts requests. The signal of a task does not, so that its lock is still released. */
+export function placeWork(
+  terms: PlaceTerms,
+  local: LocalImages,
+  silence: SilenceWatch,
+  closing: AbortSignal,
+) {
+  const { owner } = terms
+  const place = new Place(terms.place, terms.file, silence, closing)
+  const indexCache = new IndexCache(new IndexFiles(terms.cacheFolder))
+  const connect = async ({ count }: Task, writes = false): Promise<Repository> => ({
+    ...(await place.connect(writes, count)),
+    indexCache,
+  })
+
+  return {
+    open: (_: Task, opening: Opening) => place.open(opening),
+    endpoint: (_: Task) => place.endpoint(),
+    list: async (task: Task, vm: string | undefined) => readBackups(await connect(task), vm),
+    async save(task: Task, order: Order) {
+      const repository = await connect(task, true)
+      const backup = await save(repository, local, order, owner, task)
+      await keepSpare(repository.objects)
+      return backup
+    },
+    load: async (task: Task, backup: Backup) =>
+      unlocked(await connect(task), (reader) => load(reader, local, backup, task)),
+    async verify(task: Task, backups: readonly Backup[]) {
+      const repository = await connect(task)
+      // The host that restores after a disaster has no copy of the index.
+      await indexCache.clear().catch(() => {})
+      const check = (reader: Reader) => verify(reader, backups, task)
+      const { bytes, faults } = await unlocked(repository, check, (found) => found.faults.length > 0)
+      // Another host may have pruned it meanwhile.
+      const records = await mapAtOnce(faults, ({ backup }) => repository.objects.get(nameOf(backup)))
+      return { bytes, faults: faults.filter((_, each) => records[each] !== undefined) }
+    },
+    async forget(task: Task, backups: readonly Named[]) {
+      const { objects } = await connect(task)
+      await mapAtOnce(backups, (each) => objects.remove(nameOf(each)))
+    },
+    async sweep(task: Task) {
+      const repository = await connect(task)
+      return usingSpare(repository.objects, () => sweep(repository, owner, task))
+    },
+    lastDrill: async (task: Task, vm: string) => readDrill(await connect(task), vm),
+    noteDrill: async (task: Task, vm: string, drill: Drill) => writeDrill(await connect(task), vm, drill),
+  }
+}
+
+/** Readers take no lock, so that a disk that is mounted read-only will do. A fault counts only if no pack was deleted meanwhile. */
+async function unlocked<T>(
+  repository: Repository,
+  read: (reader: Reader) => Promise<T>,
+  hasFault: (result: T) => boolean = () => false,
+): Promise<T> {
+  const isOutdated = async ({ packs }: Index): Promise<boolean> => {
+    const present = new Set((await repository.objects.list('packs/')).map(({ name }) => name))
+    return packs.some(({ id }) => !present.has(packName(id)))
+  }
+  for (let attempt = 1; ; attempt++) {
+    const index = await readIndex(repository)
+    try {
+      const result = await read({ repository, index })
+      if (!hasFault(result) || attempt === ATTEMPTS || !(await isOutdated(index))) return result
+    } catch (error) {
+      if (!isDamage(error) || attempt === ATTEMPTS || !(await isOutdated(index))) throw error
+    }
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * Tells a place that hangs from one that is slow: while requests are open and none ends, it asks for the marker, which is tiny.
+ * Time is counted in ticks of a timer, so a long computation of this process or a suspend of its host is not taken for silence.
+ */
+import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
+import { MARKER, type Objects } from './objects.ts'
+
+const TICKS = 6
+
+export class SilenceWatch {
+  readonly #onChange: (isSilent: boolean) => void
+  /** One for each open request. */
+  readonly #open = new Set<{ readonly probe: () => Promise<unknown> }>()
+  #quietTicks = 0
+  #isProbing = false
+
+  constructor(onChange: (isSilent: boolean) => void, silentMs = PLACE_SILENT_MS) {
+    this.#onChange = onChange
+    setInterval(() => this.#tick(), silentMs / TICKS).unref()
+  }
+
+  /** The same objects, whose requests are watched. */
+  watch(objects: Objects): Objects {
+    const probe = (): Promise<unknown> => objects.get(MARKER, { start: 0, length: 1 })
+    const watched = <T>(work: Promise<T>): Promise<T> => {
+      const request = { probe }
+      this.#open.add(request)
+      return work.finally(() => {
+        this.#open.delete(request)
+        this.#heard()
+      })
+    }
+    return {
+      place: objects.place,
+      put: (name, content) => watched(objects.put(name, content)),
+      create: (name, content) => watched(objects.create(name, content)),
+      get: (name, range) => watched(objects.get(name, range)),
+      list: (folder, mustExist) => watched(objects.list(folder, mustExist)),
+      remove: (name) => watched(objects.remove(name)),
+    }
+  }
+
+  #tick(): void {
+    const [request] = this.#open
+    if (request === undefined) return
+    if (++this.#quietTicks === TICKS) this.#onChange(true)
+    if (this.#isProbing || this.#quietTicks < 2) return
+    this.#isProbing = true
+    // A refusal is an answer too.
+    const answered = (): void => {
+      this.#isProbing = false
+      this.#heard()
+    }
+    request.probe().then(answered, answered)
+  }
+
+  #heard(): void {
+    if (this.#quietTicks >= TICKS) this.#onChange(false)
+    this.#quietTicks = 0
+  }
+}
