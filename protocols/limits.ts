@@ -113,11 +113,13 @@ export const DIAL_MS_MAX = 5_000
 assert(NO_SOURCE_MS >= DIAL_MS_MAX * 4)
 /** A forwarded request: two seconds for a refusal, and one slow round trip. */
 export const REQUEST_MS = 2_500
-/** How long a proposal waits to be committed. */
+/** How long a proposal waits for a leader that is missing or silent. */
 export const PROPOSE_MS = 2_000
 /** One attempt to send a proposal. Repeating it is safe. */
 export const ATTEMPT_MS = 1_000
 assert(ATTEMPT_MS < PROPOSE_MS)
+/** How long a request or a proposal waits for a peer that is slow, but answers (node/cluster/peers/patience.ts). */
+export const SLOW_ANSWER_MS = 20_000
 /** Pause between attempts. */
 export const LEADER_AGAIN_MS = 100
 /** Raft's tick. node/cluster/raft/ticker.ts sleeps through ticks in which nothing is due. */
@@ -468,8 +470,8 @@ export const POINTS_LISTED_MAX = 65_536
 export const REPLICA_TARGETS_MAX = 4
 /** Of one VM at one holder, which then refuses more. Half of what can be listed. */
 export const REPLICAS_KEPT_MAX = 32_768
-/** Replicas that a holder downloads at once, one for each VM. Further hosts offer theirs again. */
-export const REPLICA_DOWNLOADS_MAX = 16
+/** A place of backups that answers no request for this long is reported. A disk that sleeps wakes up sooner. */
+export const PLACE_SILENT_MS = 30_000
 /** For how long a holder delays its answer to an offer, so that the host learns at once when the point is stored. */
 export const REPLICA_ANSWER_MS = 5_000
 /** Why a VM is not protected as its rule says. Gossip carries it for each such VM. */

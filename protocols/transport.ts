@@ -26,9 +26,16 @@ export type Transport = {
 
   /**
    * One frame there, one frame back. Fails with PEER_UNREACHABLE, PEER_BUSY, TIMEOUT, or the failure that the peer
-   * replied.
+   * replied. `moreMs` is asked whenever the time is over, and may prolong the wait.
    */
-  request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void
+  request(
+    to: PeerId,
+    protocol: string,
+    frame: Uint8Array,
+    timeoutMs: number,
+    done: Done<Uint8Array>,
+    moreMs?: () => number,
+  ): void
 
   /**
    * Opens a long-lived channel for bulk, if possible on a connection of its own, so that Raft messages never wait

@@ -102,7 +102,14 @@ export class SimTransport implements Transport {
     connection?.openStream(protocol, this.#endOf(connection))
   }
 
-  request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
+  request(
+    to: PeerId,
+    protocol: string,
+    frame: Uint8Array,
+    timeoutMs: number,
+    done: Done<Uint8Array>,
+    moreMs = (): number => 0,
+  ): void {
     assert(frame.length <= FRAME_BYTES_MAX)
     if (!this.#lives()) return
     this.#sending(to, 'request')
@@ -126,10 +133,13 @@ export class SimTransport implements Transport {
       done(outcome)
     }
     const abort = (): void => end(failed(unreachable(to, clock.nowMs() - startedMs)))
-    const timer = clock.after(timeoutMs + dialMs, () => {
+    const timeOut = (afterMs: number): void => {
+      const leftMs = Math.floor(moreMs())
+      if (leftMs > 0) return void (timer = clock.after(leftMs, () => timeOut(afterMs + leftMs)))
       withdraw()
-      end(failed({ code: 'TIMEOUT', what: protocol, afterMs: timeoutMs }))
-    })
+      end(failed({ code: 'TIMEOUT', what: protocol, afterMs }))
+    }
+    let timer = clock.after(timeoutMs + dialMs, () => timeOut(timeoutMs))
     if (asked.size >= REQUESTS_PER_PEER_MAX) return this.#soon(() => end(failed(busy(to))))
     asked.add(abort)
     this.#reach(to, (connection) => {

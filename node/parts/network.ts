@@ -5,6 +5,7 @@ import { Guard } from '../api/permission-check.ts'
 import { Border } from '../api/signers/border.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { KnownPeers } from '../cluster/peers/known-peers.ts'
+import { Patience } from '../cluster/peers/patience.ts'
 import { Removal } from '../cluster/peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import { type CheckPermission, PeerRequests } from '../rpc/peer-requests.ts'
@@ -56,6 +57,7 @@ export class Network {
       handlers(deps.context, () => refusal ?? this.removal.failure()),
       checkPermission,
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
+      new Patience(ports),
     )
   }
 }

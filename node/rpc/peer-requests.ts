@@ -31,20 +31,25 @@ export type CheckPermission = (
   hops: number,
 ) => void
 
+type Requester = Pick<Transport, 'request'>
+
 export class PeerRequests implements Rpc {
   readonly #transport: Transport
+  readonly #patient: Requester
   readonly #handlers: Readonly<Record<string, Handler>>
   readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
   /** Peers of the first release. */
   readonly #first = new Set<PeerId>()
 
-  /** `explain` adds what this peer knows about the cause of a failure. */
+  /** `explain` adds what this peer knows about the cause of a failure. `patient` waits for a peer that is slow, but answers. */
   constructor(
     transport: Transport,
     handlers: Readonly<Record<string, Handler>>,
     checkPermission: CheckPermission,
     explain: (failure: Failure, isForwarded: boolean) => Failure,
+    patient: Requester = transport,
   ) {
+    this.#patient = patient
     this.#explain = explain
     this.#transport = transport
     this.#handlers = handlers
@@ -89,21 +94,32 @@ export class PeerRequests implements Rpc {
     method: M,
     params: Asked<M>,
     done: Done<Answer<M>>,
-    { hops = 0, timeoutMs }: CallOptions = {},
+    { hops = 0, timeoutMs, isPatient = timeoutMs === undefined }: CallOptions = {},
   ): void {
     const isLocal = peer === this.#transport.self
     const answered: Done<unknown> = (outcome) =>
       done((outcome.ok && !isLocal ? checkAnswer(method, outcome.value) : outcome) as Outcome<Answer<M>>)
-    this.forward(peer, { method, params, hops }, answered, timeoutMs)
+    this.forward(peer, { method, params, hops }, answered, timeoutMs, isPatient)
   }
 
-  forward(peer: PeerId, { method, params, hops }: Call, done: Done<unknown>, timeoutMs = REQUEST_MS): void {
+  forward(
+    peer: PeerId,
+    { method, params, hops }: Call,
+    done: Done<unknown>,
+    timeoutMs = REQUEST_MS,
+    isPatient = true,
+  ): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
-    const send: Send = (...request) => this.#send(timeoutMs, ...request)
+    const requester = isPatient ? this.#patient : this.#transport
+    const send: Send = (...request) => this.#send(requester, timeoutMs, ...request)
     toAnyVersion(send)(peer, method, params, done, hops)
   }
 
-  #send(timeoutMs: number, ...[peer, method, params, done, hops]: Parameters<Send>): void {
+  #send(
+    requester: Requester,
+    timeoutMs: number,
+    ...[peer, method, params, done, hops]: Parameters<Send>
+  ): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     if (hops >= HOPS_MAX)
       return done(
@@ -119,11 +135,11 @@ export class PeerRequests implements Rpc {
     const told: Done<Uint8Array> = (outcome) => done(outcome.ok ? decodeAnswer(outcome.value) : outcome)
     const askFirst = (): void => {
       const what = `${method} with these options on ${peer}, which runs an older godwit,`
-      if (firstReleaseTakes(method, short)) this.#transport.request(peer, FIRST_ASK, frame, timeoutMs, told)
+      if (firstReleaseTakes(method, short)) requester.request(peer, FIRST_ASK, frame, timeoutMs, told)
       else done(failed({ code: 'UNSUPPORTED', what }))
     }
     if (this.#first.has(peer)) return askFirst()
-    this.#transport.request(peer, ASK, frame, timeoutMs, (outcome) => {
+    requester.request(peer, ASK, frame, timeoutMs, (outcome) => {
       const isServed =
         outcome.ok || outcome.failure.code !== 'UNSUPPORTED' || !outcome.failure.what.startsWith(ASK)
       if (isServed) return told(outcome)

@@ -8,8 +8,13 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Call } from './call.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
 
-/** `hops`: how often the request was forwarded already. */
-export type CallOptions = { readonly hops?: number; readonly timeoutMs?: number }
+export type CallOptions = {
+  /** How often the request was forwarded already. */
+  readonly hops?: number
+  readonly timeoutMs?: number
+  /** Waits beyond the timeout for a peer that is slow, but answers. So does a call without a timeout, and a forwarded request. */
+  readonly isPatient?: boolean
+}
 
 export type Rpc = {
   /** Asks another peer, or this one. */

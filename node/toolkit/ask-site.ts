@@ -119,7 +119,9 @@ function* askInTurn(
     ...(check !== undefined && { effect, check }),
   })
   for (const peer of peers) {
-    const outcome = yield* attempt(ask(context, peer, method as RequestName, params, { hops, timeoutMs }))
+    const outcome = yield* attempt(
+      ask(context, peer, method as RequestName, params, { hops, timeoutMs, isPatient: true }),
+    )
     if (outcome.ok) return outcome.value
     const { failure } = outcome
     const isOlder = failure.code === 'UNSUPPORTED' && failure.what.startsWith(method)

@@ -12,7 +12,7 @@ import { askHere } from './ask.ts'
 type Writer<K extends keyof Agreement> = { readonly agreement: Pick<Agreement, K> }
 type Reader = Writer<GroupName> & { readonly rpc: Rpc; readonly ports: { readonly clock: Clock } }
 
-/** A read from the leader, and the entries that this peer lacks, over a slow link. */
+/** The entries that this peer lacks, over a slow link. */
 const CATCH_UP_MS = 6_000
 /** One of several concurrent changes succeeds in each round, so this many can run at once. */
 const ATTEMPTS = 8
@@ -25,11 +25,9 @@ export const proposeMesh = ({ agreement }: Writer<'proposeMesh'>, command: MeshC
 
 /** Ends once this peer's copy has everything that was committed before the call. */
 export function* catchUp(reader: Reader, which: GroupName): Routine {
-  const { clock } = reader.ports
   const group = reader.agreement[which]
-  const untilMs = clock.nowMs() + CATCH_UP_MS
   const { index } = yield* askHere(reader, 'raft.read', { group: group.name })
-  const isCurrent = yield* poll(untilMs - clock.nowMs(), () => group.appliedIndex >= index)
+  const isCurrent = yield* poll(CATCH_UP_MS, () => group.appliedIndex >= index)
   if (!isCurrent) refuse({ code: 'TIMEOUT', what: `catching up with ${group.name}`, afterMs: CATCH_UP_MS })
 }
 

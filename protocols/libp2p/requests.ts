@@ -71,7 +71,7 @@ export class Requester {
     })
   }
 
-  send(frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
+  send(frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>, moreMs = (): number => 0): void {
     if (!this.#counts.add(this.#peer)) {
       setImmediate(() => done(failed({ code: 'PEER_BUSY', peer: this.#peer, what: 'requests' })))
       return
@@ -79,7 +79,7 @@ export class Requester {
     const id = (this.#nextId = (this.#nextId + 1) % 2 ** 32)
     const head = Buffer.alloc(ID_BYTES)
     head.writeUInt32BE(id)
-    const timer = setTimeout(() => this.#timeOut(id), timeoutMs)
+    const timer = setTimeout(() => this.#timeOut(id, moreMs), timeoutMs)
     // Added before it is sent: if the stream cannot be opened, all pending requests fail.
     const pending = {
       done,
@@ -96,9 +96,15 @@ export class Requester {
     this.#stream.abort('closed')
   }
 
-  #timeOut(id: number): void {
+  #timeOut(id: number, moreMs: () => number): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
+    const leftMs = Math.floor(moreMs())
+    if (leftMs > 0) {
+      pending.timeoutMs += leftMs
+      pending.timer = setTimeout(() => this.#timeOut(id, moreMs), leftMs)
+      return
+    }
     const { queued, timeoutMs } = pending
     queued.cancelled = true
     this.#end(

@@ -179,7 +179,14 @@ export class Libp2pTransport implements Transport {
     if (!this.#closed && this.#up.has(to)) this.#streamTo(to, protocol).prepare()
   }
 
-  request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
+  request(
+    to: PeerId,
+    protocol: string,
+    frame: Uint8Array,
+    timeoutMs: number,
+    done: Done<Uint8Array>,
+    moreMs?: () => number,
+  ): void {
     const refusal = this.#refusal(to, frame)
     if (refusal !== undefined) return void setImmediate(() => done(failed(refusal)))
     this.#roundTrips.sending(to, 'request')
@@ -188,10 +195,11 @@ export class Libp2pTransport implements Transport {
       to,
       this.#up.has(to) || this.connections.hasFailed(to),
     )
-    this.#requesterFor(to, protocol).send(frame, timeoutMs + dialMs, (outcome) => {
+    const answered: Done<Uint8Array> = (outcome) => {
       if (outcome.ok) this.#roundTrips.heard(to, protocol)
       done(outcome)
-    })
+    }
+    this.#requesterFor(to, protocol).send(frame, timeoutMs + dialMs, answered, moreMs)
   }
 
   open(to: PeerId, protocol: string, done: Done<Channel>): void {

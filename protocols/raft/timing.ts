@@ -22,6 +22,9 @@
  * lowered by half at a time, each time after a new window of round trips, because few samples say little about a tail.
  * On a link that loses a packet now and then the lower timing turns out too short again and again. Each raise after a
  * descent doubles the time to the next descent, up to an hour, so that such a group writes only a few entries an hour.
+ *
+ * Round trips say little about a host that stalls now and then. So an election that replaced a living leader sets a least timeout
+ * (`afterNeedlessElection`). Each voter remembers it for an hour, because any of them may lead next.
  */
 import assert from 'node:assert/strict'
 import {
@@ -96,6 +99,17 @@ export type Measuring = {
   restMs: number
 }
 
+/** No shorter election timeout is proposed until then. */
+export type Least = { readonly electionMs: number; readonly untilMs: number }
+
+/** Two needless elections lead from the shortest timeout to `msMax`, within which an armed VM still keeps its lease. */
+const NEEDLESS = { factor: 5, msMax: 3_000 }
+
+export const afterNeedlessElection = ({ electionTicks }: Timing, nowMs: number): Least => ({
+  electionMs: Math.min(NEEDLESS.factor * electionTicks * TICK_MS, NEEDLESS.msMax),
+  untilMs: nowMs + REST_MS_MAX,
+})
+
 export type Event =
   /** A heartbeat was answered. */
   | { readonly kind: 'round-trip'; readonly member: MemberId; readonly ms: number }
@@ -107,6 +121,7 @@ export type Event =
       readonly agreed: Timing
       /** Its heartbeats have slowed down. */
       readonly isIdle?: boolean
+      readonly least?: Least | undefined
     }
 
 /** The group should agree on this timing. */
@@ -145,10 +160,13 @@ export function step(measuring: Measuring, event: Event): Effect[] {
 
 function proposal(
   { links, proposedMs, direction, restMs }: Measuring,
-  { agreed, followers, isIdle, nowMs }: Event & { kind: 'look' },
+  { agreed, followers, isIdle, least, nowMs }: Event & { kind: 'look' },
 ): Timing | undefined {
   const agreedMs = agreed.electionTicks * TICK_MS
   if (followers.length === 0) return undefined
+  const leastMs = least !== undefined && nowMs < least.untilMs ? least.electionMs : 0
+  if (agreedMs < leastMs && nowMs - proposedMs >= RAISE_EVERY_MS)
+    return ticks({ heartbeatMs: leastMs / 6, electionMs: leastMs, staggerMs: leastMs / 6 })
   const atLeast = (count: number): (readonly number[])[] =>
     followers.flatMap((member) => {
       const { sorted } = links.get(member) ?? { sorted: [] }
@@ -163,9 +181,9 @@ function proposal(
     return nowMs - proposedMs >= RAISE_EVERY_MS ? ticks(slow) : undefined
   const sure = wanted(atLeast(SAMPLES_MIN), followers.length + 1)
   const afterMs = direction === 'up' ? (isIdle === true ? REST_IDLE_MS : restMs) : LOWER_EVERY_MS
-  if (sure === undefined || sure.electionMs >= agreedMs * LOWER_SHARE || nowMs - proposedMs < afterMs)
-    return undefined
-  const electionMs = Math.max(sure.electionMs, agreedMs * LOWER_STEP)
+  if (sure === undefined || nowMs - proposedMs < afterMs) return undefined
+  const electionMs = Math.max(sure.electionMs, leastMs, agreedMs * LOWER_STEP)
+  if (electionMs >= agreedMs * LOWER_SHARE) return undefined
   return ticks({ ...sure, electionMs, heartbeatMs: (sure.heartbeatMs * electionMs) / sure.electionMs })
 }
 

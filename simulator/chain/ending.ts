@@ -2,6 +2,8 @@
  * What follows the faults. Whatever is wrong then, `status` has to name, and what it advises has to lead out.
  *
  *   calm ──▶ status names all ──▶ its advice is typed ──▶ a host of armed VMs loses power ──▶ every disk is read
+ *
+ * In some seeds a host is slow all the while. That is no excuse for any of these steps.
  */
 import { optionsOf } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
@@ -13,7 +15,7 @@ import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
-import { recoverLog } from './faults.ts'
+import { recoverLog, SLOWNESS } from './faults.ts'
 import { type Line, piped } from './script.ts'
 import { OFFICE, type Vm } from './shops.ts'
 
@@ -27,18 +29,48 @@ const ADVICE_MS = { each: 20_000, all: 120_000 }
 /** A lease, a start, and the VMs that a VM depends on. */
 const TAKEOVER_MS = 60_000
 const READ_MS = 90_000
+const SLOW_SHARE = 0.3
+/** In a minute with a slow host. Two raise the election timeout as far as it goes, and each may split the votes once. */
+const SLOW_TERMS_MAX = 4
 
 export async function ending(chain: Chain): Promise<void> {
   const { shops, terminals } = chain
   chain.endFaults()
   for (const host of shops.cluster.hosts) if (!shops.dead.has(host)) host.power.pressButton()
   await terminals.sleep(CALM_MS)
+  if (shops.world.random('slow ending').chance(SLOW_SHARE)) await slowDown(chain)
   await checkNamed(chain)
   for (const host of shops.dead) await bury(chain, host)
   if (await followAdvice(chain)) await pullPlug(chain)
   await readEverything(chain)
   chain.end()
   if (chain.findings.length > 0) await recordLists(chain)
+}
+
+/** The leader of a site gets a tenth of a core. Each host of the site still has its commands carried out, and elections end. */
+async function slowDown(chain: Chain): Promise<void> {
+  const { shops, terminals } = chain
+  const leaders = shops.up().filter(({ node, terms }) => {
+    const isWhole = shops.cluster.hostsOf(terms.site).every((host) => !shops.dead.has(host))
+    return isWhole && node?.context.agreement.site.role === 'leader'
+  })
+  if (leaders.length === 0) return
+  const slow = shops.world.random('slow host').pick(leaders)
+  const { site } = slow.terms
+  const termOf = (): number => slow.node?.context.agreement.site.status().term ?? 0
+  const firstTerm = termOf()
+  slow.slow(SLOWNESS)
+  await terminals.sleep(CALM_MS)
+  for (const at of shops.up(site)) {
+    const { code, err } = await chain.type(
+      at,
+      `peer label ${site}/${slow.terms.name} pace=${at.terms.name} --timeout 1m`,
+    )
+    if (code !== 0) chain.flag('slow is broken', site, `at ${at.terms.name}: ${err}`)
+  }
+  await terminals.sleep(CALM_MS)
+  const terms = termOf() - firstTerm
+  if (terms > SLOW_TERMS_MAX) chain.flag('slow is broken', site, `it has elected ${terms} times`)
 }
 
 /** For the trace of a seed that has failed. */

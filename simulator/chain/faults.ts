@@ -13,7 +13,7 @@ type Fault = {
 }
 
 /** A tenth of a core. */
-const SLOWNESS = 10
+export const SLOWNESS = 10
 const DAY_MS = 86_400_000
 
 export const FAULTS: Readonly<Record<string, Fault>> = {

@@ -105,6 +105,10 @@ async function runPeer(session: Session): Promise<number> {
   const log = openLog(config.log.level)
   const { noteCrash } = await import('../../cluster/data-folder/crash-file.ts')
   logBugs(log, (error) => noteCrash(config.dataDir, error))
+  const { takePrecedence } = await import('../../base/priority.ts')
+  void takePrecedence().catch((error: unknown) =>
+    log.debug({ error: String(error) }, 'the peer has the priority of its guests'),
+  )
   const { startPeer } = await import('../../start.ts')
   must(await up(config, log, startPeer, session.io.stopped()))
   return 0

@@ -23,6 +23,7 @@ import { MESH, meshCommand, type MeshCommand } from '../../state/mesh-machine.ts
 import { SITE, siteCommand, type SiteCommand } from '../../state/site-machine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import type { Recovering } from '../../state/recovery.ts'
+import { Patience } from '../peers/patience.ts'
 import { Tasks } from '../../base/tasks.ts'
 import type { SiteState } from '../../state/site.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
@@ -42,7 +43,7 @@ export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 /** A group, as far as the permissions of other peers depend on it. */
 export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
 
-type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
+type Events = Omit<Dependencies, 'headers' | 'patience' | 'nameOf' | 'leaderChanged'> & {
   /** The state, the role or the leader of the mesh's or the own site's group has changed. */
   changed(): void
   /** The mesh's state did, by this command; undefined: by any. */
@@ -64,6 +65,7 @@ export class Agreement {
   readonly siteGroup: string
   readonly #identity: Identity
   readonly #ports: ManagedPorts
+  readonly #patience: Patience
   readonly #events: Events
   readonly #groups = new Map<string, AnyGroup>()
   readonly #headers: Headers = new Map()
@@ -72,6 +74,7 @@ export class Agreement {
   constructor(identity: Identity, ports: ManagedPorts, events: Events) {
     this.#identity = identity
     this.#ports = ports
+    this.#patience = new Patience(ports)
     this.#events = events
     this.#tasks = new Tasks(ports.clock)
     this.siteGroup = siteGroupOf(identity)
@@ -118,6 +121,7 @@ export class Agreement {
     const deps: Dependencies = {
       ...this.#events,
       headers: this.#headers,
+      patience: this.#patience,
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }

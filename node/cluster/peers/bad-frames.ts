@@ -31,8 +31,7 @@ export function blamingTransport(
   return {
     self: transport.self,
     send: (to, protocol, frame, options) => transport.send(to, protocol, frame, options),
-    request: (to, protocol, frame, timeoutMs, done) =>
-      transport.request(to, protocol, frame, timeoutMs, done),
+    request: (...request) => transport.request(...request),
     prepare: (to, protocol) => transport.prepare(to, protocol),
     open: (to, protocol, done) => transport.open(to, protocol, done),
     allow: (peers) => transport.allow(peers),

@@ -8,6 +8,8 @@
  *                no answer, or not carried out    again after LEADER_AGAIN_MS, and at once when the leader changes
  *                                     └──┴─▶ after PROPOSE_MS: refused when it was surely not carried out, else OUTCOME_UNKNOWN
  *
+ * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/cluster/peers/patience.ts).
+ *
  * Invariant: a proposal that may still be carried out is never reported as refused. So when a session has expired, only
  * commands that can be in no log are sent again in a new session.
  */
@@ -101,7 +103,7 @@ export class ClientSession {
     this.#reach = reach
   }
 
-  /** An encoded command of the group's own. Ends within PROPOSE_MS. */
+  /** An encoded command of the group's own. */
   propose(command: Uint8Array, done: Done<unknown>): void {
     const waiting = { command, endMs: this.#clock.nowMs() + PROPOSE_MS, done }
     if (this.#tasks.isStopped) return done(failed(STOPPING))
@@ -147,6 +149,9 @@ export class ClientSession {
         const answer = outcome.ok ? outcome.value : outcome
         if (answer.ok) {
           this.#session = { id: Number(answer.value), next: 0, open: new Set<number>() }
+          // A slow leader may have taken all their time for the session.
+          const leastMs = this.#clock.nowMs() + ATTEMPT_MS
+          this.#waiting = this.#waiting.map((each) => ({ ...each, endMs: Math.max(each.endMs, leastMs) }))
           return this.#beginWaiting()
         }
         this.#notOpened(answer.failure)

@@ -16,7 +16,8 @@ import type { Group } from './group.ts'
 type Requested = Pick<Group<unknown, never>, 'name' | 'role' | 'leader' | 'status' | 'featureOff' | 'submit'>
 
 type Ports = {
-  readonly transport: Pick<Transport, 'self' | 'connected' | 'request'>
+  readonly transport: Pick<Transport, 'self' | 'connected'>
+  readonly patience: Pick<Transport, 'request'>
   /** For people. */
   readonly nameOf: (peer: PeerId) => string
 }
@@ -29,7 +30,7 @@ export function requestLeader(
   group: Requested,
   asked: Asked,
   { timeoutMs, hops }: Route,
-  { transport, nameOf }: Ports,
+  { nameOf, patience, transport }: Ports,
   done: Done<Outcome<unknown>>,
 ): void {
   if (group.role === 'leader') return group.submit(asked, done)
@@ -41,7 +42,7 @@ export function requestLeader(
   if (off !== undefined) return done(failed(off))
   const command = envelopeCommand.encode({ ...asked, nowMs: 0 })
   const frame = proposal.encode({ group: group.name, command, hops: hops + 1 })
-  transport.request(to, PROPOSE, frame, timeoutMs, (outcome) =>
+  patience.request(to, PROPOSE, frame, timeoutMs, (outcome) =>
     done(outcome.ok ? answerFrom(nameOf(to), group.name, outcome.value) : outcome),
   )
 }

@@ -55,6 +55,8 @@ export type Dependencies = {
   mayRest?(group: string): boolean
   /** Of the heartbeats of all groups of this peer. */
   readonly headers: Headers
+  /** Waits for a leader that is slow, but answers. */
+  readonly patience: Pick<Transport, 'request'>
   /** Undefined for the mesh's group. */
   failover?(group: string): Failover | undefined
   /** Entries were applied, or the role or the leader has changed. */
@@ -135,7 +137,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     super.stop()
   }
 
-  /** An encoded command of the group's own; it is carried out at most once, and answered within PROPOSE_MS. */
+  /** An encoded command of the group's own; it is carried out at most once. Without a leader it is refused within PROPOSE_MS. */
   propose(command: Uint8Array, done: Done<unknown>): void {
     this.#session.propose(command, done)
   }
@@ -147,9 +149,9 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
 
   /** Another peer's, or this peer's own: to the leader, if one is known. */
   request(asked: Asked, route: Route, done: Done<Outcome<unknown>>): void {
-    const { nameOf } = this.#deps
+    const { nameOf, patience } = this.#deps
     this.#rest.wake()
-    requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf }, done)
+    requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf, patience }, done)
   }
 
   override hear(message: Message): void {

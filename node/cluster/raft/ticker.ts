@@ -67,16 +67,17 @@ export class Ticker {
     if (wakesMs < this.#wakesMs) this.#wakeAt(wakesMs)
   }
 
-  #wakeAt(wakesMs: number): void {
+  #wakeAt(wakesMs: number, mayDefer = true): void {
     this.#timer?.cancel()
     this.#wakesMs = wakesMs
     // Rounded up: a timer that fires a fraction of a millisecond early would only be set again.
     const delayMs = Math.max(0, Math.ceil(wakesMs - this.#clock.nowMs()))
-    this.#timer = this.#tasks?.after(delayMs, () => this.#wake(wakesMs))
+    this.#timer = this.#tasks?.after(delayMs, () => this.#wake(wakesMs, mayDefer))
   }
 
-  #wake(wantedMs: number): void {
-    if (this.#clock.nowMs() - wantedMs >= LATE_MS) return this.#wakeAt(this.#clock.nowMs())
+  #wake(wantedMs: number, mayDefer: boolean): void {
+    // Only once: on a slow host every timer is late.
+    if (mayDefer && this.#clock.nowMs() - wantedMs >= LATE_MS) return this.#wakeAt(this.#clock.nowMs(), false)
     this.#timer = undefined
     this.#wakesMs = Infinity
     const passed = this.#passed()

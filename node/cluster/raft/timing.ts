@@ -15,8 +15,10 @@ import type { Timing } from '../../../protocols/raft/envelope.ts'
 import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import type { Message } from '../../../protocols/raft/messages.ts'
 import {
+  afterNeedlessElection,
   DEFAULT_TIMING,
   hasLasted,
+  type Least,
   type Measuring,
   newMeasuring,
   patient,
@@ -34,6 +36,8 @@ type Timed = Pick<
  * agreed.
  */
 const RELAXED_MS = 30_000
+/** A leader that is heard this soon after it was replaced had only stalled. */
+const STALL_MS = 5_000
 /** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
 const UNANSWERED_MAX = 64
 /**
@@ -67,6 +71,9 @@ export class GroupTiming {
   #leaderLostMs: number
   /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
   #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
+  /** The last leader while it stays connected and does not hand over, and when it ceased to lead. */
+  #led: { readonly peer: PeerId; endedMs?: number } | undefined
+  #least: Least | undefined
   /** The timing that the core uses. */
   #current: Timing = DEFAULT_TIMING
 
@@ -78,6 +85,7 @@ export class GroupTiming {
   }
 
   sent(message: Message, isConnected: boolean): void {
+    if (isHandover(message)) this.#led = undefined
     // A heartbeat that waits for a connection says nothing about the link.
     if (message.kind !== 'MsgHeartbeat' || !isConnected) return
     const sentMs = this.#sentMs.get(message.to) ?? new Map<number, number>()
@@ -88,6 +96,8 @@ export class GroupTiming {
   }
 
   received(message: Message): void {
+    if (isHandover(message)) this.#led = undefined
+    this.#noteReturn(peerOf(message.from))
     if (message.kind !== 'MsgHeartbeatResp' || this.#measuring === undefined) return
     const { from, beat } = message
     const beats = this.#sentMs.get(from)
@@ -104,6 +114,8 @@ export class GroupTiming {
   }
 
   disconnected(peer: PeerId): void {
+    // A leader that loses a follower may step down for that.
+    if (this.#led?.peer === peer || this.#led?.peer === peerOf(this.#group.member)) this.#led = undefined
     for (const member of this.#sentMs.keys()) if (peerOf(member) === peer) this.#sentMs.delete(member)
   }
 
@@ -112,6 +124,7 @@ export class GroupTiming {
     const agreed = this.#group.timing ?? DEFAULT_TIMING
     const nowMs = this.#clock.nowMs()
     this.#noteLeader(agreed, nowMs)
+    this.#noteSuccessor(nowMs)
     const timing = this.#timing(agreed, nowMs)
     if (!isSame(timing, this.#current)) {
       this.#current = timing
@@ -130,6 +143,24 @@ export class GroupTiming {
     else if (hasLasted(this.#current, nowMs - this.#sinceMs)) this.#leaderLostMs = nowMs
     this.#hasLeader = hasLeader
     this.#sinceMs = nowMs
+  }
+
+  #noteSuccessor(nowMs: number): void {
+    const { leader } = this.#group
+    const led = this.#led
+    if (led !== undefined && led.peer !== leader) led.endedMs ??= nowMs
+    const isOver = led === undefined || nowMs - (led.endedMs ?? nowMs) > STALL_MS
+    if (isOver) this.#led = leader === '' ? undefined : { peer: leader }
+    else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
+  }
+
+  /** `peer` shows that it lives. */
+  #noteReturn(peer: PeerId): void {
+    const endedMs = this.#led?.peer === peer ? this.#led.endedMs : undefined
+    const nowMs = this.#clock.nowMs()
+    if (endedMs === undefined || nowMs - endedMs > STALL_MS) return
+    this.#least = afterNeedlessElection(this.#group.timing ?? DEFAULT_TIMING, nowMs)
+    this.#led = undefined
   }
 
   #timing(agreed: Timing, nowMs: number): Timing {
@@ -151,11 +182,21 @@ export class GroupTiming {
     if (isDefault && followers.length >= 2 && this.#failover()?.hasPairs() === true)
       return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
     const isIdle = (this.#group.restTicks ?? 0) > 0
-    for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed, isIdle }))
+    for (const effect of step(this.#measuring, {
+      kind: 'look',
+      nowMs,
+      followers,
+      agreed,
+      isIdle,
+      least: this.#least,
+    }))
       // If it fails, the next update proposes it again.
       this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})
   }
 }
+
+const isHandover = (message: Message): boolean =>
+  message.kind === 'MsgTimeoutNow' || (message.kind === 'MsgVote' && message.transfer)
 
 const isSame = (a: Timing, b: Timing): boolean =>
   a.heartbeatTicks === b.heartbeatTicks &&

@@ -17,6 +17,9 @@ export const HYBRID = `${ROOT}/unified`
 /** A process freezes when its write to a disk has ended. */
 const FREEZE_MS = 20_000
 
+/** A tenth of the weight of a slice of systemd. */
+const CPU_SHARES = 256
+
 export type Groups = {
   /** As runc takes it. */
   readonly path: string
@@ -24,6 +27,8 @@ export type Groups = {
   /** Also beside version 1, where it has no limits. */
   readonly hasV2: boolean
   readonly countsSwap: boolean
+  /** Its weight against other groups. At the root, it would otherwise weigh as much as the peer with all VMs and services. */
+  readonly cpuShares?: number
   /** The peer's group in HYBRID. runc always begins at the root there, so it is shown this group as the root. */
   readonly hybrid?: string | undefined
 }
@@ -31,7 +36,14 @@ export type Groups = {
 export const isUnified = (): boolean => existsSync(join(ROOT, 'cgroup.controllers'))
 
 export function groupsNamed(name: string): Groups {
-  if (isUnified()) return { path: `/${name}`, folders: [join(ROOT, name)], hasV2: true, countsSwap: true }
+  if (isUnified())
+    return {
+      path: `/${name}`,
+      folders: [join(ROOT, name)],
+      hasV2: true,
+      countsSwap: true,
+      cpuShares: CPU_SHARES,
+    }
   const own = [
     ...new Set(ownGroups(textOf('/proc/self/mountinfo', 'utf8'), textOf('/proc/self/cgroup', 'utf8'))),
   ]

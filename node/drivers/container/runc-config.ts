@@ -80,7 +80,7 @@ export function runcConfig(
         // runc adds null, zero, full, random, urandom, tty and the terminals.
         devices: [{ allow: false, access: 'rwm' }],
         memory: { limit, ...(groups.countsSwap && { swap: limit }) },
-        cpu: { quota: spec.cpus * CPU_PERIOD_US, period: CPU_PERIOD_US },
+        cpu: { quota: spec.cpus * CPU_PERIOD_US, period: CPU_PERIOD_US, shares: groups.cpuShares },
         pids: { limit: spec.cpus * TASKS_PER_CPU },
       },
       sysctl: {

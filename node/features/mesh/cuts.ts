@@ -15,7 +15,7 @@ export const CUTS = {
     const { leader, name, role } = context.agreement.mesh
     if (role === 'leader') return cutsOfMesh(context).map(viewOf)
     if (leader === '' || hops > 1) refuse({ code: 'NO_LEADER', group: name, afterMs: 0 })
-    return yield* ask(context, leader, 'raft.cuts', {}, { hops, timeoutMs: PROPOSE_MS })
+    return yield* ask(context, leader, 'raft.cuts', {}, { hops, timeoutMs: PROPOSE_MS, isPatient: true })
   },
 } satisfies Handlers
 

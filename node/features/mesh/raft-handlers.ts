@@ -148,7 +148,7 @@ function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
   if (role === 'leader' || leader === '' || contact.missing().length > 0 || hops > 1)
     return healthOf(context, which)
   const answer = yield* attempt(
-    ask(context, leader, 'raft.health', { group }, { hops, timeoutMs: PROPOSE_MS }),
+    ask(context, leader, 'raft.health', { group }, { hops, timeoutMs: PROPOSE_MS, isPatient: true }),
   )
   return answer.ok ? answer.value : healthOf(context, which)
 }

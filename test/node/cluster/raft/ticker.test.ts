@@ -150,3 +150,16 @@ test('a stopped ticker counts nothing', (t) => {
   ticker.sleep()
   t.deepEqual([core.told, clock.timers], [[], []])
 })
+
+test('a process whose every timer is late still handles due ticks', (t) => {
+  const clock = new HeldClock()
+  const core = coreDue(HEARTBEAT_TICKS)
+  new Ticker(clock, core).start()
+  for (let turn = 0; turn < 40; turn++) {
+    clock.ms += 270
+    const due = clock.timers.filter(({ atMs }) => atMs <= clock.ms)
+    clock.timers = clock.timers.filter((each) => !due.includes(each))
+    for (const { run } of due) run()
+  }
+  t.true(core.told.length >= 10, `${core.told.length} heartbeats in 11 s`)
+})

@@ -1,0 +1,83 @@
+/**
+ * Requests that wait for a peer that is slow, but answers. While a request is open, the peer is asked now and then for a sign of life. The
+ * timeout of the request then bounds the peer's silence, and SLOW_ANSWER_MS the whole wait. A peer that is gone fails it as soon as before.
+ */
+import { ASK, ask } from '../../../protocols/ask/messages.ts'
+import type { Clock } from '../../../protocols/clock.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { SLOW_ANSWER_MS } from '../../../protocols/limits.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import type { Transport } from '../../../protocols/transport.ts'
+
+/** Longer than the round trips of usual links, so that most requests cause no probe. */
+const PROBE_MS = 700
+/** Every version refuses at once a question that it does not know. */
+const PROBE = ask.encode({ method: 'alive', params: '{}', hops: 1 })
+/** After a delay at either end, a silence of several times that delay is expected for a while. */
+const DELAY = { times: 3, silentMsMax: 8_000, keptMs: 60_000 }
+
+type Signs = { heardMs: number; isProbing: boolean; delayMs: number; delayedMs: number }
+
+export class Patience {
+  readonly #transport: Pick<Transport, 'path' | 'request'>
+  readonly #clock: Clock
+  /** Of the peers that were ever probed. */
+  readonly #signs = new Map<PeerId, Signs>()
+
+  constructor({ clock, transport }: { clock: Clock; transport: Pick<Transport, 'path' | 'request'> }) {
+    this.#transport = transport
+    this.#clock = clock
+  }
+
+  request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
+    if (timeoutMs >= SLOW_ANSWER_MS) return this.#transport.request(to, protocol, frame, timeoutMs, done)
+    const clock = this.#clock
+    const startedMs = clock.nowMs()
+    let lookedMs = startedMs
+    /** A look that comes late shows that this peer is the slow one. */
+    const noteOwnDelay = (): void => this.#noteDelay(to, clock.nowMs() - lookedMs - PROBE_MS)
+    const look = (): void => {
+      noteOwnDelay()
+      lookedMs = clock.nowMs()
+      this.#probe(to)
+      timer = clock.after(PROBE_MS, look)
+    }
+    let timer = clock.after(PROBE_MS, look)
+    const moreMs = (): number => {
+      noteOwnDelay()
+      const { delayMs, heardMs } = this.#signsOf(to)
+      const silentMs = Math.max(timeoutMs, Math.min(DELAY.times * delayMs, DELAY.silentMsMax))
+      return Math.min(Math.max(heardMs, startedMs) + silentMs, startedMs + SLOW_ANSWER_MS) - clock.nowMs()
+    }
+    const end: Done<Uint8Array> = (outcome) => {
+      timer.cancel()
+      done(outcome)
+    }
+    this.#transport.request(to, protocol, frame, timeoutMs, end, moreMs)
+  }
+
+  #probe(peer: PeerId): void {
+    const signs = this.#signsOf(peer)
+    if (signs.isProbing || this.#transport.path(peer) === undefined) return
+    signs.isProbing = true
+    const sentMs = this.#clock.nowMs()
+    this.#transport.request(peer, ASK, PROBE, DELAY.silentMsMax, (outcome) => {
+      signs.isProbing = false
+      if (!outcome.ok && outcome.failure.code !== 'UNSUPPORTED') return
+      signs.heardMs = this.#clock.nowMs()
+      this.#noteDelay(peer, signs.heardMs - sentMs)
+    })
+  }
+
+  #noteDelay(peer: PeerId, delayMs: number): void {
+    const signs = this.#signsOf(peer)
+    if (delayMs > signs.delayMs) Object.assign(signs, { delayMs, delayedMs: this.#clock.nowMs() })
+  }
+
+  #signsOf(peer: PeerId): Signs {
+    const signs = this.#signs.get(peer) ?? { heardMs: -Infinity, isProbing: false, delayMs: 0, delayedMs: 0 }
+    this.#signs.set(peer, signs)
+    if (this.#clock.nowMs() - signs.delayedMs > DELAY.keptMs) signs.delayMs = 0
+    return signs
+  }
+}
