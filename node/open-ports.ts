@@ -14,7 +14,7 @@ import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
 import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
-import { backupsOnDemand } from '../storage/backup/on-demand.ts'
+import { openBackups } from '../storage/backup/peer-backups.ts'
 import { openBlockLists } from '../storage/files/block-list-store.ts'
 import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
@@ -25,6 +25,8 @@ import { openManifestStore } from '../storage/files/manifest-store.ts'
 import { openJournalCopies } from '../storage/hypercore/copies.ts'
 import { openJournal } from '../storage/hypercore/journal.ts'
 import { type LevelHistory, openHistory } from '../storage/level/history-store.ts'
+import { key } from '../storage/keyspace.ts'
+import { HeldPoints } from './features/points/host/held-points.ts'
 import type { LevelStore } from '../storage/level/store.ts'
 import { type Identity, leftMesh, knownPeersIn } from '../storage/records.ts'
 import { type PlacementProgram, PROGRAM_BYTES_MAX, PROGRAM_MS } from './placement/policy/program.ts'
@@ -59,7 +61,7 @@ import { hostSwitch } from './drivers/power/host-switch.ts'
 import { answer } from '../storage/images/answer-promise.ts'
 
 export type OpenPorts = {
-  readonly ports: Ports
+  readonly ports: Ports & { readonly heldPoints: HeldPoints }
   readonly identity: Identity
   readonly close: () => Promise<void>
 }
@@ -69,7 +71,13 @@ export function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>>
   const close = async (): Promise<void> => {
     for (const each of closers.splice(0).toReversed()) await each()
   }
-  return withOwnFolder(config.dataDir, async (store, identity) => {
+  const heldPoints = new HeldPoints()
+  const takePoint = (at: string, value: Uint8Array): boolean => {
+    const isPoint = at.startsWith(key('point'))
+    if (isPoint) heldPoints.recover(value)
+    return isPoint
+  }
+  const open = async (store: LevelStore, identity: Identity): Promise<OpenPorts> => {
     const left = leftMesh(store)
     if (left !== undefined) throw new GodwitError({ code: 'DATA_LEFT', folder: config.dataDir, mesh: left })
     const ports = await openAll(config, log, store, identity, closers).catch(async (error: unknown) => {
@@ -77,8 +85,9 @@ export function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>>
       throw error
     })
     closers.unshift(() => store.close())
-    return { ports, identity, close }
-  })
+    return { ports: { ...ports, heldPoints }, identity, close }
+  }
+  return withOwnFolder(config.dataDir, open, takePoint)
 }
 
 async function openAll(
@@ -126,7 +135,7 @@ async function openAll(
   await mkdir(folder('scratch'), { recursive: true })
   const reader = qemuImageReader(folder('scratch'))
   const stores = { chunks, manifests, level: config.store.level }
-  const pieces = await PieceHashes.open(folder('gateway/published'), manifests.list())
+  const pieces = await PieceHashes.open(folder('gateway/published'), (image) => manifests.has(image))
   const isPublisher = config.torrent.listen !== 'off'
   const images = imageFiles(reader, stores, lists, isPublisher ? pieces : undefined)
   // Shared by all bulk transfers, so that their limits hold together.
@@ -139,7 +148,7 @@ async function openAll(
     importFile: (...file) => images.import(...file),
   })
   closers.push(() => gateway.close())
-  const backups = backupsOnDemand(folder('backup-places'), identity.peer, stores)
+  const backups = openBackups(config.dataDir, identity.peer, stores)
   closers.push(() => backups.close())
   const tunnels = tunnelsOnDemand({
     folder: folder('tunnels'),
@@ -263,6 +272,7 @@ async function historyIn(folder: string, note: (text: string) => void): Promise<
 function vitalsOf(): () => Vitals {
   const delays = monitorEventLoopDelay({ resolution: 20 })
   delays.enable()
+  const longestTurn = longestTurnOf()
   const startSeconds = Date.now() / 1_000 - process.uptime()
   return () => {
     const seconds = (nanoseconds: number): number => (Number.isFinite(nanoseconds) ? nanoseconds / 1e9 : 0)
@@ -278,8 +288,22 @@ function vitalsOf(): () => Vitals {
       cpuSeconds: (user + system) / 1e6,
       startSeconds,
       loopDelaySeconds,
+      longestTurnSeconds: longestTurn() / 1e9,
     }
   }
+}
+
+/** In nanoseconds, of this minute and the five before. Unlike a figure since the last call, it is the same for each reader. */
+function longestTurnOf(): () => number {
+  const delays = monitorEventLoopDelay({ resolution: 20 })
+  delays.enable()
+  let minutes: number[] = []
+  const nextMinute = (): void => {
+    minutes = [...minutes.slice(-4), delays.max]
+    delays.reset()
+  }
+  setInterval(nextMinute, 60_000).unref()
+  return () => Math.max(delays.max, ...minutes)
 }
 
 /** How long this process may run before a suspend of the machine is noticed. */

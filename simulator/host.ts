@@ -477,6 +477,7 @@ export class SimHost {
         cpuSeconds: 0,
         startSeconds: 0,
         loopDelaySeconds: { mean: 0, p99: 0, max: 0 },
+        longestTurnSeconds: 0,
       }),
       load: (module, done) => void clock.after(0, () => done(ok(loadAtOnce(module)))),
       secrets: {

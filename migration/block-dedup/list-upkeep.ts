@@ -11,7 +11,7 @@
  * It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND, unless a
  * download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
  */
-import type { Clock, Timer } from '../../protocols/clock.ts'
+import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import {
   BLOCK_LIST_BLOCKS_MAX,
@@ -39,21 +39,27 @@ const LISTING_AT_ONCE = 4
 /** Chunks whose fingerprints are copied at once: 256 KiB of a list. */
 const COPIED_CHUNKS = 512
 
+/** Images that are looked at in one turn: a few milliseconds. */
+const SEARCHED_IMAGES = 8_192
+
+/** Images that get no list; and those of them whose list is removed, if they have one. */
+export type Exempt = { isUnwanted(image: ImageId): boolean; isOutdated(image: ImageId): boolean }
+
 export type ListUpkeepPorts = {
   readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'read'>
-  readonly manifests: Pick<ManifestStore, 'list' | 'get'>
+  readonly manifests: Pick<ManifestStore, 'list' | 'get' | 'has'>
   readonly lists: BlockLists
   readonly work: BlockWork
-  /** Images that get no list; and those of them whose list is removed, if they have one. */
-  readonly exempt?: () => { readonly unwanted: ReadonlySet<ImageId>; readonly outdated: ReadonlySet<ImageId> }
+  readonly exempt?: () => Exempt
 }
 
 export class ListUpkeep {
   readonly #ports: ListUpkeepPorts
   /** Images whose list failed, with the time of the next attempt: at most one for each manifest. */
   readonly #retryAtMs = new Map<ImageId, number>()
-  #timer: Timer | undefined
+  /** Images that may lack a list, the next one last. */
+  #candidates: ImageId[] = []
   /** Downloads that wait for the lists: they are made without pauses. */
   #waiting: (() => void)[] = []
   #busy = false
@@ -65,18 +71,22 @@ export class ListUpkeep {
   }
 
   start(): void {
-    this.#timer = this.#tasks.after(LISTING_MS, () => this.#makeNext())
+    this.#tasks.after(LISTING_MS, () => {
+      this.#searchAll()
+      this.start()
+    })
   }
 
   /** An image is complete. */
   imageStored(image: ImageId): void {
     this.#retryAtMs.delete(image)
+    this.#candidates.push(image)
     this.#makeNext()
   }
 
   /** Calls `done` when no list is missing that can be made, and makes them without pauses until then. */
   hurry(done: () => void): void {
-    this.#makeNext()
+    this.#searchAll()
     if (this.#busy) this.#waiting.push(done)
     else this.#ports.clock.after(0, done)
   }
@@ -85,36 +95,43 @@ export class ListUpkeep {
     this.#tasks.stop()
   }
 
+  #searchAll(): void {
+    this.#candidates = this.#ports.manifests.list().reverse()
+    this.#makeNext()
+  }
+
   #makeNext(): void {
     if (this.#busy || this.#tasks.isStopped) return
-    this.#timer?.cancel()
     const { clock, lists, manifests } = this.#ports
     const listed = new Set(lists.list())
-    const held = new Set(manifests.list())
-    const { unwanted, outdated } = this.#ports.exempt?.() ?? {}
+    const exempt = this.#ports.exempt?.()
     for (const image of listed) {
-      if (held.has(image) && outdated?.has(image) !== true) continue
+      if (manifests.has(image) && exempt?.isOutdated(image) !== true) continue
       listed.delete(image)
       lists.remove(image, () => {})
     }
-    for (const image of this.#retryAtMs.keys()) if (!held.has(image)) this.#retryAtMs.delete(image)
+    for (const image of this.#retryAtMs.keys()) if (!manifests.has(image)) this.#retryAtMs.delete(image)
     const nowMs = clock.nowMs()
-    const next = [...held].find(
-      (image) =>
-        !listed.has(image) && unwanted?.has(image) !== true && (this.#retryAtMs.get(image) ?? 0) <= nowMs,
-    )
-    if (next === undefined) {
+    const needsList = (image: ImageId): boolean =>
+      !listed.has(image) &&
+      exempt?.isUnwanted(image) !== true &&
+      manifests.has(image) &&
+      (this.#retryAtMs.get(image) ?? 0) <= nowMs
+    const searched = this.#candidates.splice(-SEARCHED_IMAGES).filter(needsList)
+    const next = searched.pop()
+    this.#candidates.push(...searched)
+    if (next === undefined && this.#candidates.length === 0) {
       for (const done of this.#waiting.splice(0)) done()
-      this.#timer = this.#tasks.after(LISTING_MS, () => this.#makeNext())
       return
     }
     this.#busy = true
-    this.#retryAtMs.set(next, nowMs + LISTING_AGAIN_MS)
-    const finish = (listed: boolean): void => {
-      if (listed) this.#retryAtMs.delete(next)
+    const finish = (isListed: boolean): void => {
+      if (isListed && next !== undefined) this.#retryAtMs.delete(next)
       this.#busy = false
       this.#makeNext()
     }
+    if (next === undefined) return void clock.after(0, () => finish(false))
+    this.#retryAtMs.set(next, nowMs + LISTING_AGAIN_MS)
     manifests.get(next, (outcome) => {
       if (!outcome.ok || outcome.value.bytes > BLOCK_LIST_BLOCKS_MAX * BLOCK_BYTES) finish(false)
       else

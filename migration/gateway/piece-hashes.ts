@@ -28,11 +28,11 @@ export class PieceHashes {
   }
 
   /** Deletes the hashes of images that are not `held`. */
-  static async open(folder: string, held: readonly ImageId[]): Promise<PieceHashes> {
+  static async open(folder: string, isHeld: (image: ImageId) => boolean): Promise<PieceHashes> {
     await mkdir(folder, { recursive: true })
-    const known = new Set(held.map((image) => image + SUFFIX))
     for (const each of await readdir(folder))
-      if (each.endsWith(SUFFIX) && !known.has(each)) await rm(join(folder, each), { force: true })
+      if (each.endsWith(SUFFIX) && !isHeld(each.slice(0, -SUFFIX.length)))
+        await rm(join(folder, each), { force: true })
     return new PieceHashes(folder)
   }
 

@@ -9,6 +9,7 @@ export type Vitals = {
   /** Since 1970. */
   readonly startSeconds: number
   readonly loopDelaySeconds: { readonly mean: number; readonly p99: number; readonly max: number }
+  readonly longestTurnSeconds: number
 }
 
 type Grown = Record<

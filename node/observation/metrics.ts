@@ -219,6 +219,11 @@ const rows = {
     ['topic', 'verdict'],
     'Samples and digests received, by verdict: accept, ignore or reject.',
   ),
+  godwit_event_loop_longest_turn_seconds: gauge(
+    'seconds',
+    [],
+    'Longest time in the last five minutes for which the peer could not answer or renew a lease.',
+  ),
   godwit_event_loop_delay_seconds: gauge(
     'seconds',
     ['stat'],

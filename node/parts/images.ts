@@ -1,5 +1,5 @@
 /** Images on this peer: fetched from others, kept as long as something needs them, checked, and published. */
-import { ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
+import { type Exempt, ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
 import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
 import { POINTS } from '../../protocols/features.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
@@ -13,6 +13,7 @@ import { Publications } from '../features/images/store/publications.ts'
 import type { Reference } from '../features/images/store/references.ts'
 import { Retention } from '../features/images/store/retention.ts'
 import type { Moves } from '../features/moves/host/moves.ts'
+import type { Points } from '../features/points/host/points.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Counters } from '../observation/counters.ts'
@@ -33,7 +34,7 @@ type Dependencies = {
   /** The peers that can be asked, if necessary after a dial. */
   readonly reached: () => PeerId[]
   /** Made after the images, which they fetch; their references keep an image here. */
-  guests(): { readonly vms: Vms; readonly moves: Moves; references(): Reference[] }
+  guests(): { readonly vms: Vms; readonly moves: Moves; readonly points: Points; references(): Reference[] }
 }
 
 /**
@@ -77,9 +78,10 @@ export class Images {
     }
     // Until then the peer may be rolled back to a version that cannot read shared manifests.
     ports.manifests.shareWhile(() => agreement.site.level >= POINTS)
-    const exempt = (): { unwanted: Set<ImageId>; outdated: Set<ImageId> } => {
-      const { newest, older } = this.retention.pointImages()
-      return { unwanted: new Set([...newest, ...older, ...this.downloads.derived()]), outdated: older }
+    const exempt = (): Exempt => {
+      const { isOlder, newest } = this.retention.pointImages()
+      const unwanted = new Set([...newest, ...this.downloads.derived()])
+      return { isUnwanted: (image) => unwanted.has(image) || isOlder(image), isOutdated: isOlder }
     }
     const listing = ports.blocks && new ListUpkeep({ ...ports, ...ports.blocks, exempt })
     this.#listing = listing
@@ -113,7 +115,8 @@ export class Images {
       config.quota,
       rpc,
       () => {
-        return { self, site, agreement, jobs, vms: deps.guests().vms }
+        const { points, vms } = deps.guests()
+        return { self, site, agreement, jobs, vms, pointUsers: (image) => points.holdings.usersOf(image) }
       },
     )
     this.retention.register(() => deps.guests().references())

@@ -210,10 +210,10 @@ export const PEER_BUGS: readonly Bug[] = [
     what: 'an image is deleted with one point, although a snapshot has it too',
     by: 'points',
     edits: {
-      'node/features/points/host/holdings.ts': [
+      'node/features/points/host/held-points.ts': [
         [
-          `if ($copy === undefined) return [{`,
-          `if (each.snapshot !== undefined) return []\nif ($copy === undefined) return [{`,
+          `copy === undefined ? imagesIn(counted)`,
+          `copy === undefined && !counted.snapshot ? imagesIn(counted)`,
         ],
       ],
     },

@@ -92,8 +92,8 @@ class FileManifestStore implements ManifestStore {
   /** Manifests that changed on disk: unusable until they are stored again. */
   readonly #damaged = new Set<ImageId>()
   readonly #parts: PartFile
-  /** All manifests of version 3 whose tables are intact: 300 bytes each, and 40 for each group. */
-  readonly #shared = new Map<ImageId, SharedHead>()
+  /** The slots of the tables of all intact manifests of version 3. The rest of a head is read when it is needed. */
+  readonly #shared = new Map<ImageId, SharedHead['tables']>()
   /** The last change of each image's file, while there is one. */
   readonly #changes = new Map<ImageId, Promise<unknown>>()
   /** One at a time: the syncs for thousands of points would keep Raft's from a thread. */
@@ -116,7 +116,7 @@ class FileManifestStore implements ManifestStore {
         const head = readShared(this.#pathOf(image), image)
         if (head === undefined) continue
         retainTables(this.#parts, head.tables)
-        this.#shared.set(image, head)
+        this.#shared.set(image, [...head.tables])
       } catch (error) {
         // A file that cannot be read now may be intact, and any slot may be one of its own.
         if (failureOf(error).code !== 'DATA_CORRUPT') isUncertain = true
@@ -135,7 +135,7 @@ class FileManifestStore implements ManifestStore {
   }
 
   list(): ImageId[] {
-    return [...this.#images].sort()
+    return [...this.#images]
   }
 
   damaged(): ImageId[] {
@@ -203,8 +203,9 @@ class FileManifestStore implements ManifestStore {
   derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
     this.#answer(done, async () => {
       if (!this.#isSharing()) return copyHashes(base, size, await this.#begin(size, image))
-      const head = isSameSize(base, size) ? this.#shared.get(base.image) : undefined
-      const shared = head && { tables: head.tables, hashes: this.#open(head).hashes }
+      const tables = isSameSize(base, size) ? this.#shared.get(base.image) : undefined
+      const own = tables && this.#openShared(base.image)
+      const shared = tables && own && { tables, hashes: own.hashes }
       const draft = new SharedDraft(this.#parts, checked(size), shared)
       const derived: ManifestDraft = {
         set: (index, hashes) => draft.set(index, hashes),
@@ -342,8 +343,8 @@ class FileManifestStore implements ManifestStore {
   #setShared(image: ImageId, head: SharedHead | undefined): void {
     const earlier = this.#shared.get(image)
     if (head === undefined) this.#shared.delete(image)
-    else this.#shared.set(image, head)
-    if (earlier !== undefined) releaseTables(this.#parts, earlier.tables)
+    else this.#shared.set(image, [...head.tables])
+    if (earlier !== undefined) releaseTables(this.#parts, earlier)
   }
 
   #change<T>(image: ImageId, run: () => Promise<T>): Promise<T> {
@@ -369,8 +370,8 @@ class FileManifestStore implements ManifestStore {
     if (this.#damaged.has(image)) throw this.#corrupt(image, 'the disk has changed it')
     const opened = this.#opened.get(image)
     if (opened !== undefined) return opened
-    const shared = this.#shared.get(image)
-    if (shared !== undefined) return this.#open(shared)
+    const shared = this.#shared.has(image) && this.#openShared(image)
+    if (shared) return shared
     const file = await open(this.#pathOf(image), 'r')
     try {
       const head = await readHead(file)
@@ -384,6 +385,14 @@ class FileManifestStore implements ManifestStore {
     }
   }
 
+  /** Undefined if its file is gone or has changed. */
+  #openShared(image: ImageId): Manifest | undefined {
+    const opened = this.#opened.get(image)
+    if (opened !== undefined || !this.#images.has(image)) return opened
+    const head = readShared(this.#pathOf(image), image)
+    return head && this.#open(head)
+  }
+
   #open(head: ManifestHead): Manifest {
     const { image, size } = head
     const shared = this.#shared.get(image)
@@ -394,7 +403,7 @@ class FileManifestStore implements ManifestStore {
     const pages =
       shared === undefined
         ? filePages(this.#pathOf(image), size, this.#pages)
-        : sharedPages(this.#parts, shared)
+        : sharedPages(this.#parts, { size, tables: shared })
     const hashes = new FileHashes(pages, head, this.#pages, damaged)
     const manifest = { image, ...size, hashes }
     this.#opened.delete(image)

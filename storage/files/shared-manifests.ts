@@ -46,7 +46,10 @@ export function readShared(path: string, image: ImageId): SharedHead | undefined
   return { ...head, tops, tables: decodeSlots(bytes.subarray(end, -4)) }
 }
 
-export const sharedPages = (file: PartFile, { size, tables }: SharedHead): Pages => ({
+export const sharedPages = (
+  file: PartFile,
+  { size, tables }: Pick<SharedHead, 'size' | 'tables'>,
+): Pages => ({
   path: file.path,
   leaves(group, into) {
     const table = tables[group] ?? 0

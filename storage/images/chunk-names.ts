@@ -6,13 +6,13 @@
 import type { ChunkId } from '../../protocols/ids.ts'
 import { HASH_BYTES } from './manifest.ts'
 
-const SLOTS_MIN = 64
+const SLOTS_MIN = 8
 /** In a fuller table look-ups become slow. */
 const LOAD_MAX = 0.7
 
 export class ChunkNames {
-  /** Two words a slot, both 0 if it is free. A name that starts with 8 zero bytes counts as a member of every set. */
-  #table = new Uint32Array(SLOTS_MIN * 2)
+  /** By the last byte of the second word. Each grows by itself: one table for 10 TiB would hold the event loop for seconds. */
+  readonly #shards: (Shard | undefined)[] = []
   #size = 0
 
   get size(): number {
@@ -48,17 +48,33 @@ export class ChunkNames {
   }
 
   #has(first: number, second: number): boolean {
-    const slot = this.#slotOf(first, second)
-    return this.#table[slot] === first && this.#table[slot + 1] === second
+    return this.#shards[second & 0xff]?.has(first, second) === true
   }
 
   #add(first: number, second: number): void {
     if (first === 0 && second === 0) return
+    if ((this.#shards[second & 0xff] ??= new Shard()).add(first, second)) this.#size++
+  }
+}
+
+class Shard {
+  /** Two words a slot, both 0 if it is free. A name that starts with 8 zero bytes counts as a member of every set. */
+  #table = new Uint32Array(SLOTS_MIN * 2)
+  #size = 0
+
+  has(first: number, second: number): boolean {
     const slot = this.#slotOf(first, second)
-    if (this.#table[slot] === first && this.#table[slot + 1] === second) return
+    return this.#table[slot] === first && this.#table[slot + 1] === second
+  }
+
+  /** Whether it is new. */
+  add(first: number, second: number): boolean {
+    const slot = this.#slotOf(first, second)
+    if (this.#table[slot] === first && this.#table[slot + 1] === second) return false
     this.#table[slot] = first
     this.#table[slot + 1] = second
     if (++this.#size * 2 > this.#table.length * LOAD_MAX) this.#grow()
+    return true
   }
 
   /** The slot of a name, or the free one where it belongs. A name is a hash, so its own bits spread the slots. */
@@ -78,7 +94,7 @@ export class ChunkNames {
     const old = this.#table
     this.#table = new Uint32Array(old.length * 2)
     this.#size = 0
-    for (let slot = 0; slot < old.length; slot += 2) this.#add(old[slot] as number, old[slot + 1] as number)
+    for (let slot = 0; slot < old.length; slot += 2) this.add(old[slot] as number, old[slot + 1] as number)
   }
 }
 

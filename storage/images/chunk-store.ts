@@ -95,7 +95,7 @@ export type Scrubbed = {
 export type ManifestStore = {
   /** Why `list` may lack images whose chunks are here. */
   readonly whyIncomplete?: Failure | undefined
-  /** Images with a manifest here, whether or not all of their chunks are, in order. */
+  /** Images with a manifest here, whether or not all of their chunks are. They may be 300,000, so they are not sorted. */
   list(): ImageId[]
   /** Whether `list` has the image. */
   has(image: ImageId): boolean

@@ -30,7 +30,10 @@ const BATCH_BYTES_MAX = 4 * 1024 * 1024
 
 type QueuedWrite = { readonly batch: readonly Op[]; readonly durable: boolean; readonly done: Done<void> }
 
-export async function openStore(folder: string): Promise<Outcome<LevelStore>> {
+/** Returns true for a record that it has taken over, which `recovered` then lacks. So it need not be in memory twice. */
+export type Reader = (key: string, value: Uint8Array) => boolean
+
+export async function openStore(folder: string, takes?: Reader): Promise<Outcome<LevelStore>> {
   const opened = await openDatabase<string>(folder, {
     keyEncoding: 'utf8',
     versionKey: key('meta', 'format'),
@@ -39,7 +42,7 @@ export async function openStore(folder: string): Promise<Outcome<LevelStore>> {
   if (!opened.ok) return opened
   const pairs: (readonly [string, Uint8Array])[] = []
   try {
-    for await (const pair of opened.value.entries()) pairs.push(pair)
+    for await (const pair of opened.value.entries()) if (takes?.(...pair) !== true) pairs.push(pair)
   } catch (error) {
     await opened.value.close()
     return failed(failureOf(error))

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { key } from '../../../storage/keyspace.ts'
-import { type LevelStore, openStore } from '../../../storage/level/store.ts'
+import { type LevelStore, openStore, type Reader } from '../../../storage/level/store.ts'
 import { identity, type Identity } from '../../../storage/records.ts'
 import { makeFolder } from '../../../storage/files/folders.ts'
 import type { Op, Store } from '../../../storage/store.ts'
@@ -52,13 +52,13 @@ export type OpenFolder = { readonly store: LevelStore; readonly identity: Identi
 /**
  * Fails with DATA_LOCKED while another process uses the folder, with DATA_NEWER or DATA_CORRUPT when it cannot be read.
  */
-export async function openFolder(folder: string): Promise<Outcome<OpenFolder>> {
+export async function openFolder(folder: string, takes?: Reader): Promise<Outcome<OpenFolder>> {
   try {
     restrictAccess(folder)
   } catch (error) {
     return failed(failureOf(error))
   }
-  const store = await openStore(join(folder, 'store'))
+  const store = await openStore(join(folder, 'store'), takes)
   if (!store.ok) {
     // Names the folder, not the store in it: that is what the operator has configured.
     return store.failure.code === 'DATA_LOCKED' ? failed({ code: 'DATA_LOCKED', folder }) : store
@@ -82,8 +82,9 @@ export async function openFolder(folder: string): Promise<Outcome<OpenFolder>> {
 export async function withOwnFolder<T>(
   folder: string,
   use: (store: LevelStore, identity: Identity) => T | Promise<T>,
+  takes?: Reader,
 ): Promise<Outcome<T>> {
-  const opened = await openFolder(folder)
+  const opened = await openFolder(folder, takes)
   if (!opened.ok) return opened
   const { store, identity: known } = opened.value
   try {

@@ -86,6 +86,7 @@ export function metricValues(context: Context): Omit<MetricValues, LoadMetric> {
     godwit_raft_log_unwritable: byGroup(({ unwritable }) => (unwritable === '' ? 0 : 1)),
     godwit_raft_feature_level: byGroup(({ level }) => level),
     godwit_raft_halted: byGroup(({ halted }) => (halted === '' ? 0 : 1)),
+    godwit_event_loop_longest_turn_seconds: vitals.longestTurnSeconds,
     godwit_event_loop_delay_seconds: [
       { stat: 'mean', value: mean },
       { stat: 'p99', value: p99 },

@@ -41,7 +41,12 @@ test('makes missing block lists, and removes those of deleted images', (t) => {
 
 test('makes no list for a recovery point, and removes one when the point is outdated', (t) => {
   const exempt = { unwanted: new Set(names(one)), outdated: new Set<string>() }
-  const { world, lists, listing } = stage([one, two], { exempt: () => exempt })
+  const { world, lists, listing } = stage([one, two], {
+    exempt: () => ({
+      isUnwanted: (image) => exempt.unwanted.has(image),
+      isOutdated: (image) => exempt.outdated.has(image),
+    }),
+  })
   listing.start()
   world.run(2 * LISTING_MS)
   t.deepEqual(lists.list(), names(two))

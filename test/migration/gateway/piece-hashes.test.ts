@@ -24,12 +24,12 @@ test('an import computes the same piece hashes as the finished image has', async
     ),
   )
   const published = join(folder, 'gateway', 'published')
-  const held = await PieceHashes.open(published, [manifest.image])
+  const held = await PieceHashes.open(published, (image) => image === manifest.image)
   t.is(pieceBytesFor(raw.length), CHUNK_BYTES)
   t.true(expected.equals((await held.of(manifest, CHUNK_BYTES)) ?? Buffer.alloc(0)))
 
   // Hashing the stored chunks gives the same result.
-  const none = await PieceHashes.open(published, [])
+  const none = await PieceHashes.open(published, () => false)
   t.is(await none.of(manifest, CHUNK_BYTES), undefined)
   const made = await toPromise<Uint8Array>((done) => gateway.hash(manifest, CHUNK_BYTES, () => {}, done))
   t.true(expected.equals(made))

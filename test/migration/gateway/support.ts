@@ -69,7 +69,7 @@ export async function open(t: Pick<ExecutionContext, 'teardown'>, place?: string
   const chunks = valueOf(await openChunkStore(join(folder, 'store')))
   const manifests = valueOf(await openManifestStore(join(folder, 'manifests')))
   const lists = valueOf(await openBlockLists(join(folder, 'manifests')))
-  const pieces = await PieceHashes.open(join(folder, 'gateway', 'published'), manifests.list())
+  const pieces = await PieceHashes.open(join(folder, 'gateway', 'published'), (image) => manifests.has(image))
   const images = imageFiles(qemuImageReader(folder), { chunks, manifests }, lists, pieces)
   const shaper = new Shaper()
   const gateway = await openGateway(join(folder, 'gateway'), {

@@ -23,7 +23,7 @@ export type Use = Disposable & { release(): void }
 
 /** What decides whether an image may be deleted. Read again before each deletion, because it changes. */
 export type RetentionFacts = {
-  references(): ReadonlyMap<ImageId, readonly Owner[]>
+  references(): Owners
   /** Images whose last copy must not be deleted. */
   mustSurvive(): ReadonlySet<ImageId>
   /** Why there may be references that are not known yet; undefined when all are known. */
@@ -43,35 +43,47 @@ export type Owner =
 export type Reference = Owner & { readonly images: readonly ImageId[] | undefined }
 
 /** The owners of each image, equal ones once. */
-export function ownersByImage(references: readonly Reference[]): Map<ImageId, Owner[]> {
+export type Owners = Pick<ReadonlyMap<ImageId, readonly Owner[]>, 'get' | 'has'>
+
+/** The names of the VMs whose recovery points have an image. Points are too many for a list of references. */
+export type PointUsers = (image: ImageId) => readonly string[]
+
+export function ownersByImage(references: readonly Reference[], pointUsers: PointUsers = () => []): Owners {
   const found = new Map<ImageId, Owner[]>()
   for (const { images = [], ...owner } of references)
     for (const image of images) {
       const others = found.get(image)
       if (others === undefined) found.set(image, [owner])
-      else if (!others.some(({ kind, name }) => kind === owner.kind && name === owner.name))
-        others.push(owner)
+      else others.push(owner)
     }
-  return found
+  const has = (image: ImageId): boolean => found.has(image) || pointUsers(image).length > 0
+  function get(image: ImageId): Owner[] | undefined {
+    const points = pointUsers(image).map((name): Owner => ({ kind: 'point', name }))
+    const all = [...(found.get(image) ?? []), ...points]
+    return has(image) ? [...new Map(all.map((owner) => [describeOwner(owner), owner])).values()] : undefined
+  }
+  return { get, has }
 }
 
 /**
  * The images that only recovery points refer to: those of each VM's newest point, and the others.
  *
- * @param references Those of a VM's points in their order, the oldest first
+ * @param references Those of a VM's points in their order, the newest last
  */
-export function pointImages(references: readonly Reference[]): { newest: Set<ImageId>; older: Set<ImageId> } {
+export function pointImages(
+  references: readonly Reference[],
+  pointUsers: PointUsers = () => [],
+): { newest: Set<ImageId>; isOlder: (image: ImageId) => boolean } {
   const points = references.filter(({ kind }) => kind === 'point')
-  const last = new Map(points.map(({ name, images = [] }) => [name, images]))
-  const newest = new Set([...last.values()].flat())
-  const older = new Set(points.flatMap(({ images = [] }) => images).filter((image) => !newest.has(image)))
-  for (const { kind, images = [] } of references)
-    // A job uses an image for a moment.
-    for (const image of kind === 'point' || kind === 'use' ? [] : images) {
-      newest.delete(image)
-      older.delete(image)
-    }
-  return { newest, older }
+  // A job uses an image for a moment.
+  const others = references.filter(({ kind }) => kind !== 'point' && kind !== 'use')
+  const imagesIn = (some: Iterable<Reference>) => new Set([...some].flatMap(({ images = [] }) => images))
+  const ofPoints = imagesIn(points)
+  const ofOthers = imagesIn(others)
+  const newest = imagesIn(new Map(points.map((each) => [each.name, each])).values()).difference(ofOthers)
+  const isOlder = (image: ImageId): boolean =>
+    (pointUsers(image).length > 0 || ofPoints.has(image)) && !newest.has(image) && !ofOthers.has(image)
+  return { newest, isOlder }
 }
 
 export const imagesOfCopy = ({ content, neededImages }: KeptCopy): ImageId[] => [

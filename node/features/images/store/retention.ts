@@ -31,9 +31,10 @@ import {
   describeOwner,
   keptReference,
   mustSurvive,
-  type Owner,
+  type Owners,
   ownersByImage,
   pointImages,
+  type PointUsers,
   type Reference,
   type RetentionFacts,
 } from './references.ts'
@@ -68,6 +69,7 @@ type Sources = {
   readonly agreement: Agreement
   readonly jobs: Jobs
   readonly vms: Pick<Vms, 'isSettled'>
+  readonly pointUsers: PointUsers
 }
 
 export class Retention {
@@ -171,14 +173,14 @@ export class Retention {
   }
 
   /** The owners of each image on this peer. */
-  references(): Map<ImageId, Owner[]> {
-    return ownersByImage(this.#allReferences())
+  references(): Owners {
+    return ownersByImage(this.#allReferences(), this.#sources().pointUsers)
   }
 
   /** Images that this peer holds only for recovery points, and that have no name. */
   pointImages(): ReturnType<typeof pointImages> {
     const named = allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
-    return pointImages([...this.#allReferences(), { kind: 'pin', images: named }])
+    return pointImages([...this.#allReferences(), { kind: 'pin', images: named }], this.#sources().pointUsers)
   }
 
   #allReferences(): Reference[] {

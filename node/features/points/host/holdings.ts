@@ -7,31 +7,16 @@
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { codec } from '../../../../protocols/codec.ts'
-import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { type Done, ok } from '../../../../protocols/outcome.ts'
-import { comparePoints, contentOf, point, type Point } from '../../../../protocols/points.ts'
-import { boolean, integer, type Of, oneOf, optional, record, text } from '../../../../protocols/shape.ts'
+import type { Point } from '../../../../protocols/points.ts'
+import { record } from '../../../../protocols/shape.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Op, Store } from '../../../../storage/store.ts'
 import type { Reference } from '../../images/store/references.ts'
+import { HeldPoints, type Holding, holdingRecord, imagesIn, milliseconds } from './held-points.ts'
 
-const milliseconds = integer(0, 2 ** 52)
-
-const holdingShape = record({
-  point,
-  /** `own`: the VM's host has made it. It is deleted with the VM. `kept`: it ends with the kept copy named `copy`. `replica`: see replica-receiver.ts. */
-  role: oneOf('own', 'replica', 'kept'),
-  /** By `uptimeMs`. */
-  storedMs: milliseconds,
-  /** Absent: until an operator deletes it. */
-  keepMs: optional(milliseconds),
-  copy: optional(text(256)),
-  /** The volumes in it that a recovered log had lost were given back (node/features/volumes/host-volumes.ts). */
-  isSalvaged: optional(boolean),
-})
-export type Holding = Of<typeof holdingShape>
-const holdingRecord = codec('point', holdingShape)
+export { type Holding, imagesIn }
 
 const UPTIME = key('pointTime')
 const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
@@ -39,25 +24,25 @@ const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
 type Ports = {
   readonly clock: Clock
   readonly store: Store
+  /** The records of points, if they were read while the store was opened. */
+  readonly heldPoints?: HeldPoints | undefined
   /** Deletes these images unless something else refers to them. */
   readonly discard: (images: readonly ImageId[]) => void
 }
 
 export class Holdings {
   readonly #ports: Ports
-  /** The oldest first. */
-  readonly #byVm = new Map<VmId, Holding[]>()
+  readonly #held: HeldPoints
   /** Points whose record is being written or deleted. */
   readonly #inProgress = new Set<Point>()
   readonly #zeroMs: number
 
   constructor(ports: Ports) {
     this.#ports = ports
-    const found = ports.store.recovered(key('point')).map(([, value]) => holdingRecord.decode(value))
-    for (const [vm, all] of Map.groupBy(found, (each) => each.point.vm)) this.#byVm.set(vm, all.sort(inOrder))
+    this.#held = ports.heldPoints ?? new HeldPoints()
+    for (const [, value] of ports.store.recovered(key('point'))) this.#held.recover(value)
     const saved = ports.store.recovered(UPTIME).map(([, value]) => uptimeRecord.decode(value).ms)
-    const uptimeMs = found.reduce((most, { storedMs }) => Math.max(most, storedMs), saved[0] ?? 0)
-    this.#zeroMs = ports.clock.nowMs() - uptimeMs
+    this.#zeroMs = ports.clock.nowMs() - Math.max(this.#held.lastStoredMs, ...saved)
   }
 
   /** For how long this peer has run while it held points. */
@@ -72,12 +57,12 @@ export class Holdings {
   }
 
   vms(): VmId[] {
-    return [...this.#byVm.keys()]
+    return this.#held.vms()
   }
 
   /** The oldest first. */
   of(vm: VmId): readonly Holding[] {
-    return this.#byVm.get(vm) ?? []
+    return this.#held.of(vm)
   }
 
   has(vm: VmId, id: string): boolean {
@@ -92,7 +77,7 @@ export class Holdings {
     if (isReplica && terms.role !== 'replica') return done(ok(undefined))
     const op: Op = { kind: 'put', key: key('point', vm, id), value: holdingRecord.encode(holding) }
     this.#write([holding.point], [op], (outcome) => {
-      if (outcome.ok) this.#set(vm, [...this.of(vm).filter((each) => each.point.id !== id), holding])
+      if (outcome.ok) this.#held.put(holding)
       done(outcome)
     })
   }
@@ -103,10 +88,7 @@ export class Holdings {
     const ops = [...ids].map((id): Op => ({ kind: 'del', key: key('point', vm, id) }))
     this.#write(points, ops, (outcome) => {
       if (outcome.ok) {
-        this.#set(
-          vm,
-          this.of(vm).filter((each) => !ids.has(each.point.id)),
-        )
+        this.#held.delete(vm, ids)
         this.#ports.discard(points.flatMap(imagesIn))
       }
       done(outcome)
@@ -115,18 +97,35 @@ export class Holdings {
 
   /** Those of role `kept`. */
   ofCopies(): Holding[] {
-    return [...this.#byVm.values()].flatMap((all) => all.filter(({ copy }) => copy !== undefined))
+    return [...this.#held.ofCopies]
   }
 
-  /** The point of a kept copy counts as a part of it, so that the deletion of the copy frees both. */
+  snapshots(): Holding[] {
+    return [...this.#held.snapshots]
+  }
+
+  /** The names of the VMs whose points have this image, without the points of kept copies. */
+  usersOf(image: ImageId): string[] {
+    return this.#held.usersOf(image)
+  }
+
+  /**
+   * What `usersOf` lacks, and the newest point of each VM. The point of a kept copy counts as a part of it, so that the deletion of the
+   * copy frees both.
+   */
   references(copies: readonly string[]): Reference[] {
-    const all: Pick<Holding, 'copy' | 'point'>[] = [...this.#byVm.values()].flat()
-    return [...all, ...[...this.#inProgress].map((each) => ({ point: each, copy: undefined }))].flatMap(
-      ({ copy, point: each }): Reference[] => {
-        if (copy === undefined) return [{ kind: 'point', name: each.name, images: imagesIn(each) }]
-        return copies.includes(copy) ? [{ kind: 'kept', name: each.vm, images: imagesIn(each) }] : []
-      },
+    const newest = this.vms().flatMap(
+      (vm) => this.of(vm).findLast(({ copy }) => copy === undefined)?.point ?? [],
     )
+    const kept = this.ofCopies().filter(({ copy = '' }) => copies.includes(copy))
+    return [
+      ...[...newest, ...this.#inProgress].map((each): Reference => ({
+        kind: 'point',
+        name: each.name,
+        images: imagesIn(each),
+      })),
+      ...kept.map(({ point }): Reference => ({ kind: 'kept', name: point.vm, images: imagesIn(point) })),
+    ]
   }
 
   #write(points: readonly Point[], ops: readonly Op[], done: Done<void>): void {
@@ -136,13 +135,4 @@ export class Holdings {
       done(outcome)
     })
   }
-
-  #set(vm: VmId, holdings: Holding[]): void {
-    if (holdings.length === 0) this.#byVm.delete(vm)
-    else this.#byVm.set(vm, holdings.sort(inOrder))
-  }
 }
-
-export const imagesIn = (each: Point): ImageId[] => imagesOf(contentOf(each.disks, each))
-
-const inOrder = (a: Holding, b: Holding): number => comparePoints(a.point, b.point)

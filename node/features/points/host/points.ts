@@ -21,6 +21,7 @@ import type { Protection } from '../../../vm/spec-protection.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { expired } from './expiry.ts'
+import type { HeldPoints } from './held-points.ts'
 import { Holdings } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
@@ -35,13 +36,14 @@ import { limitOf } from '../../../vm/runtime-limits.ts'
 import { revisionOfDisks } from '../../../state/fleet-vms.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import { parallel, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
+import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
 
 type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
   ReceiverPorts &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
     readonly runner: Runner
     readonly store: Store
+    readonly heldPoints?: HeldPoints | undefined
     readonly events: Events
     readonly agreement: Pick<Agreement, 'mesh' | 'site'>
     readonly vms: Vms
@@ -51,18 +53,20 @@ type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
     readonly discard: (images: readonly ImageId[]) => void
   }
 
+/** VMs whose points are looked at in one turn, and deleted with one fsync. */
+const EXPIRING_AT_ONCE = 8
+
 export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   name: 'point-expiry',
   on: 'every-peer',
   outlastsRemoval: true,
   due: () => true,
-  // Each deletion reads all references of this peer.
   delayMs: 30_000,
   *run({ points, vms }) {
     const held = points.holdings.vms()
     if (!vms.isStarted || held.length === 0) return
     points.holdings.saveUptime()
-    yield* parallel(held, (vm) => points.deleteExpired(vm))
+    yield* parallel(held, (vm) => points.deleteExpired(vm), EXPIRING_AT_ONCE)
   },
 }
 
@@ -121,6 +125,7 @@ export class Points {
   }
 
   *deleteExpired(vm: VmId): Routine {
+    yield* sleep(0)
     const { holdings } = this
     const grant = this.#ports.vms.grantOf(vm)
     const rule = grant && this.#pointRuleOf(grant)

@@ -35,7 +35,10 @@ const rows: readonly (readonly [what: string, by: Reference[], found: Record<str
 
 for (const [what, by, found] of rows)
   test(`references to images: ${what}`, (t) => {
-    const described = [...ownersByImage(by)].map(([image, owners]) => [image, owners.map(describeOwner)])
+    const owners = ownersByImage(by)
+    const described = by.flatMap(({ images = [] }) =>
+      images.map((image) => [image, owners.get(image)?.map(describeOwner)]),
+    )
     t.deepEqual(Object.fromEntries(described), found)
   })
 
@@ -49,7 +52,7 @@ test('images in the catalog, and those that disks consist of, must survive', (t)
 })
 
 test('tells the newest point of each VM from older ones, and leaves out images with other owners', (t) => {
-  const { newest, older } = pointImages([
+  const { newest, isOlder } = pointImages([
     { kind: 'point', name: 'web', images: ['w1', 'data'] },
     { kind: 'point', name: 'web', images: ['w2', 'data'] },
     { kind: 'point', name: 'web', images: ['w3', 'data'] },
@@ -57,5 +60,5 @@ test('tells the newest point of each VM from older ones, and leaves out images w
     { kind: 'vm', name: 'web-old', images: ['w2'] },
     { kind: 'use', images: ['w1'] },
   ])
-  t.deepEqual([[...newest], [...older]], [['w3', 'data', 'd1'], ['w1']])
+  t.deepEqual([[...newest], ['w1', 'w2', 'w3', 'data', 'd1'].filter(isOlder)], [['w3', 'data', 'd1'], ['w1']])
 })
