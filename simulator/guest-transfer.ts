@@ -27,6 +27,9 @@ const EARLY_SHARE = 0.8
 /** Any memory would do. */
 const MEMORY: MemoryProgress = { wireBytes: 1_000, memoryBytes: 10_000, totalBytes: 10_000 }
 
+/** With it, a guest is never offered early. */
+const DIRECT = { host: 'sim', port: 1, key: '0'.repeat(64) }
+
 /** Of a host and its guests, unless a test gives them another. */
 const CPU = { model: 'qemu64', vendor: 'sim', addressBits: 46, features: [] }
 
@@ -77,10 +80,13 @@ export function simGuestTransfer(
           }),
         ),
       ),
-    receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to, images, acknowledged, paused, stopped }, progress, done) {
+    receive: (machine, { m, isDirect }, done) =>
+      hypervisor.receive(machine, m, (outcome) =>
+        done(outcome.ok ? ok(isDirect === true ? DIRECT : undefined) : outcome),
+      ),
+    send(vm, { m, to, images, acknowledged, direct, paused, stopped }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
-      const early = random.chance(EARLY_SHARE) ? acknowledged : undefined
+      const early = random.chance(EARLY_SHARE) && direct === undefined ? acknowledged : undefined
       return send(
         { vm, m, to, images, memoryMs, acknowledged: early, paused, stopped },
         { world, hypervisor, transport },

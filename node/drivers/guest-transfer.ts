@@ -14,7 +14,7 @@
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Engine, Platform, MoveOptions } from '../../protocols/move/messages.ts'
+import type { DirectAddress, Engine, Platform, MoveOptions } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { MachineConfig } from './guests.ts'
 import type { Arch } from '../vm/hardware.ts'
@@ -24,13 +24,20 @@ import type { Arch } from '../vm/hardware.ts'
  * memory.
  */
 type Order = { readonly m: string; readonly images: readonly ImageId[] }
-/** `bytesPerSecond`: the most that this host receives. */
-type ReceiveOrder = Order & { readonly from: PeerId; readonly bytesPerSecond?: number | undefined }
+type ReceiveOrder = Order & {
+  readonly from: PeerId
+  /** The most that this host receives. */
+  readonly bytesPerSecond?: number | undefined
+  /** The memory shall come straight from the source's hypervisor, if this host can listen for that. */
+  readonly isDirect?: boolean | undefined
+}
 /** `isWarm`: the guest is paused once its memory has crossed once, however long the rest takes. */
 export type PauseTerms = Pick<MoveOptions, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
 export type SendOrder = Order &
   PauseTerms & {
     readonly to: PeerId
+    /** As `receive` has answered. */
+    readonly direct?: DirectAddress | undefined
     /**
      * If this is given, `send` may call `done` with `isInFlight` before the destination has confirmed the last of the memory. `acknowledged` then
      * reports that confirmation, or why it did not come. The guest stays held on this host in both cases.
@@ -68,9 +75,9 @@ export type GuestTransfer<Handle = unknown> = {
   estimateMemory(vm: VmId, order: EstimateOrder, done: Done<MemoryEstimate>): void
   /**
    * Starts a machine that waits for the guest's memory. An earlier one of the same VM that was never woken is ended.
-   * `done` when it waits; the event `changed` reports it as held once everything is here.
+   * `done` when it waits, with its address if it listens for the source itself; the event `changed` reports it as held once everything is here.
    */
-  receive(machine: MachineConfig<Handle>, order: ReceiveOrder, done: Done<void>): void
+  receive(machine: MachineConfig<Handle>, order: ReceiveOrder, done: Done<DirectAddress | undefined>): void
   /**
    * `done` when the guest is held here and there, or earlier with `acknowledged`. After a failure, or `cancel`, it is here as it was. So it is with TIMEOUT
    * when it was paused for `pauseMsMax`. `ifBusy`: what happens when it changes its memory faster than the link carries it.

@@ -52,6 +52,7 @@ import type { HandOver } from '../features/networks/routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { HostVolumes } from '../features/volumes/host-volumes.ts'
 import { deviceMark } from '../reconcile/held-devices.ts'
+import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
@@ -63,7 +64,7 @@ type Dependencies = {
   readonly jobs: Jobs
   readonly bugs: Pick<Bugs, 'report'>
   readonly budgets: Pick<Budgets, 'spentOn'>
-  readonly images: Pick<Images, 'pull' | 'retention' | 'whenIndexed'>
+  readonly images: Pick<Images, 'downloads' | 'pull' | 'retention' | 'whenIndexed'>
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
@@ -119,6 +120,11 @@ export class Guests {
       jobs,
       pull: images.pull,
       spentOn: deps.budgets.spentOn,
+      isCapped: (peer) => {
+        const there = { site: identity.siteName, name: agreement.mesh.state.peers[peer]?.name ?? '' }
+        return limits.rules.some((rule) => matches(rule, identity.siteName, there))
+      },
+      speeds: images.downloads.speeds,
       discard: (unused) => images.retention.discard(unused),
       sharedDisks: (vm, to) => this.points.sender.sharedDisks(vm, to),
       whenIndexed: images.whenIndexed,

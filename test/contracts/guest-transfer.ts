@@ -90,7 +90,7 @@ class Host {
     }
   }
 
-  async receive(from: Host, m: string): Promise<Outcome<void>> {
+  async receive(from: Host, m: string): Promise<Outcome<unknown>> {
     const order = { m, images: this.#pair.images, from: from.#opened.id }
     return outcomeOf(this.#pair.until, (done) => this.#opened.transfer.receive(this.machine, order, done))
   }
@@ -119,7 +119,11 @@ class Host {
   }
 }
 
-export function contract(name: string, open: (t: ExecutionContext) => Promise<OpenedPair>): void {
+export function contract(
+  name: string,
+  open: (t: ExecutionContext) => Promise<OpenedPair>,
+  offersEarly = true,
+): void {
   const opened = async (
     t: ExecutionContext,
   ): Promise<{ source: Host; destination: Host; pair: OpenedPair }> => {
@@ -225,7 +229,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await destination.kill()
   })
 
-  for (const fate of ['lands', 'is lost'] as const)
+  for (const fate of offersEarly ? (['lands', 'is lost'] as const) : [])
     test(`${name} is done while the last of the memory is in flight, and keeps the guest held when that ${fate}`, async (t) => {
       const { source, destination, pair } = await opened(t)
       valueOf(await destination.receive(source, 'one'))

@@ -27,7 +27,7 @@ test.serial('an operator can pause a guest whose wake was interrupted', async (t
   const { source, destination, images } = await openPair(t)
   const { vm, epoch } = source.machine
   const order = { m: 'one', images }
-  await asked<void>((done) =>
+  await asked<unknown>((done) =>
     destination.transfer.receive(destination.machine, { ...order, from: source.id }, done),
   )
   await asked<Sent>((done) => source.transfer.send(vm, { ...order, to: destination.id }, () => {}, done))

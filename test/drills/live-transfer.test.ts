@@ -46,7 +46,7 @@ const move = async (
   terms: Partial<SendOrder> = {},
 ): Promise<Outcome<{ readonly pausedMs: number }>> => {
   const order = { m, images, from: source.id, to: destination.id, ...terms }
-  valueOf(await answer<void>((done) => destination.transfer.receive(destination.machine, order, done)))
+  valueOf(await answer<unknown>((done) => destination.transfer.receive(destination.machine, order, done)))
   return answer((done) => source.transfer.send(source.machine.vm, order, () => {}, done))
 }
 
@@ -189,7 +189,7 @@ test.serial(
     // A slow link, which never stands still for 10 s.
     const times = await pauseEarly(pair, () => sleep(isLong() ? 0 : 8_000))
     const order = { m: 'one', images, from: source.id, to: destination.id, isWarm: true }
-    valueOf(await answer<void>((done) => destination.transfer.receive(destination.machine, order, done)))
+    valueOf(await answer<unknown>((done) => destination.transfer.receive(destination.machine, order, done)))
     const reported = new Set<number>()
     const progress = ({ memoryBytes }: { memoryBytes: number }): void =>
       void (times.has('STOP') && reported.add(memoryBytes))

@@ -4,12 +4,15 @@
  */
 import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { DirectAddress } from '../../../protocols/move/messages.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { GuestTransfer, MemoryEstimate } from '../guest-transfer.ts'
 import { wrongState } from '../common/failures.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
 import { answer } from '../common/waits.ts'
+import type { Listening } from './transfer/direct-stream.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
@@ -19,6 +22,8 @@ import { archOfMachine } from './architectures.ts'
 export function openGuestTransfer(
   hypervisor: QemuHypervisor,
   migrationStreams: MigrationStreams,
+  /** Where this host listens for the QEMU of a peer; undefined if it has no direct connection with it. */
+  listeningFor: (peer: PeerId) => Promise<Listening | undefined>,
 ): GuestTransfer<DiskFile> {
   return {
     engine: (vm) => hypervisor.engineOf(vm),
@@ -33,11 +38,12 @@ export function openGuestTransfer(
       }
       answer(estimateMemory(), done)
     },
-    receive(machine, { m, from: peer, images, bytesPerSecond }, done) {
-      const receive = async (): Promise<void> => {
+    receive(machine, { m, from: peer, images, bytesPerSecond, isDirect }, done) {
+      const receive = async (): Promise<DirectAddress | undefined> => {
+        const listening = isDirect === true ? await listeningFor(peer) : undefined
         const { guest, arrived } = await hypervisor.receive(machine, m)
         try {
-          const incoming = await receiveGuest(guest, images.length, arrived)
+          const incoming = await receiveGuest(guest, images.length, arrived, listening)
           const expected = migrationStreams.expect(
             { m, vm: machine.vm, peer, images, bytesPerSecond },
             incoming,
@@ -45,6 +51,7 @@ export function openGuestTransfer(
           // Until then the source may ask again whether everything is here.
           void guest.woken.then(() => expected.close())
           void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
+          return incoming.direct
         } catch (error) {
           guest.process.kill().catch(() => {})
           throw error

@@ -15,7 +15,7 @@ import { whyRootOf } from './launch.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
 import type { Taken } from '../moment.ts'
 import type { Preempt, Turn } from './capture-turns.ts'
-import { hold } from './hold.ts'
+import { hold, startGuard } from './hold.ts'
 import { continueCpus, type Order, thaw } from './hold-marks.ts'
 import { GuestAgent } from './guest-agent.ts'
 import {
@@ -27,6 +27,7 @@ import {
   usedFolder,
 } from '../common/machine-folder.ts'
 import { isAlive } from '../../base/processes.ts'
+import type { KeyPlace } from './pairing/copy-address.ts'
 import { GuestLink } from './pairing/link.ts'
 import type { Qmp } from './qmp.ts'
 import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
@@ -68,6 +69,7 @@ export class Guest {
   readonly process: GuestProcess
   readonly agent: GuestAgent
   readonly link: GuestLink
+  readonly keyPlace: KeyPlace
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
   readonly #woken = Promise.withResolvers<void>()
@@ -103,9 +105,10 @@ export class Guest {
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
     this.#served = new ServedDisks(record)
+    this.keyPlace = { folder: record.confinement?.lent ?? folder.path, user: record.confinement?.user }
     this.link = new GuestLink({
       name: record.name,
-      keyPlace: { folder: record.confinement?.lent ?? folder.path, user: record.confinement?.user },
+      keyPlace: this.keyPlace,
       connected: () => this.process.connected(),
       withDisks: async () => {
         this.#refuseDuringMove()
@@ -195,6 +198,12 @@ export class Guest {
 
   #announce(): void {
     if (this.#qmp !== undefined && this.#state.state === 'running') announce(this.#qmp, this.agent)
+  }
+
+  /** Has the guest's migration cancelled if this process dies. @returns Ends that. */
+  async guardMigration(): Promise<() => void> {
+    const guard = await startGuard({ ...this.#holdOrder(), isLeaving: true }, this.record)
+    return () => void guard.end('.')
   }
 
   #holdOrder(): Order {

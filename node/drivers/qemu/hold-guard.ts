@@ -1,9 +1,10 @@
-/** A process that lets a guest go on when the peer that has frozen or stopped it is dead or hangs. hold.ts starts it, only then. */
+/** A process that lets a guest go on when the peer that has frozen, stopped or begun to send it is dead or hangs. hold.ts starts it, only then. */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GuestAgent } from './guest-agent.ts'
 import { continueCpus, isMarked, type Mark, type Order, thaw } from './hold-marks.ts'
 import { connectQmp } from './qmp.ts'
+import { cancelMigration } from './transfer/migration.ts'
 
 /** QEMU answers at once, unless a new peer has connected first. That one reads the mark too. */
 const QMP_MS = 30_000
@@ -21,6 +22,10 @@ async function undo(mark: Mark, limitMs: number, work: () => Promise<unknown>): 
 }
 
 // A peer that lives has the QMP connection.
+if (cause !== 'late' && order.isLeaving) {
+  const qmp = await connectQmp(order.qmp, '', QMP_MS)
+  await cancelMigration(qmp).finally(() => qmp.close())
+}
 if (cause !== 'late')
   await undo('stopped', QMP_MS, async () => {
     const qmp = await connectQmp(order.qmp, '')

@@ -16,8 +16,13 @@ export type Mark = 'frozen' | 'stopped'
 /** `token`: the guest's process id and a blank, which any of its holds matches, and for one hold a random text after that. */
 export type Marks = { readonly folder: string; readonly token: string }
 
-/** What the guard is started with. */
-export type Order = Marks & { readonly pid: number; readonly qmp: string; readonly agent: string }
+/** What the guard is started with. `isLeaving`: it guards a migration that would outlive the peer, and pause the guest in the end. */
+export type Order = Marks & {
+  readonly pid: number
+  readonly qmp: string
+  readonly agent: string
+  readonly isLeaving?: true
+}
 
 export const markPath = ({ folder }: Marks, mark: Mark): string => join(folder, `snapshot-${mark}`)
 

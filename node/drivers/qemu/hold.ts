@@ -133,7 +133,10 @@ const isUndone = async (order: Order): Promise<boolean> =>
   !(await isMarked(order, 'frozen')) && !(await isMarked(order, 'stopped'))
 
 /** Resolves with the guard's pipe, once the end of this peer's service no longer ends it. */
-async function startGuard(order: Order, { cgroup, name }: HeldGuest): Promise<Writable> {
+export async function startGuard(
+  order: Order,
+  { cgroup, name }: Pick<HeldGuest, 'cgroup' | 'name'>,
+): Promise<Writable> {
   const program = [process.execPath, '--disable-warning=ExperimentalWarning', PROGRAM, JSON.stringify(order)]
   const child = spawn('/bin/sh', ['-c', GUARD, 'godwit-hold-guard', cgroup, ...program], {
     detached: true,

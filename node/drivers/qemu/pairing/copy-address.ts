@@ -2,9 +2,10 @@
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { chown, rm, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
+import type { Qmp } from '../qmp.ts'
 
 /** A connected UDP socket sends nothing, so any port will do. */
 const ANY_PORT = 9
@@ -27,8 +28,30 @@ export async function addressToward(host: string, listen: readonly string[]): Pr
 
 export const exportName = (session: string, slot: number): string => `${session}-${slot}`
 
-export const KEY_USER = 'godwit'
+const KEY_USER = 'godwit'
 /** QEMU takes a folder, and reads the key from a file of this name. */
 export const keyFileIn = (folder: string): string => join(folder, 'keys.psk')
 export const writeKey = (folder: string, key: string): Promise<void> =>
   writeFile(keyFileIn(folder), `${KEY_USER}:${key}\n`, { mode: 0o600 })
+
+/** A folder in which QEMU can read a file, and the user that it runs as, if not the peer's. */
+export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
+type Key = { readonly id: string; readonly endpoint: 'client' | 'server'; readonly key: string }
+
+/** Replaces the object of that id. A client reads its key only once, so the file stays only for a server. */
+export async function addKey(
+  qmp: Qmp,
+  { id, endpoint, key }: Key,
+  { folder, user }: KeyPlace,
+): Promise<void> {
+  const path = keyFileIn(folder)
+  await qmp.execute('object-del', { id }).catch(() => {})
+  try {
+    await writeKey(folder, key)
+    if (user !== undefined) await chown(path, user, user)
+    const named = endpoint === 'client' && { username: KEY_USER }
+    await qmp.execute('object-add', { 'qom-type': 'tls-creds-psk', id, endpoint, dir: folder, ...named })
+  } finally {
+    if (endpoint === 'client') await rm(path, { force: true })
+  }
+}

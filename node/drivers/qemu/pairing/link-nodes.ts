@@ -13,14 +13,13 @@
  * Invariant: these nodes tell the next process of the peer all that it needs. `fill0` is added before `pair0`, and deleted only when the
  * copy has caught up, or after `pair0`.
  */
-import { chown, rm } from 'node:fs/promises'
 import { z } from 'zod'
 import type { CopyAddress } from '../../pairing.ts'
 import { type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
 import { filterOf } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
 import { waitFor } from '../../common/waits.ts'
-import { KEY_USER, keyFileIn, writeKey } from './copy-address.ts'
+import { addKey, type KeyPlace } from './copy-address.ts'
 
 /** An empty node that exists while the CPUs are stopped for the link. Unlike a file it needs no room on a disk. */
 export const PAUSE = 'pair-pause'
@@ -40,9 +39,6 @@ export type Export = {
   readonly port: number
   readonly name: string
 }
-
-/** A folder in which QEMU can read a file, and the user that it runs as, if not the peer's. */
-export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
 
 export const STUCK = 'its copy completes no write'
 
@@ -108,19 +104,9 @@ export async function connect(
   qmp: Qmp,
   exports: readonly Export[],
   key: CopyAddress['key'],
-  { folder, user }: KeyPlace,
+  place: KeyPlace,
 ): Promise<void> {
-  // QEMU reads the key only once.
-  const path = keyFileIn(folder)
-  await qmp.execute('object-del', { id: KEY }).catch(() => {})
-  try {
-    await writeKey(folder, key)
-    if (user !== undefined) await chown(path, user, user)
-    const creds = { 'qom-type': 'tls-creds-psk', id: KEY, endpoint: 'client', username: KEY_USER }
-    await qmp.execute('object-add', { ...creds, dir: folder })
-  } finally {
-    await rm(path, { force: true })
-  }
+  await addKey(qmp, { id: KEY, endpoint: 'client', key }, place)
   for (const kind of ['fill', 'replica'] as const)
     for (const each of exports) await qmp.execute('blockdev-add', connectionOf(kind, each))
 }

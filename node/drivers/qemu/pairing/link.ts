@@ -15,7 +15,7 @@ import { qemuFailure, wrongState } from '../../common/failures.ts'
 import type { Qmp, QmpEvent } from '../qmp.ts'
 import { RUNNING, type RunState, statusOf } from '../run-state.ts'
 import { idle, turns, unlessAborted } from '../../common/waits.ts'
-import { exportName } from './copy-address.ts'
+import { exportName, type KeyPlace } from './copy-address.ts'
 import { EARLIER } from './fence-files.ts'
 import {
   connect,
@@ -25,7 +25,6 @@ import {
   type Export,
   exportsAmong,
   IS_CONNECTION,
-  type KeyPlace,
   linkNodesAmong,
   PAUSE,
   plugDisks,

@@ -13,7 +13,7 @@
  */
 import { GodwitError } from '../../../../protocols/errors.ts'
 import type { MoveOptions } from '../../../../protocols/move/messages.ts'
-import type { PauseTerms } from '../../guest-transfer.ts'
+import type { PauseTerms, SendOrder } from '../../guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
 
 /** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
@@ -30,6 +30,9 @@ const PAUSE_MS_MAX = 2_000_000
  * slow answer.
  */
 const PAUSES_MS = { first: 30, last: 1_000, doublesAfter: 3_000 }
+
+/** In QEMU's own stream nothing shrinks later, so its judgement holds. */
+const DIRECT_FIRST_MS = 120
 
 const allowPause = (qmp: Qmp, ms: number): Promise<unknown> =>
   qmp.execute('migrate-set-parameters', { 'downtime-limit': Math.round(ms) })
@@ -53,16 +56,26 @@ export class BusyGuest {
   readonly #busyMs: number
   readonly #pauseMsMax: number
   #changesSince: number | undefined
-  #pauseMs = PAUSES_MS.first
+  readonly #firstMs: number
+  #pauseMs: number
   #hasActed = false
   #throttledSinceMs: number | undefined
   #fullSince: { readonly ms: number; readonly passes: number } | undefined
 
-  constructor(vm: string, { ifBusy = 'throttle', isWarm = false, pauseMsMax = PAUSES_MS.last }: PauseTerms) {
+  constructor(
+    vm: string,
+    {
+      ifBusy = 'throttle',
+      isWarm = false,
+      pauseMsMax = PAUSES_MS.last,
+      direct,
+    }: PauseTerms & Pick<SendOrder, 'direct'>,
+  ) {
     this.#vm = vm
     this.#ifBusy = isWarm ? 'warm' : ifBusy
     this.#busyMs = isWarm ? 0 : BUSY_MS
     this.#pauseMsMax = Math.min(pauseMsMax, PAUSES_MS.last)
+    this.#pauseMs = this.#firstMs = direct === undefined ? PAUSES_MS.first : DIRECT_FIRST_MS
   }
 
   get isThrottled(): boolean {
@@ -71,7 +84,7 @@ export class BusyGuest {
 
   /** Before the migration begins. */
   begin(qmp: Qmp): Promise<unknown> {
-    return allowPause(qmp, Math.min(PAUSES_MS.first, this.#pauseMsMax))
+    return allowPause(qmp, Math.min(this.#firstMs, this.#pauseMsMax))
   }
 
   /** @throws GodwitError MOVE_REFUSED */
@@ -89,7 +102,7 @@ export class BusyGuest {
       if (this.#ifBusy === 'warm') await allowPause(qmp, PAUSE_MS_MAX)
       return
     }
-    const pauseMs = PAUSES_MS.first * 2 ** Math.floor(busyMs / PAUSES_MS.doublesAfter)
+    const pauseMs = this.#firstMs * 2 ** Math.floor(busyMs / PAUSES_MS.doublesAfter)
     const allowed = Math.min(pauseMs, this.#pauseMsMax)
     if (allowed <= this.#pauseMs) return
     this.#pauseMs = allowed

@@ -1,5 +1,5 @@
 /**
- * Takes in a guest that comes from another host while it runs there: QEMU reads its memory from a socket, and an export of QEMU's own
+ * Takes in a guest that comes from another host while it runs there: QEMU reads its memory from a socket, or from the source's QEMU, and an export of QEMU's own
  * writes the blocks of its disks that have changed since the images.
  *
  *   a machine waits ──▶ memory and blocks, in any order ──▶ loaded and on disk: held
@@ -8,15 +8,17 @@
 import { rm } from 'node:fs/promises'
 import type { IncomingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
+import type { DirectAddress } from '../../../../protocols/move/messages.ts'
 import type { NbdExport } from '../../../../storage/nbd/client.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import type { Guest } from '../guest.ts'
 import { startNbdServer } from '../nbd-server.ts'
 import { nextEvent, type Qmp } from '../qmp.ts'
 import { within } from '../../common/waits.ts'
+import { forgetKey, listenDirectly, type Listening } from './direct-stream.ts'
 import { causeOf } from './last-words.ts'
-import { connectMemory } from './memory-socket.ts'
-import { setCapabilities } from './migration.ts'
+import { connectMemory, type IncomingMemory } from './memory-socket.ts'
+import { setCapabilities, usePlainStream } from './migration.ts'
 
 /** QEMU has read everything by then, and restores the devices. */
 const LOAD_MS = 30_000
@@ -25,12 +27,14 @@ const LOAD_MS = 30_000
  * Prepares a QEMU that was started with `-incoming defer`.
  *
  * @param arrived Called when the guest is here.
+ * @param listening Where the source's QEMU may connect. If this QEMU cannot listen there, it reads from a socket.
  */
 export async function receiveGuest(
   guest: Guest,
   diskCount: number,
   arrived: () => Promise<void>,
-): Promise<IncomingStream> {
+  listening?: Listening,
+): Promise<IncomingStream & { readonly direct: DirectAddress | undefined }> {
   const { name } = guest.record
   const access = await guest.access()
   if (access === undefined) throw qemuFailure(name, 'its QEMU has ended')
@@ -41,14 +45,12 @@ export async function receiveGuest(
   const disks: NbdExport[] = []
   for (let index = 0; index < diskCount; index++)
     disks.push(await open(`disk${index}`, `disk${index}`, [], { writable: true }))
-  const memorySocket = guest.folder.socket('memory')
-  await rm(memorySocket, { force: true })
-  await qmp.execute('migrate-incoming', { uri: `unix:${memorySocket}` })
-  const memory = await connectMemory(memorySocket, name)
+  const direct = listening && (await listenDirectly(qmp, listening, guest.keyPlace).catch(() => undefined))
+  const memory = direct === undefined ? await listenLocally(guest, qmp) : undefined
   let hasEnded = false
   let isHere = false
   const fail = (): void => {
-    memory.close()
+    memory?.close()
     // A second migration stream cannot take back what the first one has brought.
     if (!isHere) guest.process.kill().catch(() => {})
   }
@@ -67,17 +69,28 @@ export async function receiveGuest(
     await qmp.execute('nbd-server-stop')
     await arrived()
     isHere = true
+    if (direct !== undefined) void forgetKey(guest.keyPlace).catch(() => {})
   }
   return {
-    memory: (piece) => explained(memory.write(piece)),
+    direct,
+    memory: (piece) =>
+      explained(memory?.write(piece) ?? Promise.reject(qemuFailure(name, 'its memory comes on two paths'))),
     async memoryEnded() {
       hasEnded = true
-      memory.end()
+      memory?.end()
     },
     blocks: (disk, position, content) => explained(diskOf(disks, disk).write(position, content)),
     finish: () => explained(finish()),
     failed: fail,
   }
+}
+
+async function listenLocally({ folder, record }: Guest, qmp: Qmp): Promise<IncomingMemory> {
+  const path = folder.socket('memory')
+  await rm(path, { force: true })
+  await usePlainStream(qmp)
+  await qmp.execute('migrate-incoming', { uri: `unix:${path}` })
+  return connectMemory(path, record.name)
 }
 
 /** QEMU ends when it cannot use what it has read. */

@@ -19,7 +19,12 @@ const STATUS_MS = 10_000
 
 const RUNNING = new Set(['setup', 'active', 'pre-switchover', 'device', 'cancelling'])
 
-const ram = z.object({ transferred: z.number(), remaining: z.number(), 'dirty-sync-count': z.number() })
+const ram = z.object({
+  transferred: z.number(),
+  remaining: z.number(),
+  'normal-bytes': z.number(),
+  'dirty-sync-count': z.number(),
+})
 const migrationSchema = z.object({
   status: z.string().default('none'),
   ram: ram.optional(),
@@ -33,6 +38,7 @@ export const migrationOf = async (qmp: Qmp): Promise<Migration> =>
 
 /** Ends a migration that has not completed. When this resolves the guest is as before, or in `postmigrate`. */
 export async function cancelMigration(qmp: Qmp): Promise<void> {
+  await cutMigration(qmp)
   const isRunning = async (): Promise<boolean> => RUNNING.has((await migrationOf(qmp)).status)
   if (await isRunning()) await qmp.execute('migrate_cancel')
   // QEMU reports the end of a migration before it has put the guest into its next state.
@@ -41,6 +47,16 @@ export async function cancelMigration(qmp: Qmp): Promise<void> {
     CANCEL_MS,
     async () => !(await isRunning()) && (await statusOf(qmp, STATUS_MS)) !== 'finish-migrate',
   )
+}
+
+/** Closes the connections of a migration, if there is one. Works while QEMU waits for one of them, and answers nothing else. */
+export const cutMigration = (qmp: Qmp): Promise<unknown> =>
+  qmp.executeAtOnce('yank', { instances: [{ type: 'migration' }] }).catch(() => {})
+
+/** For a stream to a socket of this host. QEMU remembers what an earlier move has set (direct-stream.ts). */
+export async function usePlainStream(qmp: Qmp): Promise<void> {
+  await setCapabilities(qmp, ['multifd'], false)
+  await qmp.execute('migrate-set-parameters', { 'tls-creds': '' })
 }
 
 /** QEMU reports each state of a migration once. */

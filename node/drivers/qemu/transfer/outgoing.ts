@@ -3,7 +3,8 @@
  *
  *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
- * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it. Any failure before `sendGuest`
+ * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it, or straight to the
+ * destination's QEMU (direct-stream.ts). Any failure before `sendGuest`
  * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
@@ -16,9 +17,10 @@ import { nextEvent, type Qmp } from '../qmp.ts'
 import { idle, within } from '../../common/waits.ts'
 import { BusyGuest } from './busy-guest.ts'
 import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
+import { DirectStream } from './direct-stream.ts'
 import { causeOf } from './last-words.ts'
 import { type OutgoingMemory, serveMemory } from './memory-socket.ts'
-import { migrationOf, setCapabilities } from './migration.ts'
+import { cutMigration, type Migration, migrationOf, setCapabilities, usePlainStream } from './migration.ts'
 import { Pauses } from './pauses.ts'
 
 /** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
@@ -50,11 +52,10 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     throw refusalOf(error, sending.name)
   })
   const { qmp, ended, free } = leaving
-  const { folder } = guest
   const pauses = new Pauses(qmp, () => guest.record.paused !== undefined, paused, sending.stopped)
   const transfer = new Transfer(leaving, pauses, sending)
   try {
-    const sent = await transfer.run(folder.socket('memory'), folder.socket('nbd'))
+    const sent = await transfer.run(guest)
     pauses.close()
     await ended()
     // Not awaited: each millisecond before the offer makes the guest's pause longer.
@@ -96,8 +97,10 @@ class Transfer {
   readonly #closed = new AbortController()
   readonly #busy: BusyGuest
   #socket: OutgoingMemory | undefined
+  readonly #direct: DirectStream | undefined
   /** Read from QEMU's socket. */
-  #memoryBytes = 0
+  #readBytes = 0
+  #hasCompleted = false
   /** With what is left, as QEMU said last. */
   #totalBytes = 0
 
@@ -107,25 +110,20 @@ class Transfer {
     this.#pauses = pauses
     this.#sending = sending
     this.#busy = new BusyGuest(sending.name, sending)
+    this.#direct = sending.direct && new DirectStream(sending.direct)
     this.#broken.promise.catch(() => {})
   }
 
-  async run(memorySocket: string, diskSocket: string): Promise<Pick<Departed, 'landing'>> {
+  async run(guest: Guest): Promise<Pick<Departed, 'landing'>> {
     const [qmp, { images, migrationStream }] = [this.#qmp, this.#sending]
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
     await setCapabilities(qmp, ['auto-converge'], this.#busy.isThrottled)
     await qmp.execute('migrate-set-parameters', { 'max-bandwidth': 0 })
     await this.#busy.begin(qmp)
-    let hasEnded = false
-    const memory = await serveMemory(memorySocket, async (piece) => {
-      if (hasEnded) throw qemuFailure(this.#sending.name, 'it wrote more after its migration had completed')
-      this.#memoryBytes += piece.length
-      await migrationStream.memory(piece)
-    })
-    this.#socket = memory
-    this.#closing.push(() => memory.close())
-    const changes = await trackChanges({ qmp, socket: diskSocket }, images, migrationStream)
+    const channel = await this.#openChannel(guest)
+    const memory = this.#socket
+    const changes = await trackChanges({ qmp, socket: guest.folder.socket('nbd') }, images, migrationStream)
     this.#closing.push(() => changes.close())
     await this.#unbroken(changes.round())
 
@@ -134,16 +132,22 @@ class Transfer {
     void this.#pauses.began.then((atMs) => this.#limitPause(atMs))
     const paused = this.#next('MIGRATION', { status: 'pre-switchover' })
     const completed = this.#next('MIGRATION', { status: 'completed' })
-    await qmp.execute('migrate', { uri: `unix:${memorySocket}` })
-    memory.ended.catch(this.#broken.reject)
+    await qmp.execute('migrate', channel)
+    memory?.ended.catch(this.#broken.reject)
     const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
     const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
+    // QEMU would wait for a cut link as long as TCP does. The migration stream has its own limit.
+    const stopWatching = this.#direct && this.#endWhenStill(`the memory of ${this.#sending.name}`)
     await this.#unbroken(paused)
+    stopWatching?.()
     await this.#unbroken(this.#seal())
     migrationStream.paused()
     stopRounds()
     stopAsking()
-    const stopReports = this.#repeat(PROGRESS_MS, async () => this.#report())
+    const stopReports = this.#repeat(PROGRESS_MS, async () => {
+      await this.#direct?.askKernel()
+      this.#report()
+    })
     // QEMU's global lock also stops its NBD server, for as long as the rest of the memory takes.
     await this.#unbroken(changes.lastRound())
     // QEMU may take the lock before it has answered. The limits of the pause bound that wait.
@@ -152,20 +156,40 @@ class Transfer {
     })
     await this.#unbroken(completed)
     // Some versions of QEMU close their end only some ms later.
-    await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
-    hasEnded = true
+    if (memory) await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
+    this.#hasCompleted = true
     await this.#unbroken(migrationStream.memoryEnded())
     const finished = migrationStream.finish()
     // It is awaited below, or by the caller.
     finished.catch(() => {})
-    const isEarly =
-      this.#sending.acknowledged !== undefined && (await this.#unbroken(migrationStream.landsSoon()))
+    const mayBeEarly = this.#sending.acknowledged !== undefined && memory !== undefined
+    const isEarly = mayBeEarly && (await this.#unbroken(migrationStream.landsSoon()))
+    if (!memory) await this.#count()
     if (!isEarly) await this.#unbroken(finished)
     stopReports()
-    this.#totalBytes = this.#memoryBytes
+    this.#totalBytes = 0
     this.#report()
-    await this.#unbroken(memory.ended)
+    if (memory) await this.#unbroken(memory.ended)
     return { landing: isEarly ? this.#landing(finished) : undefined }
+  }
+
+  /** @returns The arguments of `migrate`. */
+  async #openChannel(guest: Guest): Promise<Record<string, unknown>> {
+    const { migrationStream, name } = this.#sending
+    if (this.#direct !== undefined) {
+      this.#closing.push(await guest.guardMigration())
+      return this.#direct.prepare(this.#qmp, guest.keyPlace, name)
+    }
+    await usePlainStream(this.#qmp)
+    const path = guest.folder.socket('memory')
+    const socket = await serveMemory(path, async (piece) => {
+      if (this.#hasCompleted) throw qemuFailure(name, 'it wrote more after its migration had completed')
+      this.#readBytes += piece.length
+      await migrationStream.memory(piece)
+    })
+    this.#socket = socket
+    this.#closing.push(() => socket.close())
+    return { uri: `unix:${path}` }
   }
 
   /**
@@ -181,7 +205,7 @@ class Transfer {
   }
 
   hangUp(): void {
-    void this.#socket?.close().catch(() => {})
+    void (this.#socket?.close() ?? cutMigration(this.#qmp)).catch(() => {})
   }
 
   async close(): Promise<void> {
@@ -212,20 +236,32 @@ class Transfer {
 
   /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
   #limitPause(pausedAt: number): void {
-    const { name, migrationStream, pauseMsMax } = this.#sending
-    const end = (afterMs: number): void =>
-      this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs }))
-    if (pauseMsMax !== undefined) {
-      const timer = setTimeout(() => end(pauseMsMax), pausedAt + pauseMsMax - performance.now())
-      this.#closing.push(() => clearTimeout(timer))
-    }
-    let [sentBytes, movedAt] = [migrationStream.sentBytes(), performance.now()]
+    const { name, pauseMsMax } = this.#sending
+    const what = `the pause of ${name}`
+    this.#endWhenStill(what)
+    if (pauseMsMax === undefined) return
+    const timer = setTimeout(() => this.#timeOut(what, pauseMsMax), pausedAt + pauseMsMax - performance.now())
+    this.#closing.push(() => clearTimeout(timer))
+  }
+
+  /** @returns Ends the watch. */
+  #endWhenStill(what: string): () => void {
+    let [sentBytes, movedAt] = [this.#wireBytes(), performance.now()]
     const look = setInterval(() => {
-      if (migrationStream.sentBytes() !== sentBytes)
-        [sentBytes, movedAt] = [migrationStream.sentBytes(), performance.now()]
-      else if (performance.now() - movedAt >= STILL_MS) end(STILL_MS)
+      if (this.#wireBytes() !== sentBytes) [sentBytes, movedAt] = [this.#wireBytes(), performance.now()]
+      else if (performance.now() - movedAt >= STILL_MS) this.#timeOut(what, STILL_MS)
     }, PROGRESS_MS)
-    this.#closing.push(() => clearInterval(look))
+    const end = (): void => clearInterval(look)
+    this.#closing.push(end)
+    return end
+  }
+
+  #wireBytes(): number {
+    return this.#sending.migrationStream.sentBytes() + (this.#direct?.wireBytes ?? 0)
+  }
+
+  #timeOut(what: string, afterMs: number): void {
+    this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what, afterMs }))
   }
 
   #fail(why: string): void {
@@ -261,18 +297,26 @@ class Transfer {
   }
 
   async #ask(): Promise<void> {
-    const { ram, 'cpu-throttle-percentage': throttle } = await migrationOf(this.#qmp)
+    const { ram, 'cpu-throttle-percentage': throttle } = await this.#count()
     if (ram === undefined) return
-    this.#totalBytes = ram.transferred + ram.remaining
     this.#report()
     await this.#busy.check(this.#qmp, { passes: ram['dirty-sync-count'], throttle })
   }
 
+  async #count(): Promise<Migration> {
+    const migration = await migrationOf(this.#qmp)
+    const { ram } = migration
+    if (ram === undefined) return migration
+    this.#direct?.note(ram)
+    this.#totalBytes = (this.#direct?.memoryBytes ?? ram.transferred) + ram.remaining
+    return migration
+  }
+
   #report(): void {
-    const { migrationStream, progress } = this.#sending
-    const memoryBytes = this.#memoryBytes
+    const { progress } = this.#sending
+    const memoryBytes = this.#direct?.memoryBytes ?? this.#readBytes
     progress({
-      wireBytes: migrationStream.sentBytes(),
+      wireBytes: this.#wireBytes(),
       memoryBytes,
       totalBytes: Math.max(memoryBytes, this.#totalBytes),
     })

@@ -106,3 +106,11 @@ export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Eng
       isOutdated: true,
     }
 }
+
+/** Earlier versions of QEMU may crash when an encrypted stream with several connections fails. */
+const DIRECT_SINCE = 9
+/** 150 Mbit/s. On a slower link the peers' codec keeps up, and sends about half as much. */
+export const DIRECT_BYTES_PER_S_MIN = 18_750_000
+
+export const hasDirectStream = (qemu: Engine | Platform | undefined): boolean =>
+  Number.parseInt(qemu?.version ?? '', 10) >= DIRECT_SINCE

@@ -14,6 +14,7 @@ import { outcomeOf, realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { serialLines } from './counted.ts'
+import { type Addresses, overDirectLink } from './direct-link.ts'
 import { DirectStreams } from './direct-streams.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { valueOf } from './outcome.ts'
@@ -38,14 +39,18 @@ export type QemuPair = Omit<OpenedPair, 'source' | 'destination'> & {
 
 type Spec = { readonly disks?: readonly object[]; readonly [key: string]: unknown }
 
+/** `isDirect`: in this process, memory crosses in QEMU's own stream. */
+export const pairs = { isDirect: false }
+
 export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<QemuPair> {
   const folder = await folderOf(t)
   await buildGuestImage(join(folder, 'base.raw'), { bytes: 32 * MIB, randomBytes: 0, seed: 1 })
   const migrationStreams = new DirectStreams()
   const vm = newVm(++vms)
+  const addresses: Addresses | undefined = pairs.isDirect ? new Map() : undefined
   const [source, destination] = await Promise.all([
-    openHost(t, { folder: join(folder, 'source'), vm, spec, migrationStreams }),
-    openHost(t, { folder: join(folder, 'destination'), vm, spec, migrationStreams }),
+    openHost(t, { folder: join(folder, 'source'), vm, spec, migrationStreams, addresses }),
+    openHost(t, { folder: join(folder, 'destination'), vm, spec, migrationStreams, addresses }),
   ])
   // The hypervisor limits how long this takes.
   valueOf(await new Promise<Outcome<Machine>>((done) => source.hypervisor.start(source.machine, done)))
@@ -95,12 +100,13 @@ type Terms = {
   readonly folder: string
   readonly vm: string
   readonly spec: Spec
+  readonly addresses: Addresses | undefined
   readonly migrationStreams: DirectStreams
 }
 
 async function openHost(
   t: ExecutionContext,
-  { folder, vm, spec, migrationStreams }: Terms,
+  { folder, vm, spec, migrationStreams, addresses }: Terms,
 ): Promise<QemuHost> {
   mkdirSync(folder)
   const disks = (spec.disks ?? [{}]).map((_, index): DiskFile => {
@@ -118,11 +124,13 @@ async function openHost(
   const live = async (): Promise<QemuHost> => {
     const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
     living = hypervisor
+    const listening = { host: '127.0.0.1', ports: '4800-4999' }
+    const transfer = openGuestTransfer(hypervisor, migrationStreams, () => Promise.resolve(listening))
     return {
       id: folder,
       hypervisor,
       serialLog: (done) => answer(serialLines(hypervisor, machine.vm), done),
-      transfer: openGuestTransfer(hypervisor, migrationStreams),
+      transfer: addresses ? overDirectLink(t, transfer, migrationStreams, addresses) : transfer,
       machine,
       restart: async () => {
         await hypervisor.close()
