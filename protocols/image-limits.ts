@@ -83,8 +83,12 @@ export const INDEXES_MAX = 4_096
 /** Chunks of one download in memory: requested, or waiting for the disk. */
 export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024
 assert(IN_FLIGHT_BYTES_MAX * 2 <= DOWNLOAD_BYTES_MAX)
-/** At once on one peer. */
-export const DOWNLOADS_MAX = 4
+/** The same for all downloads of a peer together. */
+export const DOWNLOADS_BYTES_MAX = 4 * DOWNLOAD_BYTES_MAX
+/** At once on one peer: of first copies, of later replicas, and of all others, each. More wait (migration/swarm/download-queue.ts). */
+export const DOWNLOADS_MAX = 6
+/** Downloads that wait on one peer. More are refused. */
+export const DOWNLOADS_QUEUED_MAX = 2_048
 /** One part of a manifest: a tenth of a second at 20 Mbit/s. */
 export const SWARM_PART_BYTES = 256 * 1024
 /** Hashes of a manifest that are sent and verified together: 2 MiB, for 16 GiB of an image. */

@@ -14,12 +14,14 @@
  * made in the log's current generation.
  */
 import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
+import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import {
   addCosts,
   type Began,
   type Cost,
+  type DirectAddress,
   fetchedBytesOf,
   type Message,
   NO_COST,
@@ -65,8 +67,12 @@ export type Destination = {
   holds?: number | undefined
   /** Images on which this host has started a machine for the guest's memory; set by the shell before each event. */
   readied?: readonly string[] | undefined
+  /** Of the machine that waits. */
+  direct?: DirectAddress | undefined
   /** Set by the shell before each event. */
   wallMs?: number | undefined
+  /** Of this host on the VM's disks; set by the shell before each event. */
+  work?: DiskWork | undefined
   /** Cost of the finished downloads. */
   spent: Cost
   /** Cost of the running download; undefined when there is none. */
@@ -94,7 +100,7 @@ export type DestinationEvent =
   | { readonly kind: 'pulled'; readonly cost: Cost }
   | { readonly kind: 'prepared' }
   /** The machine waits for the guest's memory. */
-  | { readonly kind: 'awaiting'; readonly attempt: number }
+  | { readonly kind: 'awaiting'; readonly attempt: number; readonly direct?: DirectAddress | undefined }
   /** A guest of this host has changed: `holds` may name the attempt now. */
   | { readonly kind: 'guest-changed' }
   | { readonly kind: 'failed'; readonly failure: Failure }
@@ -174,6 +180,7 @@ export function stepDestination(destination: Destination, event: DestinationEven
     case 'awaiting':
       if (phase !== 'readying' || attemptOf(destination.offer) !== event.attempt) return []
       destination.phase = 'awaiting'
+      destination.direct = event.direct
       return [awaiting(destination, event.attempt)]
 
     case 'guest-changed':
@@ -212,6 +219,8 @@ export function stepDestination(destination: Destination, event: DestinationEven
       return phase === 'taken' ? [{ kind: 'send', message: running(destination) }] : []
 
     case 'tick':
+      if (destination.work !== undefined && (phase === 'seeding' || phase === 'fetching'))
+        return [progress(destination)]
       if (destination.offer === undefined) return []
       if (phase === 'readying' && destination.offer.kind === 'make-ready')
         return [{ kind: 'ready', offer: destination.offer }]
@@ -375,13 +384,20 @@ function discard(destination: Destination): DestinationEffect[] {
 const costs = ({ spent, current }: Destination): Cost => addCosts(spent, current ?? NO_COST)
 
 function progress(destination: Destination): DestinationEffect {
-  const { m, phase, startFailure } = destination
+  const { m, phase, startFailure, work } = destination
   const known = phase === 'fetching' || phase === 'preparing' || phase === 'taking' ? phase : 'seeding'
   const shown = phase === 'taken' ? 'taking' : known
   const failing = startFailure === undefined ? {} : { startFailure }
   return {
     kind: 'send',
-    message: { kind: 'progress', m, phase: shown, cost: costs(destination), ...failing },
+    message: {
+      kind: 'progress',
+      m,
+      phase: shown,
+      cost: costs(destination),
+      ...failing,
+      ...(work && { work }),
+    },
   }
 }
 
@@ -406,7 +422,14 @@ const clockOf = ({ wallMs }: Destination): { wallMs?: number } => (wallMs === un
 
 const awaiting = (destination: Destination, attempt: number): DestinationEffect => ({
   kind: 'send',
-  message: { kind: 'awaiting', m: destination.m, attempt, acceptsInFlight: true, ...clockOf(destination) },
+  message: {
+    kind: 'awaiting',
+    m: destination.m,
+    attempt,
+    acceptsInFlight: true,
+    ...(destination.direct && { direct: destination.direct }),
+    ...clockOf(destination),
+  },
 })
 
 const refused = ({ m, why, mayRepeat }: Destination): DestinationEffect => ({

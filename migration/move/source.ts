@@ -22,8 +22,10 @@
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
 import { type DiskState, hasImages, imagesOf } from '../../protocols/disk-state.ts'
+import { type DiskWork, hasAdvanced } from '../../protocols/disk-work.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import {
+  type DirectAddress,
   type Engine,
   type Message,
   NO_COST,
@@ -102,6 +104,10 @@ export type Source = Costs &
     isFinal?: boolean | undefined
     /** The destination accepts an offer while the last of the memory is in flight. */
     mayOfferEarly?: boolean | undefined
+    /** Nothing on this host speaks against QEMU's own stream; set by the shell before each event. */
+    mayBeDirect?: boolean | undefined
+    /** Of this attempt. */
+    direct?: DirectAddress | undefined
     /** The destination has not confirmed the last of the memory yet. */
     isInFlight?: boolean | undefined
     memory: MemoryProgress
@@ -131,6 +137,8 @@ export type Source = Costs &
     failure: Failure | undefined
     /** The destination could not fetch the disks this time, and would try again. */
     mayRepeat?: boolean | undefined
+    /** The work on disks, at either end, for which this phase waits. */
+    work?: DiskWork | undefined
     /** Time of the last progress. */
     progressMs: number
     /** Set by the shell before each event. */
@@ -170,7 +178,8 @@ export type SourceEvent =
   | { readonly kind: 'cancel'; readonly why: string }
   /** As `cancel`, for a failure that another attempt would meet again. */
   | { readonly kind: 'abort'; readonly failure: Failure }
-  | { readonly kind: 'tick' }
+  /** `work`: of this host on the VM's disks. */
+  | { readonly kind: 'tick'; readonly work?: DiskWork | undefined }
 
 type Step = 'reserve' | 'intend' | 'mark'
 
@@ -367,6 +376,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: event.why })
 
     case 'tick':
+      if (isReading(source)) noteWork(source, event.work)
       if (source.phase === 'taken') {
         const waitMs = source.startFailure === '' ? CONFIRM_MS : FAILING_MS
         if (source.nowMs - source.takenAtMs > waitMs) return endUnconfirmed(source)
@@ -390,6 +400,13 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
 }
 
 export const hasEnded = ({ phase }: Source): boolean => phase === 'done' || phase === 'cancelled'
+
+const isReading = ({ phase }: Source): boolean => phase === 'updating' || phase === 'capturing'
+
+function noteWork(source: Source, work: DiskWork | undefined): void {
+  if (hasAdvanced(source.work, work)) source.progressMs = source.nowMs
+  source.work = work
+}
 
 /** An action on the guest has failed. */
 function fail(source: Source, failure: Failure): SourceEffect[] {
@@ -471,7 +488,12 @@ function request(source: Source): SourceEffect[] {
     case 'capturing':
       return [{ kind: 'guest', action: 'capture' }]
     case 'readying':
-      return [{ kind: 'send', message: { kind: 'make-ready', attempt, ...termsOf(source, seeds) } }]
+      return [
+        {
+          kind: 'send',
+          message: { kind: 'make-ready', attempt, ...termsOf(source, seeds), ...directOf(source) },
+        },
+      ]
     case 'copying':
       // A guest that has started again since has the changes that waited for that.
       if (source.guest === 'running' && source.readied !== source.machine)
@@ -493,6 +515,12 @@ function request(source: Source): SourceEffect[] {
 
 const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
   bytesPerSecond === undefined ? {} : { bytesPerSecond }
+
+/** QEMU's own stream has no rate limit, and does not outlast a cut. After a failure it may be the cause. */
+const directOf = ({ bytesPerSecond, failures, mayBeDirect, scope }: Source): { mayBeDirect?: true } =>
+  mayBeDirect === true && scope === 'site' && failures === 0 && bytesPerSecond === undefined
+    ? { mayBeDirect }
+    : {}
 
 /** What the destination has to know to run the VM. */
 function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'offer' }, 'kind'> {
@@ -538,6 +566,7 @@ function enter(source: Source, phase: Phase): SourceEffect[] {
   }
   source.progressMs = source.nowMs
   source.phase = phase
+  source.work = undefined
   return request(source)
 }
 
@@ -549,6 +578,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
     case 'progress':
       if (noteCost(source, message.cost) || message.phase !== source.remotePhase)
         source.progressMs = source.nowMs
+      if (!isReading(source)) noteWork(source, message.work)
       source.remotePhase = message.phase
       source.startFailure = message.startFailure ?? ''
       return []
@@ -563,6 +593,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
       source.mayOfferEarly = message.acceptsInFlight
+      source.direct = message.direct
       return enter(source, 'copying')
     case 'running':
       // The take is committed, but this peer learns the outcome only from the log.

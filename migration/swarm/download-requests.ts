@@ -23,6 +23,8 @@ export type DownloadRequest = {
   readonly isUrgent?: boolean | undefined
   /** Under which its bytes are counted, if not as images. */
   readonly purpose?: 'replicas' | 'moves' | undefined
+  /** Where it waits for its turn (download-queue.ts), if not among moves and pulls. */
+  readonly lane?: 'first-copy' | 'replica' | undefined
   /** End when the manifest is here: fetch no chunks, and do not publish this peer as a provider. */
   readonly only?: 'manifest'
   /**

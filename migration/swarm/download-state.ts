@@ -4,6 +4,7 @@
  */
 import type { Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
+import { DOWNLOAD_BYTES_MAX } from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
 import { type Meter, startMeter } from './progress.ts'
@@ -44,6 +45,8 @@ export type DownloadState = {
   needed: number
   requested: number
   writingBytes: number
+  /** For chunks that are requested, or wait for the disk; set by the shell. */
+  bytesMax: number
   endgames: number
   /** Chunks that came from other sites. */
   remoteFrames: number
@@ -92,6 +95,7 @@ export function startDownload(
     needed: 0,
     requested: 0,
     writingBytes: 0,
+    bytesMax: DOWNLOAD_BYTES_MAX,
     endgames: 0,
     remoteFrames: 0,
     progressMs: nowMs,

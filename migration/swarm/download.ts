@@ -50,6 +50,8 @@ const NOTHING_FETCHED = { dedupBytes: 0, compressedBytes: 0, matchedBytes: 0, du
 
 type Callbacks = {
   readonly complete: CompleteImages
+  /** Its share of the memory for chunks. */
+  bytesMax(): number
   /** `isCopy`: the chunk came from a peer of this site. */
   chunkStored(index: number, id: ChunkId, isCopy: boolean): void
   isBanned(peer: PeerId): boolean
@@ -201,6 +203,7 @@ export class Download {
       this.#discovery.tick(nowMs)
     }
     if (this.#phase === 'finding' && isCalling && !this.#manifestSearch.tick(nowMs)) return this.#starve(1)
+    if (this.#state !== undefined) this.#state.bytesMax = this.#callbacks.bytesMax()
     const receivingFrom = this.#receivingFrom()
     if (this.#phase === 'fetching') this.#blocks?.tick(nowMs, receivingFrom)
     this.#step({ kind: 'tick', receivingFrom })

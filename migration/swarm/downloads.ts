@@ -1,9 +1,16 @@
-/** The running downloads of one peer, one for each image, and the peers that are banned as sources. */
+/** The downloads of one peer, one for each image: those that run, those that wait, and the peers that are banned as sources. */
+import type { Failure } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
-import { BAN_MS, DOWNLOADS_MAX } from '../../protocols/limits.ts'
+import {
+  BAN_MS,
+  DOWNLOAD_BYTES_MAX,
+  DOWNLOADS_BYTES_MAX,
+  DOWNLOADS_QUEUED_MAX,
+} from '../../protocols/limits.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { CompleteImages } from './complete-images.ts'
 import { Download } from './download.ts'
+import { nextDownload } from './download-queue.ts'
 import type { DownloadRequest } from './download-requests.ts'
 import type { SwarmPorts } from './ports.ts'
 
@@ -11,7 +18,9 @@ export class Downloads {
   readonly #ports: SwarmPorts
   readonly #chunkStored: (image: ImageId, index: number, id: ChunkId, isCopy: boolean) => void
   readonly #downloadersOf: (image: ImageId) => PeerId[]
-  readonly #downloads = new Map<ImageId, Download>()
+  readonly #downloads = new Map<ImageId, { readonly download: Download; readonly first: DownloadRequest }>()
+  /** The oldest first. Each gets its handle when it begins. */
+  readonly #waiting = new Map<DownloadRequest, (begun: { cancel(): void }) => void>()
   readonly complete = new CompleteImages()
   /** With the end of the ban. */
   readonly #banned = new Map<PeerId, number>()
@@ -28,38 +37,63 @@ export class Downloads {
   }
 
   start(request: DownloadRequest): { cancel(): void } {
-    const { image } = request
-    let download = this.#downloads.get(image)
-    if (download === undefined) {
-      if (this.#downloads.size >= DOWNLOADS_MAX) {
-        const peer = this.#ports.transport.self
-        this.#ports.clock.after(0, () => request.done(failed({ code: 'PEER_BUSY', peer, what: 'downloads' })))
-        return { cancel: () => {} }
-      }
-      const fresh: Download = new Download(request, this.#ports, {
-        complete: this.complete,
-        chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
-        isBanned: (peer) => this.#isBanned(peer),
-        ban: (peer) => this.#banned.set(peer, this.#ports.clock.nowMs() + BAN_MS),
-        ended: () => {
-          if (this.#downloads.get(image) === fresh) this.#downloads.delete(image)
-        },
-      })
-      download = fresh
-      this.#downloads.set(image, fresh)
+    if (this.#downloads.has(request.image)) return this.#join(request)
+    const what = `the fetch of image ${request.image}`
+    let handle = { cancel: () => this.#refuse(request, { code: 'CANCELLED', what }) }
+    this.#waiting.set(request, (begun) => (handle = begun))
+    this.#admit()
+    if (this.#waiting.size > DOWNLOADS_QUEUED_MAX)
+      this.#refuse(request, { code: 'PEER_BUSY', peer: this.#ports.transport.self, what: 'downloads' })
+    return { cancel: () => handle.cancel() }
+  }
+
+  #admit(): void {
+    for (;;) {
+      const running = [...this.#downloads.values()].map(({ first }) => first)
+      const next = nextDownload(running, this.#waiting.keys())
+      if (next === undefined) return
+      this.#open(next)
+      for (const [request, begun] of this.#waiting)
+        if (request.image === next.image && this.#waiting.delete(request)) begun(this.#join(request))
     }
+  }
+
+  #open(first: DownloadRequest): void {
+    const { image } = first
+    const download: Download = new Download(first, this.#ports, {
+      complete: this.complete,
+      bytesMax: () => Math.min(DOWNLOAD_BYTES_MAX, DOWNLOADS_BYTES_MAX / this.#downloads.size),
+      chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
+      isBanned: (peer) => this.#isBanned(peer),
+      ban: (peer) => this.#banned.set(peer, this.#ports.clock.nowMs() + BAN_MS),
+      ended: () => {
+        if (this.#downloads.get(image)?.download === download) this.#downloads.delete(image)
+        if (this.#waiting.size > 0) this.#ports.clock.after(0, () => this.#admit())
+      },
+    })
+    this.#downloads.set(image, { download, first })
+  }
+
+  #join(request: DownloadRequest): { cancel(): void } {
+    const download = this.#downloads.get(request.image)?.download as Download
     const joined = download.join(request)
-    for (const peer of this.#downloadersOf(image)) download.downloaderChanged(peer, true)
+    for (const peer of this.#downloadersOf(request.image)) download.downloaderChanged(peer, true)
     return joined
+  }
+
+  #refuse(request: DownloadRequest, failure: Failure): void {
+    if (this.#waiting.delete(request)) this.#ports.clock.after(0, () => request.done(failed(failure)))
   }
 
   /** A peer starts or stops downloading an image from this peer: meanwhile it is a source of that image as well. */
   downloaderChanged(peer: PeerId, image: ImageId, isActive: boolean): void {
-    this.#downloads.get(image)?.downloaderChanged(peer, isActive)
+    this.#downloads.get(image)?.download.downloaderChanged(peer, isActive)
   }
 
   stop(): void {
-    for (const download of this.#downloads.values()) download.stop()
+    for (const request of this.#waiting.keys())
+      this.#refuse(request, { code: 'STOPPING', peer: this.#ports.transport.self })
+    for (const { download } of this.#downloads.values()) download.stop()
   }
 
   #isBanned(peer: PeerId): boolean {

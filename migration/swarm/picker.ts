@@ -18,18 +18,12 @@
  *     ▲                          └─ returned, or its source is lost: needed again, as a whole if blocks failed
  *
  * Invariants: a chunk that is here is never requested; chunks that are requested and not yet stored stay under
- * DOWNLOAD_BYTES_MAX (counted in frames of average size); progress never goes back.
+ * `bytesMax` (counted in frames of average size); progress never goes back.
  *
  * Long: one state machine, whose rules use the same counts.
  */
 import type { PeerId } from '../../protocols/ids.ts'
-import {
-  BLOCK_WORK_MS,
-  DOWNLOAD_BYTES_MAX,
-  NO_SOURCE_MS,
-  SOURCE_SILENT_MS,
-  SOURCES_MAX,
-} from '../../protocols/limits.ts'
+import { BLOCK_WORK_MS, NO_SOURCE_MS, SOURCE_SILENT_MS, SOURCES_MAX } from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet } from '../../protocols/swarm/have-map.ts'
 import { endgame, fasterSources, rarest } from './chunk-choice.ts'
@@ -430,7 +424,7 @@ function requestChunks(download: DownloadState, source: Source, nowMs: number, e
   if (byBlocks.length > 0) effects.push({ kind: 'fetch-blocks', peer: source.peer, indexes: byBlocks })
   const frameBytes = frameBytesOf(download)
   const budget = budgetOf(source, frameBytes)
-  const inMemory = Math.floor((DOWNLOAD_BYTES_MAX - download.writingBytes) / frameBytes) - download.requested
+  const inMemory = Math.floor((download.bytesMax - download.writingBytes) / frameBytes) - download.requested
   const room = Math.min(budget - source.requests.size, inMemory)
   // A message for each chunk would cost a tenth of the CPU of a fast link, so requests are collected.
   if (room < Math.min(REQUEST_BATCH_MAX, Math.floor(budget / 8))) return

@@ -61,6 +61,17 @@ export async function findProcess(program: string, args: readonly string[]): Pro
   return undefined
 }
 
+/** What the descendants of a process with such a name have read and written so far. */
+export async function bytesMovedBelow(ancestor: number, named: RegExp): Promise<number> {
+  const parentOf = (pid: number): number => Number(statFields(countersOf(pid, 'stat'))[1] ?? 0)
+  const isBelow = (pid: number): boolean => pid === ancestor || (pid > 1 && isBelow(parentOf(pid)))
+  const pids = (await readdir('/proc')).filter((name) => /^\d+$/.test(name)).map(Number)
+  return pids
+    .filter((pid) => named.test(countersOf(pid, 'comm').trim()) && isBelow(pid))
+    .map((pid) => countersOf(pid, 'io'))
+    .reduce((sum, io) => sum + numberAfter(io, 'rchar') + numberAfter(io, 'wchar'), 0)
+}
+
 export type ProcessUsage = {
   readonly cpuSeconds: number
   readonly memoryBytes: number

@@ -137,6 +137,12 @@ export function* attemptIsolated<T>(routine: Routine<T>): Routine<Outcome<T>> {
 
 export const sleep = (delayMs: number): Routine => suspend((resume, runner) => runner.after(delayMs, resume))
 
+/** Calls `run` beside the routine, until the scope ends: `using _looks = yield* every(1_000, report)`. */
+export function* every(pauseMs: number, run: () => void): Routine<Disposable> {
+  const timer = (yield* ownRunner()).every(pauseMs, run)
+  return { [Symbol.dispose]: () => timer.cancel() }
+}
+
 /** Between two looks of `poll`. */
 const LOOK_MS = 50
 

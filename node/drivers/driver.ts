@@ -3,6 +3,7 @@
  *
  * `Handle` is what the driver's disks give to its guests. Nothing else looks into it.
  */
+import type { DiskWork } from '../../protocols/disk-work.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -23,6 +24,8 @@ export type Driver<Handle = unknown> = {
   readonly disks: Disks<Handle>
   /** Without it a VM cannot leave its host. */
   readonly capture?: Capture
+  /** How far it is with long work on the VM. It gives up work that stalls, so callers need no deadline of their own meanwhile. */
+  readonly workOn?: (vm: VmId) => DiskWork | undefined
   /** Without it no guest goes on from the memory of a snapshot. */
   readonly resumeFrom?: ResumeFrom
   /** Changes the devices of a guest that runs. May be repeated after a failure. Without it every change waits for the next start. */

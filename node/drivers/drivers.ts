@@ -4,6 +4,7 @@
  * Calls that delete go to every driver: after a restart this host may have what a cancelled move has made, and no spec for it.
  * Invariant: a VM whose driver cannot list its guests is reported as unknown. A list that only left it out would report it as stopped.
  */
+import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -102,6 +103,10 @@ export class Drivers {
     })
     const main = this.main.abilities?.()
     return main && { ...main, ...(runtimes.length > 0 && { runtimes }) }
+  }
+
+  workOn(vm: VmId): DiskWork | undefined {
+    return this.of(vm).workOn?.(vm)
   }
 
   readonly capture: Capture = (vm, done, moment) => {

@@ -7,7 +7,7 @@ import type { MemoryProgress } from '../../migration/move/source.ts'
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import type { Began } from '../../protocols/move/messages.ts'
+import type { Began, DirectAddress } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { Routine, Runner } from '../base/routine.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
@@ -47,6 +47,7 @@ type Incoming = MachineTerms & {
   readonly m: string
   readonly from: PeerId
   readonly bytesPerSecond: number | undefined
+  readonly isDirect?: boolean
 }
 
 export class MovingGuests {
@@ -198,11 +199,14 @@ export class MovingGuests {
   }
 
   /** Starts a machine on disks that are here. It waits for the guest's memory. */
-  receive({ m, from, bytesPerSecond, ...terms }: Incoming, done: Done<void>): void {
+  receive(
+    { m, from, bytesPerSecond, isDirect, ...terms }: Incoming,
+    done: Done<DirectAddress | undefined>,
+  ): void {
     const { transfer } = this.#ports.drivers.of(terms.vm)
     if (transfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))
-    const order = { m, from, bytesPerSecond, images: imagesOf(terms.disks) }
+    const order = { m, from, bytesPerSecond, isDirect, images: imagesOf(terms.disks) }
     this.#ports.runner.run(prepareMachine(this.#ports, terms), (config) => {
       if (!config.ok) return done(config)
       const receive = (): void => transfer.receive(config.value, order, done)

@@ -4,10 +4,13 @@
  *     in progress ──no progress for SLOW_MS──▶ slow: a problem in `status` ──its deadline──▶ late: its operation fails, and is tried again
  *          └──────────────── it returns: its operation goes on ◀──┘                            └──it returns──▶ `returned`
  *
+ * The steps of a start make progress for as long as the driver's work on the VM does (protocols/disk-work.ts).
+ *
  * Only a download can be cancelled, so any other late step may still take effect. Invariant: it does no harm then. Its operation has
  * ended, steps that it could undo are refused (CONFLICTS), and so are moves of the VM (`lateOf`).
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
+import { describeWork, type DiskWork, hasAdvanced } from '../../protocols/disk-work.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../base/routine.ts'
@@ -61,6 +64,10 @@ const CONFLICTS: Readonly<Record<Effect, readonly Effect[]>> = {
   none: [],
 }
 
+/** These may wait for the driver's long work, such as the check of a file system or the loading of memory. */
+const OF_START: ReadonlySet<StepName> = new Set(['disks.prepare', 'copy.promote', 'guests.start'])
+const WORK_LOOK_MS = 10_000
+
 /** On a healthy host each step takes a few seconds at most. */
 const SLOW_MS = 30_000
 /** Of one step of one VM. Each may hold a thread of the pool that all file access shares, which has four. */
@@ -81,6 +88,7 @@ export class Steps {
   readonly #clock: Clock
   readonly #tasks: Tasks
   readonly #returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void
+  readonly #workOn: (vm: VmId) => DiskWork | undefined
   readonly #open = new Map<VmId, Step[]>()
 
   /** `returned`: gets the outcome of a late step. */
@@ -88,7 +96,9 @@ export class Steps {
     clock: Clock,
     tasks: Tasks,
     returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void,
+    workOn: (vm: VmId) => DiskWork | undefined = () => undefined,
   ) {
+    this.#workOn = workOn
     this.#clock = clock
     this.#tasks = tasks
     this.#returned = returned
@@ -121,9 +131,14 @@ export class Steps {
     const step: Step = { name, sinceMs: this.#clock.nowMs() + graceMs, isLate: false }
     this.#open.set(vm, [...this.#stepsOf(vm), step])
     let timer: Timer | undefined
+    let seen: DiskWork | undefined
     const check = (): void => {
+      const now = OF_START.has(name) ? this.#workOn(vm) : undefined
+      if (hasAdvanced(seen, now)) step.sinceMs = this.#clock.nowMs()
+      seen = now
       const leftMs = step.sinceMs + deadlineMs - this.#clock.nowMs()
-      if (leftMs >= 1) return void (timer = this.#tasks.after(leftMs, check))
+      const lookMs = OF_START.has(name) ? WORK_LOOK_MS : Infinity
+      if (leftMs >= 1) return void (timer = this.#tasks.after(Math.min(leftMs, lookMs), check))
       step.isLate = true
       step.cancel?.()
       done(failed({ code: 'TIMEOUT', what, afterMs: graceMs + deadlineMs }))
@@ -171,6 +186,12 @@ export class Steps {
     const step = this.#stepsOf(vm).find(({ isLate, sinceMs }) => isLate || nowMs - sinceMs > SLOW_MS)
     if (step === undefined) return undefined
     return step.isLate ? hangs(step) : `${STEPS[step.name][0]} has taken more than ${SLOW_MS / 1_000} s`
+  }
+
+  /** What the driver does for the VM's start, for people. */
+  workOf(vm: VmId): string | undefined {
+    const work = this.#stepsOf(vm).some(({ name }) => OF_START.has(name)) ? this.#workOn(vm) : undefined
+    return work && describeWork(work)
   }
 
   #obstacle(vm: VmId, name: StepName): Step | undefined {

@@ -21,7 +21,7 @@ export type LocalView = VmMarks & {
 type Sources = {
   readonly deps: Dependencies
   readonly search: Pick<GuestSearch, 'whyUnknown'>
-  readonly steps: Pick<Steps, 'isLate' | 'slowOf'>
+  readonly steps: Pick<Steps, 'isLate' | 'slowOf' | 'workOf'>
   plan(local: LocalVm): Operation
 }
 
@@ -39,7 +39,7 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
     return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
-  const why = deps.blocked() ?? (sources.plan(local).why || pauseOf(local))
+  const why = deps.blocked() ?? steps.workOf(vm) ?? (sources.plan(local).why || pauseOf(local))
   // A VM that is being deleted can neither be restored nor fail over, so its points and its copy are no way out.
   if (why === DISKS_LOST && local.grant?.deleting === true)
     return { state, why, epoch, lacksDisks: { hasPoint: false } }

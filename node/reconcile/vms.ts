@@ -82,8 +82,11 @@ export class Vms {
   constructor(deps: Dependencies, given: Ports) {
     const { drivers } = given
     const tasks = new Tasks(given.clock)
-    const steps = new Steps(given.clock, tasks, (vm, name, outcome) =>
-      this.#returned(this.#local(vm), name, outcome),
+    const steps = new Steps(
+      given.clock,
+      tasks,
+      (vm, name, outcome) => this.#returned(this.#local(vm), name, outcome),
+      (vm) => given.drivers.workOn(vm),
     )
     const ports = {
       ...given,

@@ -486,7 +486,11 @@ export const moveForecast = z.object({
 })
 
 const jobStep = z.object({
-  name: z.string().describe('of a move: base, disks, changes or memory; of other jobs: the phase'),
+  name: z
+    .string()
+    .describe(
+      'of a move: base, disks, changes or memory; reading or writing, for work on the disks of a host; else the phase',
+    ),
   round: z.number().optional().describe('of changes and memory, which a running guest keeps changing'),
   disk: z.number().optional().describe('of a VM with several disks, from 0'),
   doneBytes: z.number(),

@@ -1,6 +1,7 @@
 /** The messages between the two hosts of a move. The contents of disks and memory use other protocols. */
 import { codec } from '../codec.ts'
 import { diskState } from '../disk-state.ts'
+import { diskWork } from '../disk-work.ts'
 import { epoch } from '../epoch.ts'
 import { name, siteId, ulid, vmId } from '../ids.ts'
 import { CHECK_LENGTH_MAX, CHECKS_MAX, MOVES_AHEAD_MAX, NICS_MAX } from '../limits.ts'
@@ -146,6 +147,10 @@ export type MoveOptions = Of<typeof wishes>
 /** Number of an attempt to carry the guest while it runs. */
 const attempt = counter
 
+/** Where the destination's QEMU listens for that of the source, and the key of this attempt. */
+const direct = record({ host: text(64), port: integer(1, 65_535), key: text(64, 64) })
+export type DirectAddress = Of<typeof direct>
+
 /** A guest that must not simply run at its destination, though its VM is wanted running: it is paused, asleep, or has shut itself down. */
 export const rest = oneOf('paused', 'asleep', 'off')
 export type Rest = Of<typeof rest>
@@ -193,6 +198,8 @@ const shape = tagged({
     m: ulid,
     phase: known('fetching', 'seeding', 'preparing', 'taking'),
     cost,
+    /** What the destination does besides downloading. Older versions ignore it. */
+    work: optional(diskWork),
     /** Why the guest did not start, after the take. */
     startFailure: optional(clipped(300)),
   }),
@@ -209,10 +216,16 @@ const shape = tagged({
     keepsRest: optional(boolean),
     wallMs,
   }),
-  /** Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`. */
-  'make-ready': record({ ...terms, attempt }),
+  /** Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`. `mayBeDirect`: the source can send it to a `direct` address. */
+  'make-ready': record({ ...terms, attempt, mayBeDirect: optional(boolean) }),
   /** Destination → source: the machine waits. `acceptsInFlight`: it understands that field of `hand-over`. */
-  awaiting: record({ m: ulid, attempt, acceptsInFlight: optional(boolean), wallMs }),
+  awaiting: record({
+    m: ulid,
+    attempt,
+    acceptsInFlight: optional(boolean),
+    direct: optional(direct),
+    wallMs,
+  }),
   /**
    * Source → destination: the guest is stopped, the source's promise is on disk, and these are the guest's disks. Only
    * a committed cancellation of m undoes it. Repeated until the outcome is known. `isFinal`: the images were captured after the

@@ -11,6 +11,7 @@ import type { Taps } from '../network/taps.ts'
 import { wrongState } from '../common/failures.ts'
 import { machineFolder } from '../common/machine-folder.ts'
 import { answer, withDone } from '../common/waits.ts'
+import { WorkInProgress } from '../common/work.ts'
 import type { Driver } from '../driver.ts'
 import type { GuestPath, GuestPort, GuestVm } from '../guest-port.ts'
 import type { Guests, MachineEvent } from '../guests.ts'
@@ -31,15 +32,17 @@ export type ContainerDriver = Driver<DiskFile> & {
 }
 
 export function containerDriver(
-  { capture, disks, files }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files'>,
+  { capture, disks, files, workOn }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files' | 'workOn'>,
   { folder: dataDir, stores, taps }: Options,
 ): ContainerDriver {
   const folder = join(dataDir, 'containers')
+  const work = new WorkInProgress()
   const handlers: ((event: MachineEvent) => void)[] = []
   const open = async (): Promise<Containers> => {
     const [{ Containers }, { settingsOf }] = [await import('./containers.ts'), await import('./settings.ts')]
     return new Containers({
       folder,
+      work,
       ...(taps && { taps }),
       disksFolder: join(dataDir, 'disks'),
       settingsOf: (machine) => settingsOf(machine, disks, stores),
@@ -73,6 +76,7 @@ export function containerDriver(
     disks,
     ...(capture && { capture }),
     ...(files && { files }),
+    workOn: (vm) => work.of(vm) ?? workOn?.(vm),
     console: access,
     health: access,
     lacks: whyNoContainers,

@@ -13,7 +13,7 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import { must } from '../../../protocols/outcome.ts'
 import type { ContainerSettings } from '../../../storage/images/container-settings.ts'
 import { textOf } from '../../base/files.ts'
-import { isAlive, signalProcess } from '../../base/processes.ts'
+import { bytesMovedBelow, isAlive, signalProcess } from '../../base/processes.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { macOf } from '../network/mac.ts'
 import type { Taps } from '../network/taps.ts'
@@ -35,6 +35,7 @@ import {
   writeRecord,
 } from '../common/machine-folder.ts'
 import { poll } from '../common/waits.ts'
+import type { OnProgress, WorkInProgress } from '../common/work.ts'
 import { LOCK_SECONDS } from '../qemu/guest-start.ts'
 import { hasDirectIo } from '../qemu/launch.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
@@ -47,8 +48,10 @@ import { planOf, writePlan } from './plan.ts'
 import { IDS } from './runc-config.ts'
 import { checkRoom } from './room.ts'
 
-/** e2fsck and resize2fs take minutes for a large volume, and should not be interrupted. */
-const START_MS = 1_800_000
+/** Without a byte read or written by CHECKERS, which take hours for a large volume and should not be interrupted. */
+const STALL_MS = 1_800_000
+const CHECKERS = /^(e2fsck|resize2fs|mke2fs)$/
+const LOOK_MS = 1_000
 /** A command that fails this soon fails its start, so that the operator hears of a missing variable or a wrong argument. */
 const TRIAL_MS = 500
 /** The status of a supervisor that has failed. Its last line says why. */
@@ -62,6 +65,7 @@ const SUPERVISOR = join(import.meta.dirname, 'supervisor.pl')
 export type Host = {
   readonly settingsOf: (machine: QemuMachine) => Promise<ContainerSettings>
   readonly taps?: Taps
+  readonly work: WorkInProgress
 }
 
 /** Resolves once its command has started. That may have ended again. */
@@ -105,19 +109,41 @@ export async function startContainer(
     const args = [...UNSHARE, 'perl', SUPERVISOR, folder.file('plan')]
     const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'unshare', args })
     const runs = (): boolean => existsSync(join(homeOf(processes), 'started'))
-    const isOver = await poll(START_MS, async () => runs() || !(await isAlive(processes.guest)))
+    const isOver = await host.work.track(vm, 'checking', (onProgress) =>
+      whileChecking(processes.guest.pid, onProgress, async () => runs() || !(await isAlive(processes.guest))),
+    )
     const hasRun = runs() || (await messages(folder)).includes('started')
     if (hasRun && !(await failsAtOnce(folder))) return { record, processes }
     await signalProcess(processes.guest, 'SIGKILL')
     throw await startFailure(
       folder,
       name,
-      isOver ? 'its supervisor has ended' : `its disks were not ready within ${START_MS / 60_000} minutes`,
+      isOver
+        ? 'its supervisor has ended'
+        : `the check of its disks has stood still for ${STALL_MS / 60_000} minutes`,
     )
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await clearAway(folder, record)
     throw error
   }
+}
+
+/** @returns Whether `isOver` has become true; false after STALL_MS without progress. */
+async function whileChecking(
+  pid: number,
+  onProgress: OnProgress,
+  isOver: () => Promise<boolean>,
+): Promise<boolean> {
+  let last = { bytes: 0, atMs: performance.now() }
+  while (!(await poll(LOOK_MS, isOver))) {
+    const bytes = await bytesMovedBelow(pid, CHECKERS)
+    if (bytes > 0 && bytes !== last.bytes) {
+      last = { bytes, atMs: performance.now() }
+      onProgress(bytes, 0)
+    }
+    if (performance.now() - last.atMs > STALL_MS) return false
+  }
+  return true
 }
 
 async function failsAtOnce(folder: MachineFolder): Promise<boolean> {

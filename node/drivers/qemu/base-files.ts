@@ -22,6 +22,7 @@ import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { compiledCode } from '../../../storage/files/compiled-code.ts'
@@ -36,6 +37,7 @@ import { allocatedBytes, freeBytes, manifestOf } from '../common/host-files.ts'
 import { baseSocket } from '../common/machine-folder.ts'
 import { isListening } from '../common/sockets.ts'
 import { idle, poll } from '../common/waits.ts'
+import type { OnProgress } from '../common/work.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2
@@ -46,6 +48,9 @@ const PLACES_MS = 500
 /** How often it is checked whether a process still serves its image. */
 const CHECK_MS = 1_000
 const RETRY_MS_MAX = 60_000
+const COMPLETE_CHECK_MS = 100
+/** The last step is the fsync of all that the host has cached. */
+const STALL_MS = 600_000
 
 const PARTIAL = '.writing'
 const PROGRAM = join(
@@ -116,6 +121,23 @@ export class BaseFiles {
     }
     this.#watch(image)
     return this.#socket(image)
+  }
+
+  /** Resolves when the file is complete. @throws GodwitError as `open`; TIMEOUT when it has not grown for STALL_MS. */
+  async complete(image: ImageId, onProgress: OnProgress): Promise<void> {
+    let last = { bytes: 0, atMs: performance.now() }
+    while ((await this.open(image)) !== undefined) {
+      const bytes = await this.bytes(image)
+      if (bytes !== last.bytes) last = { bytes, atMs: performance.now() }
+      if (performance.now() - last.atMs > STALL_MS)
+        throw new GodwitError({
+          code: 'TIMEOUT',
+          what: `writing the next part of image ${image}`,
+          afterMs: STALL_MS,
+        })
+      onProgress(bytes, Math.max(bytes, dataBytesOf(await manifestOf(image, this.#stores))))
+      await sleep(COMPLETE_CHECK_MS)
+    }
   }
 
   async delete(image: ImageId): Promise<void> {

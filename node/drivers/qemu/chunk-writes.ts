@@ -5,6 +5,7 @@ import { contentOf } from '../../../storage/files/export.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { chunkAt, type Manifest } from '../../../storage/images/manifest.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
+import type { OnProgress } from '../common/work.ts'
 import { openOverlay, type Overlay } from './overlays.ts'
 
 /** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
@@ -19,8 +20,9 @@ export async function writeChunks(
   manifest: Manifest,
   indexes: readonly number[],
   chunks: ChunkStore,
-  signal: AbortSignal,
+  { onProgress, signal }: { readonly onProgress: OnProgress; readonly signal: AbortSignal },
 ): Promise<void> {
+  let written = 0
   await using stack = new AsyncDisposableStack()
   stack.adopt(chunks.hold(), (hold) => hold.release())
   const disk = await openOverlay(overlay, {
@@ -37,6 +39,7 @@ export async function writeChunks(
     for (const write of left) {
       signal.throwIfAborted()
       await write()
+      onProgress(++written * manifest.chunkBytes, indexes.length * manifest.chunkBytes)
     }
   })
   // All of them end before the disk is closed.

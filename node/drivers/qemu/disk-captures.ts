@@ -13,6 +13,7 @@ import { type ImportOptions, ingestRanges, type Stores } from '../../../storage/
 import { wrongState } from '../common/failures.ts'
 import { manifestOf } from '../common/host-files.ts'
 import { within } from '../common/waits.ts'
+import type { OnProgress } from '../common/work.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
 import { STAGES } from '../moment.ts'
 import type { Turn } from './capture-turns.ts'
@@ -47,6 +48,7 @@ type Place = {
   readonly turn?: Turn | undefined
   /** The capture ends with DISK_FULL when no more than this share of the file system is free: guests write there too. */
   readonly reserveShare?: number
+  readonly onProgress?: OnProgress
   /** STALL_MS by default. */
   readonly stallMs?: number
 }
@@ -109,7 +111,7 @@ async function captureWithMemory(
   await meet(turn, 'ready')
   await guest.hold(turn, async () => {
     captured = await captureRunning(guest, disks, place)
-    await saveMemory(guest, file, turn.signal)
+    await saveMemory(guest, file, turn.signal, place.onProgress)
   })
   const memory = await storeMemory(file, place, turn.signal)
   turn.moment.taken?.({ memory, unused, ...(guest.engine && { engine: guest.engine }) })
@@ -168,7 +170,7 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 function ingestDisk(
   disk: DiskToCapture,
   frozen: FrozenDisk,
-  { folder, reserveShare = 0, stores, stallMs = STALL_MS, turn }: Place,
+  { folder, onProgress: report, reserveShare = 0, stores, stallMs = STALL_MS, turn }: Place,
 ): Promise<CapturedDisk> {
   const what = `storing the next part of ${disk.path}`
   const read: Read = async (at, into) => {
@@ -176,9 +178,13 @@ function ingestDisk(
     if (bavail < reserveShare * blocks) throw new GodwitError({ code: 'DISK_FULL', path: folder })
     return frozen.content.read(at, into)
   }
-  return within(what, stallMs, (onProgress) =>
-    ingestChanges(disk, frozen, read, stores, { onProgress, ...(turn && { signal: turn.signal }) }),
-  )
+  return within(what, stallMs, (progressed) => {
+    const onProgress: OnProgress = (...bytes) => {
+      progressed()
+      report?.(...bytes)
+    }
+    return ingestChanges(disk, frozen, read, stores, { onProgress, ...(turn && { signal: turn.signal }) })
+  })
 }
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */

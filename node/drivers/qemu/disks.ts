@@ -41,20 +41,14 @@ import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes, usedBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { qemuImg } from '../common/tools.ts'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { answer, turns, waitFor } from '../common/waits.ts'
+import { answer, turns } from '../common/waits.ts'
+import { WorkInProgress } from '../common/work.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
 import type { DiskChange } from '../../vm/disk-slots.ts'
 import { finishSwap, growOverlay, nextPath } from './changed-overlays.ts'
 
 /** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
-
-/** A slow disk writes the largest installer in less. */
-const BASE_MS = 600_000
-/** The base of a copy has all data of a VM: a slow disk writes 4 TiB in this time. */
-const COPY_BASE_MS = 24 * 3_600_000
-const COPY_BASE_CHECK_MS = 100
 
 /** disks.json */
 const recordSchema = z.object({
@@ -105,6 +99,7 @@ export type DisksOptions = Stores & {
   readonly chunks: FileChunkStore
   /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
   readonly runningGuest?: (vm: VmId) => Promise<RunningGuest | undefined>
+  readonly work?: WorkInProgress
 }
 
 /** Changes the disks that the QEMU of a running guest has open (hot-plug.ts). */
@@ -170,7 +165,7 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
     change: (vm, changes, done, renewal) =>
       change(done, () => captures.run(vm, undefined, () => files.change(vm, changes, undefined, renewal))),
     changeOpen: (vm, changes, open) =>
-      files.withBases(changes, () =>
+      files.withBases(vm, changes, () =>
         files.inTurn(() => captures.run(vm, undefined, () => files.change(vm, changes, open))),
       ),
     stateOf: (vm) =>
@@ -217,13 +212,15 @@ class DiskFiles {
   /** Bases of disks that are about to be plugged in. */
   readonly #expected = new Set<readonly ImageId[]>()
   readonly #bases: BaseFiles
+  readonly #work: WorkInProgress
   readonly #runningGuest: DisksOptions['runningGuest']
   /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
   readonly inTurn = turns()
   /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
   #hasUnreadable = false
 
-  constructor({ folder, runningGuest, ...stores }: DisksOptions) {
+  constructor({ folder, runningGuest, work = new WorkInProgress(), ...stores }: DisksOptions) {
+    this.#work = work
     const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
     this.#folders = { ...folders, copies: join(folder, 'copies') }
     this.id = new FolderId(folder)
@@ -233,6 +230,7 @@ class DiskFiles {
     this.staged = new StagedDisks({
       folder: folders.vms,
       stores,
+      work,
       bases: () => this.#usedBases(),
       openBase: (image) => this.#bases.open(image),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
@@ -359,16 +357,11 @@ class DiskFiles {
   }
 
   /** Waits until the files of new bases are complete: a QEMU that runs cannot be given the socket of one that is not. */
-  async withBases(changes: readonly DiskChange[], work: () => Promise<void>): Promise<void> {
+  async withBases(vm: VmId, changes: readonly DiskChange[], work: () => Promise<void>): Promise<void> {
     const images = changes.flatMap(({ image }) => image ?? [])
     this.#expected.add(images)
     try {
-      for (const image of images)
-        await waitFor(
-          `the copy of image ${image}`,
-          BASE_MS,
-          async () => (await this.#bases.open(image)) === undefined,
-        )
+      await this.#completeBases(vm, images)
       await work()
     } finally {
       this.#expected.delete(images)
@@ -447,13 +440,8 @@ class DiskFiles {
     }))
     // A move may be how a VM leaves a disk that fills.
     const reserveShare = turn === undefined && this.vms.has(vm) ? 0 : DISK_RESERVE_SHARE
-    return captureDisks(guest, all, {
-      vm,
-      folder: this.#folders.vms,
-      stores: this.#stores,
-      turn,
-      reserveShare,
-    })
+    const place = { vm, folder: this.#folders.vms, stores: this.#stores, turn, reserveShare }
+    return this.#work.track(vm, 'reading', (onProgress) => captureDisks(guest, all, { ...place, onProgress }))
   }
 
   async archive(vm: VmId, label: string, { atMs, content, point }: KeptCopyDetails): Promise<void> {
@@ -516,7 +504,7 @@ class DiskFiles {
     try {
       await this.stage(name, state, NEAR_BYTES_MAX)
       const [folder, disks] = [this.staged.folder(name), this.staged.find(name, state) ?? []]
-      await this.#completeBases(disks)
+      await this.#completeBases(name, imagesOf(disks))
       for (const index of disks.keys()) await syncFolder(diskPath(folder, index))
       await writeRecord(folder, { version: 1, disks, origin })
       await fill(folder)
@@ -530,11 +518,9 @@ class DiskFiles {
     }
   }
 
-  async #completeBases(disks: DiskList): Promise<void> {
-    for (const { image } of disks)
-      await waitFor(`the copy of image ${image}`, COPY_BASE_MS, async () =>
-        (await this.#bases.open(image)) === undefined ? true : sleep(COPY_BASE_CHECK_MS, false),
-      )
+  async #completeBases(subject: string, images: readonly ImageId[]): Promise<void> {
+    for (const image of images)
+      await this.#work.track(subject, 'writing', (onProgress) => this.#bases.complete(image, onProgress))
     await syncFolder(this.#folders.bases)
   }
 
@@ -547,7 +533,7 @@ class DiskFiles {
   async checkCopy(name: string): Promise<void> {
     await this.id.check()
     await checkHeaders(this.copyFolder(name), this.#copyNamed(name))
-    await this.#completeBases(this.#copyNamed(name))
+    await this.#completeBases(name, imagesOf(this.#copyNamed(name)))
   }
 
   async captureCopy(name: string): Promise<DiskState> {

@@ -43,6 +43,7 @@ export async function openQemu(
   const opened = guests.host.opened()
   const disks = await openDisks({
     ...stores,
+    work: guests.work,
     folder: join(folder, 'disks'),
     runningGuest: async (vm) => (await guests.runningGuest(vm)) ?? stores.runningGuest?.(vm),
   })
@@ -70,13 +71,17 @@ export async function openQemu(
       guests,
       disks,
       capture: disks.capture,
+      workOn: (vm) => guests.work.of(vm),
       plug: (vm, plugs, done) =>
         answer(
           guests.needed(vm, 'changed').then((guest) => plug(guest, disks, plugs)),
           done,
         ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
-      transfer: openGuestTransfer(guests, migrationStreams),
+      transfer: openGuestTransfer(guests, migrationStreams, async (peer) => {
+        const host = network.transport.hostOf?.(peer)
+        return host === undefined ? undefined : { host: await addressToward(host, listen), ports: copyPorts }
+      }),
       pairing: { links: { ...openLinks(guests, fences), fence: fences.fence }, copies },
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),

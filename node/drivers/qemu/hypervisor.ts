@@ -52,6 +52,7 @@ import {
 } from '../common/machine-folder.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
 import { expectedMemory, resumeGuest } from './saved-memory.ts'
+import { WorkInProgress } from '../common/work.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
@@ -100,6 +101,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
   readonly taps: Taps | undefined
   readonly devices: Devices
+  readonly work = new WorkInProgress()
   readonly #root: string
   readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
@@ -219,11 +221,14 @@ export class QemuHypervisor implements Guests<DiskFile> {
     if (image === undefined || this.#stores === undefined) return undefined
     await refuseForeignGuest(machine)
     const guest = await this.#start(machine, 'snapshot')
-    await resumeGuest(guest, this.#stores, image).catch(async (error: unknown) => {
-      await guest.ended
-      await this.#forgetArrival(guest.folder)
-      throw error
-    })
+    const stores = this.#stores
+    await this.work
+      .track(machine.vm, 'loading', (onProgress) => resumeGuest(guest, stores, image, onProgress))
+      .catch(async (error: unknown) => {
+        await guest.ended
+        await this.#forgetArrival(guest.folder)
+        throw error
+      })
     return guest
   }
 

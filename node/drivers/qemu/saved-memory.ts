@@ -28,8 +28,9 @@ import { nextEvent, type Qmp } from './qmp.ts'
 import { connectTo } from '../common/sockets.ts'
 import { causeOf } from './transfer/last-words.ts'
 import { serveMemory } from './transfer/memory-socket.ts'
-import { migrationOf, setCapabilities } from './transfer/migration.ts'
+import { migrationOf, setCapabilities, usePlainStream } from './transfer/migration.ts'
 import { unlessAborted, within } from '../common/waits.ts'
+import type { OnProgress } from '../common/work.ts'
 
 /** Without a byte from or to QEMU. */
 const STALL_MS = 30_000
@@ -53,7 +54,9 @@ export async function saveMemory(
   { memorySocket, name, qmp }: Source,
   file: FileHandle,
   signal: AbortSignal,
+  onProgress?: OnProgress,
 ): Promise<void> {
+  let doneBytes = 0
   const writer = new MemoryImageWriter()
   const write = async (writes: readonly Write[]): Promise<void> => {
     for (const { content, position } of writes)
@@ -62,10 +65,12 @@ export async function saveMemory(
   }
   await setCapabilities(qmp, ['events'])
   await setCapabilities(qmp, ['pause-before-switchover', 'auto-converge'], false)
+  await usePlainStream(qmp)
   await qmp.execute('migrate-set-parameters', { 'max-bandwidth': 0 })
   let progressed = (): void => {}
   const memory = await serveMemory(memorySocket, (piece) => {
     progressed()
+    onProgress?.((doneBytes += piece.length), 0)
     return write(writer.feed(piece))
   })
   const ending = new AbortController()
@@ -92,12 +97,21 @@ export async function saveMemory(
 
 export async function storeMemory(
   file: FileHandle,
-  { folder, stores }: { readonly folder: string; readonly stores: Stores },
+  {
+    folder,
+    onProgress,
+    stores,
+  }: { readonly folder: string; readonly onProgress?: OnProgress; readonly stores: Stores },
   signal: AbortSignal,
 ): Promise<DiskImage> {
   const parts = file.createReadStream({ start: 0, autoClose: false, highWaterMark: 4 * CHUNK_BYTES })
   const given = { stream: new ByteStream(parts), chunkBytes: CHUNK_BYTES, isPlain: true }
-  const { manifest } = await ingestStream(given, stores, { signal }, folder).finally(() => parts.destroy())
+  const { manifest } = await ingestStream(
+    given,
+    stores,
+    { signal, ...(onProgress && { onProgress }) },
+    folder,
+  ).finally(() => parts.destroy())
   return { image: manifest.image, bytes: manifest.bytes }
 }
 
@@ -133,10 +147,15 @@ async function forgetMemory(folder: MachineFolder): Promise<void> {
 }
 
 /** Lets a guest that waits for its memory go on. After a failure its process has ended, and the next start boots. */
-export async function resumeGuest(guest: Guest, stores: Stores, image: string): Promise<void> {
+export async function resumeGuest(
+  guest: Guest,
+  stores: Stores,
+  image: string,
+  onProgress: OnProgress,
+): Promise<void> {
   const { folder, record } = guest
   try {
-    await load(guest, stores, image)
+    await load(guest, stores, image, onProgress)
     await forgetMemory(folder)
     await guest.completeArrival()
     await guest.wake(record.epoch)
@@ -149,7 +168,7 @@ export async function resumeGuest(guest: Guest, stores: Stores, image: string): 
   }
 }
 
-async function load(guest: Guest, stores: Stores, image: string): Promise<void> {
+async function load(guest: Guest, stores: Stores, image: string, onProgress: OnProgress): Promise<void> {
   const [qmp, path, { name }] = [await guest.process.connected(), guest.folder.socket('memory'), guest.record]
   const content = await openContent(stores, image)
   const feed = async (progressed: () => void): Promise<void> => {
@@ -157,7 +176,8 @@ async function load(guest: Guest, stores: Stores, image: string): Promise<void> 
     const loaded = nextEvent(qmp, 'MIGRATION', { status: 'completed' }).then(() => true)
     await rm(path, { force: true })
     await qmp.execute('migrate-incoming', { uri: `unix:${path}` })
-    const socket = (await connectTo(path)).on('drain', progressed)
+    const socket = await connectTo(path)
+    socket.on('drain', progressed).on('drain', () => onProgress(socket.bytesWritten, 0))
     let fault: unknown
     // QEMU may close its end once it has the devices: it does not need their description, which follows.
     pipeline(memoryStream(content), socket).catch((error: unknown) => (fault = error))

@@ -24,9 +24,10 @@ import { writeChunks } from './chunk-writes.ts'
 import { freeBytes, manifestOf } from '../common/host-files.ts'
 import { createOverlay, overlayBytes } from './overlays.ts'
 import { turns } from '../common/waits.ts'
+import type { OnProgress, WorkInProgress } from '../common/work.ts'
 
 /**
- * The most that is written before the destination reports a round: minutes on a slow disk, while a source withdraws a move without
+ * The most that is written before the destination reports a round: minutes on a slow disk, while an older source withdraws a move without
  * progress after half an hour. Beyond it the disk gets a base of its own, which is written while the guest runs on it.
  */
 const DIFFERENCE_BYTES_MAX = 16 * 1024 ** 3
@@ -70,6 +71,7 @@ type Ports = {
   /** That of the VMs' disks. */
   readonly folder: string
   readonly stores: Stores
+  readonly work: WorkInProgress
   /** Images that disks of this host are based on. */
   readonly bases: () => readonly ImageId[]
   /** Resolves when the base can be read, with the socket that serves it until its file is complete. */
@@ -168,7 +170,10 @@ export class StagedDisks {
           return isThere ? near.changed : []
         })
       }
-      await this.#write(staged.disks[index] as StagedDisk, manifest, changed, staged.ended.signal)
+      const { signal } = staged.ended
+      await this.#ports.work.track(vm, 'writing', (onProgress) =>
+        this.#write(staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal }),
+      )
     }
   }
 
@@ -193,16 +198,16 @@ export class StagedDisks {
     disk: StagedDisk,
     manifest: Manifest,
     changed: readonly number[],
-    signal: AbortSignal,
+    task: { readonly onProgress: OnProgress; readonly signal: AbortSignal },
   ): Promise<void> {
     const { folder, openBase, stores } = this.#ports
-    signal.throwIfAborted()
+    task.signal.throwIfAborted()
     if (changed.length > 0) {
       disk.content = undefined
       if ((await freeBytes(folder)) < changed.length * manifest.chunkBytes)
         throw new GodwitError({ code: 'DISK_FULL', path: disk.path })
       const socket = await openBase(disk.base)
-      await writeChunks({ ...disk, socket, place: folder }, manifest, changed, stores.chunks, signal)
+      await writeChunks({ ...disk, socket, place: folder }, manifest, changed, stores.chunks, task)
     }
     disk.content = manifest
   }

@@ -3,11 +3,11 @@
  *
  * It keeps the newest point of a VM of another host, so that the next backup downloads only what has changed.
  */
-import type { VmId } from '../../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, spawn, waitFor, within } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
@@ -20,8 +20,12 @@ import type { Context, Handlers } from './context.ts'
 
 /** How long the point of a backup stays in the mesh, unless it is the newest there. Another peer may be downloading it. */
 const POINT_KEEP_MS = 6 * 3_600_000
-/** The first capture of a disk reads all of it. */
-const CAPTURE_MS = 6 * 3_600_000
+/** Only for a request that is lost: the host gives up a capture that stalls. */
+const CAPTURE_MS = 7 * 86_400_000
+/** Between two questions to the host about its capture. */
+const LOOK_MS = 5_000
+/** Without an answer to one of them. */
+const SILENT_MS = 600_000
 
 export const BACKUP_CREATION = {
   *'backup.create'(context, { params }) {
@@ -60,12 +64,29 @@ function* captureAtHost(context: Context, job: Job, vm: VmId): Routine<Point> {
   const { host, name } = yield* requireVm(context, vm)
   if (host === config.identity.peer) refuse({ code: 'BUSY', vm: name, by: 'its arrival on this host' })
   job.phase('capturing')
-  const made = yield* ask(context, host, 'backup.capture', { name: vm }, { timeoutMs: CAPTURE_MS })
+  const made = yield* followCapture(context, job, host, vm)
   const found = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
   const point = yield* fetchPoint(context, job, found)
   if (!points.holdings.has(vm, point.id))
     yield* waitFor((done) => points.holdings.add({ point, role: 'own', keepMs: 0 }, done))
   return point
+}
+
+function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId): Routine<Point> {
+  const { clock } = context.ports
+  const capturing = yield* spawn(
+    ask(context, host, 'backup.capture', { name: vm }, { timeoutMs: CAPTURE_MS }),
+  )
+  for (let heardMs = clock.nowMs(); ;) {
+    const made = yield* within(LOOK_MS, capturing.join())
+    if (made !== undefined) return made
+    job.endIfCancelled('the recovery point')
+    const shown = yield* attempt(ask(context, host, 'vm.show', { name: vm }))
+    if (!shown.ok && clock.nowMs() - heardMs >= SILENT_MS) refuse(shown.failure)
+    if (!shown.ok) continue
+    heardMs = clock.nowMs()
+    job.progress({ step: shown.value.work ?? null })
+  }
 }
 
 export function* write(

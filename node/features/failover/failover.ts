@@ -113,7 +113,7 @@ function lostVm(context: Context, job: Job, point: Point): SiteVm {
 
 /** Waits until the VM is here as its grant with that origin wants it. */
 const untilTaken = (context: Context, vm: SiteVm, origin: string): Routine<JobResult> =>
-  untilStarted(vm.name, () =>
+  untilStarted(context, vm, () =>
     context.agreement.site.state.vms[vm.id] === undefined
       ? refuse({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
       : startedHere(context, vm, origin),

@@ -104,7 +104,7 @@ export function* createFrom(
 
 function untilCreated(context: Context, id: VmId, name: string): Routine<SiteVm> {
   let isSeen = false
-  return untilStarted(name, () => {
+  return untilStarted(context, { id, name }, () => {
     const vm = context.agreement.site.state.vms[id]
     if (vm === undefined) return isSeen ? refuse({ code: 'NOT_FOUND', what: 'vm', name }) : undefined
     isSeen = true

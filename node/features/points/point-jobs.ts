@@ -1,24 +1,29 @@
 /** What the jobs on recovery points share: the capture and the download of a point, and the wait for a VM's start. */
+import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import { attempt, cancellable, poll, type Routine, sleep } from '../../base/routine.ts'
+import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isContainer } from '../../vm/runtimes.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
+import { showVm } from '../vms/list.ts'
 import { type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesIn } from './host/holdings.ts'
 import type { Context } from './context.ts'
 
-/** A start, a shutdown or the hand-over of a move takes less, and so does the capture of a disk that has changed much. */
+/** Without progress of the work that has the disks. A start, a shutdown or the hand-over of a move takes less. */
 const BUSY_MS = 30 * 60_000
 const AGAIN_MS = 250
-/** Each step of a start has a shorter deadline. Another host may have to download the point first. */
+const WORK_LOOK_MS = 1_000
+/** While its host reports no work on it. Each step of a start has a shorter deadline, which counts from its last progress. */
 const START_MS = 40 * SETTLE_MS
+
+type Named = { readonly id: VmId; readonly name: string }
 
 /** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
 export function* captureSoon(
@@ -27,7 +32,14 @@ export function* captureSoon(
   vm: VmId,
   order: Order,
 ): Routine<Point> {
-  const endMs = ports.clock.nowMs() + BUSY_MS
+  let progressMs = ports.clock.nowMs()
+  let seen: DiskWork | undefined
+  using _looks = yield* every(WORK_LOOK_MS, () => {
+    const work = ports.drivers.workOn(vm)
+    if (hasAdvanced(seen, work)) progressMs = ports.clock.nowMs()
+    seen = work
+    job?.progress({ step: work ?? null })
+  })
   const grant = vms.grantOf(vm)
   // A container is always frozen: it needs no agent for that, and its unsynced files would be missing.
   const freezes = grant !== undefined && isContainer(specOf(grant))
@@ -41,7 +53,7 @@ export function* captureSoon(
       const by = 'a move or deletion, which has taken it from its host meanwhile'
       refuse({ code: 'BUSY', vm: grant.name, by })
     }
-    if (made.failure.code !== 'BUSY' || ports.clock.nowMs() >= endMs) refuse(made.failure)
+    if (made.failure.code !== 'BUSY' || ports.clock.nowMs() >= progressMs + BUSY_MS) refuse(made.failure)
     yield* sleep(AGAIN_MS)
   }
 }
@@ -92,18 +104,24 @@ export function whyUnsupported(point: Point, kind: 'backup' | 'point' = 'point')
 }
 
 /** Returns the first result of `look`, which returns undefined while the VM is starting, and throws if the start has failed. */
-export function* untilStarted<T>(name: string, look: () => T | undefined): Routine<T> {
-  const started = yield* poll(START_MS, look)
+export function* untilStarted<T>(
+  context: Context,
+  { id, name }: Named,
+  look: () => T | undefined,
+): Routine<T> {
+  const isInProgress = (): boolean => {
+    const vm = context.agreement.site.state.vms[id]
+    const view = vm && showVm(context, vm)
+    return (view?.state === 'fetching' || view?.state === 'starting') && !view.slow && !view.stale
+  }
+  let started = yield* poll(START_MS, look)
+  while (started === undefined && isInProgress()) started = yield* poll(START_MS, look)
   const next = `godwit vm show ${name}`
   return started ?? refuse({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
 }
 
 /** A `look` for a VM that starts on this host, under the grant with that origin. */
-export function startedHere(
-  context: Context,
-  { id, name }: { readonly id: VmId; readonly name: string },
-  origin: string,
-): JobResult | undefined {
+export function startedHere(context: Context, { id, name }: Named, origin: string): JobResult | undefined {
   const { config, vms } = context
   if (vms.grantOf(id)?.origin?.id !== origin) return undefined
   const view = vms.view(id)

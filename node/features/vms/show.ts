@@ -25,8 +25,10 @@ export const VM_DETAIL = {
     const view = showVm(context, vm)
     const unmadeDisk = findUnmadeDisk(context, vm, view)
     const breach = breachOf(context, vm)
+    const work = context.ports.drivers.workOn(vm.id)
     return {
       vm: view,
+      ...(work && { work }),
       spec,
       protect: context.points.ruleOf(vm),
       diskSizesMiB: diskSizesOf(vm),

@@ -110,6 +110,14 @@ export const VMS = {
         .describe('its address on each network'),
       unmadeDisk: unmadeDisk.optional().describe('a disk whose data its next start needs, and cannot get'),
       brokenRule: z.string().optional().describe('a hard rule that it breaks where it is'),
+      work: z
+        .object({
+          name: z.string(),
+          doneBytes: z.number(),
+          totalBytes: z.number().describe('0 if not known'),
+        })
+        .optional()
+        .describe('long work of its host on its disks: reading, writing, checking or loading'),
       diskSizesMiB: z
         .array(z.number())
         .optional()

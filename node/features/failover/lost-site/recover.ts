@@ -144,7 +144,7 @@ function* take(context: Context, job: Job, point: Point, order: Params<'recovery
   job.phase('starting')
   yield* proposeMesh(context, { kind: 'vm-recover', ...terms, wanted: start ? 'running' : 'stopped' })
   ports.events.record('vm-recovered', { vm, name, site, point: point.id, job: job.id })
-  return yield* untilStarted(name, () => {
+  return yield* untilStarted(context, { id: vm, name }, () => {
     const started = startedHere(context, { id: vm, name }, job.id)
     // The site's log gets the VM after its host does.
     if (started === undefined || agreement.site.state.vms[vm] === undefined) return undefined

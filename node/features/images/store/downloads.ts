@@ -25,6 +25,7 @@ type Wanted = {
   /** A guest is off until they are here. */
   readonly isUrgent?: boolean
   readonly purpose?: DownloadRequest['purpose']
+  readonly lane?: DownloadRequest['lane']
   /** With this it waits for a budget that is used up. Without, it fails with BUDGET_SPENT. */
   readonly onWait?: OnWait | undefined
 }
@@ -76,7 +77,7 @@ export class Downloads {
   };
 
   *#pull(wanted: Wanted, onCost: (cost: Cost) => void, signal: AbortSignal): Routine<Cost> {
-    const { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose } = wanted
+    const { images, holders = [], bytesPerSecond, onWait, isUrgent, lane, purpose } = wanted
     let cost: Cost = { ...NO_COST, totalBytes: images.reduce((sum, { bytes }) => sum + bytes, 0) }
     const onProgress: Callbacks['onProgress'] = (progress) => onCost(addProgress(cost, progress))
     for (const { bytes, image, like, only } of images) {
@@ -90,6 +91,7 @@ export class Downloads {
         sources: holders,
         bytesPerSecond,
         isUrgent,
+        lane,
         purpose,
         onWait,
         like,

@@ -6,6 +6,7 @@ import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../../../migration/move/attempt.ts'
 import {
   type Cost,
+  type DirectAddress,
   message as moveMessage,
   type Message,
   PROTOCOL,
@@ -28,7 +29,7 @@ import { generationOf, isUnheard } from '../../../state/recovery.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isWithheld } from '../../../vm/withheld-user-data.ts'
-import { whyCold } from './live-checks.ts'
+import { DIRECT_BYTES_PER_S_MIN, hasDirectStream, whyCold } from './live-checks.ts'
 import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
 import { storeCopy } from './standby-chunks.ts'
@@ -124,6 +125,7 @@ export class Inbound {
     const isOfThis = arrived !== undefined && moveOfAttempt(arrived) === destination.m
     destination.holds = isOfThis ? numberOfAttempt(arrived) : undefined
     destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
+    destination.work = this.#deps.drivers.workOn(destination.vm)
     destination.wallMs = Math.round(this.#deps.clock.wallMs())
     const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
     const next =
@@ -351,16 +353,28 @@ export class Inbound {
     const { vm, m, name, epoch, spec, images } = offer
     if (!(yield* this.#makeDisks(offer))) return undefined
     const { bytesPerSecond } = this.destination
-    const order = { m: attemptName(m, offer.attempt), from: this.#source, bytesPerSecond }
+    const isDirect = offer.mayBeDirect === true && (yield* this.#suitsDirect(spec))
+    const order = { m: attemptName(m, offer.attempt), from: this.#source, bytesPerSecond, isDirect }
     const machine = { vm, name, epoch, spec, disks: images, ...order }
-    const started = yield* attempt(waitFor((done) => moving.receive(machine, done)))
+    const started = yield* attempt(
+      waitFor<DirectAddress | undefined>((done) => moving.receive(machine, done)),
+    )
     if (this.destination.phase === 'dropped') {
       // The move ended while the machine started. No memory comes for it.
       yield* suspend((resume) => moving.giveUp(vm, resume))
       return undefined
     }
-    must(started)
-    return { kind: 'awaiting', attempt: offer.attempt }
+    return { kind: 'awaiting', attempt: offer.attempt, direct: must(started) }
+  }
+
+  /** Whether the link is faster than the peers' codec, and this host may take QEMU's own stream. */
+  *#suitsDirect(spec: string): Routine<boolean> {
+    const { drivers, isCapped, speeds } = this.#deps
+    const { bytesPerSecond, vm } = this.destination
+    const platform = drivers.of(vm).transfer?.platform(specOf({ spec }).arch)
+    if (bytesPerSecond !== undefined || isCapped(this.#source) || !hasDirectStream(platform)) return false
+    const speed = yield* suspend<number | undefined>((resume) => speeds.from(this.#source, resume))
+    return speed !== undefined && speed >= DIRECT_BYTES_PER_S_MIN
   }
 
   /**

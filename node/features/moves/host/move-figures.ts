@@ -5,12 +5,14 @@
  * changes it. What is sent again shows in the steps, each with the bytes that the destination lacks:
  *
  *   base ─▶ disks ─▶ changes, round 2, 3, … ─▶ memory, round 1, 2, …
+ *
+ * Between these the source is `reading` the disks, and the destination `writing` them.
  */
 import type { Source } from '../../../../migration/move/source.ts'
 import { fetchedBytesOf, NO_COST } from '../../../../protocols/move/messages.ts'
 import type { JobStep, JobView } from '../../../rpc/views.ts'
 
-type Move = Pick<Source, 'base' | 'cost' | 'images' | 'memory' | 'phase' | 'round'>
+type Move = Pick<Source, 'base' | 'cost' | 'images' | 'memory' | 'phase' | 'round' | 'work'>
 
 type Figures = Pick<
   JobView,
@@ -31,7 +33,7 @@ export class MoveFigures {
 
   /** Call it after each event of the move. @param memoryBytes Of the guest; 0 when its memory does not cross. */
   of(move: Move, memoryBytes: number): Figures {
-    const { base, cost, images, memory, phase } = move
+    const { base, cost, images, memory, phase, work } = move
     const sizes = (images.length > 0 ? images : base).map(({ bytes }) => bytes)
     const logicalBytes = sizes.reduce((sum, bytes) => sum + bytes, 0)
     const disks = this.#disksStep(move, sizes, logicalBytes)
@@ -42,7 +44,7 @@ export class MoveFigures {
     return {
       doneBytes: hasArrived ? totalBytes : this.#done.disks + this.#done.memory,
       totalBytes,
-      step: step === undefined || step.doneBytes >= step.totalBytes ? null : step,
+      step: step === undefined || step.doneBytes >= step.totalBytes ? (work ?? null) : step,
       sources: cost.sources,
       logicalBytes,
       dedupBytes: cost.dedupBytes,

@@ -39,7 +39,7 @@ import { roomiest, runningSpec, whyNeverLive } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { withDiskSize } from '../../../state/quotas.ts'
-import { followEngine } from './live-checks.ts'
+import { followEngine, hasDirectStream } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
 const TIMEOUT_MS = 30 * 60_000
@@ -147,7 +147,7 @@ export class Outbound {
     if (isRemoved(this.#deps.agreement.mesh.state, this.#to.host))
       this.feed({ kind: 'cancel', why: 'its destination was removed from the mesh' })
 
-    this.feed({ kind: 'tick' })
+    this.feed({ kind: 'tick', work: this.#deps.drivers.workOn(this.source.vm) })
     if (this.ended) this.job.report()
   }
 
@@ -178,6 +178,7 @@ export class Outbound {
     source.machine = runningSpec(source.spec, started, this.#bridges)
     source.limit = started && whyNeverLive(source.spec, started)
     followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
+    source.mayBeDirect = hasDirectStream(source.engine) && !this.#deps.isCapped(this.#to.host)
     source.rttMs = transport.rttMs(this.#to.host)
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
@@ -350,7 +351,7 @@ export class Outbound {
   }
 
   #sendMemory(): void {
-    const { m, vm, name, attempt, mayOfferEarly, seeds, wishes } = this.source
+    const { m, vm, name, attempt, direct, mayOfferEarly, seeds, wishes } = this.source
     const images = imagesOf(seeds)
     const acknowledged: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
@@ -360,6 +361,7 @@ export class Outbound {
     const order = {
       m: attemptName(m, attempt),
       to: this.#to.host,
+      direct,
       images,
       paused,
       ...limitsOf(wishes),
@@ -371,7 +373,8 @@ export class Outbound {
         const { events, vms } = this.#deps
         const progress = (memory: MemoryProgress): void => this.feed({ kind: 'memory-progress', memory })
         // Pages that are blocks of the disks are found by their lists.
-        this.#deps.whenIndexed(() => {
+        const whenReady = direct === undefined ? this.#deps.whenIndexed : (send: () => void) => send()
+        whenReady(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
           this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
             if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')

@@ -39,7 +39,15 @@ export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }>
   name: 'snapshot-offers',
   on: 'every-peer',
   due: ({ points: { holdings }, vms }) =>
-    vms.isStarted && holdings.vms().filter((vm) => !vms.grantOf(vm) && holdings.of(vm).some(isOwnSnapshot)),
+    vms.isStarted &&
+    [
+      ...new Set(
+        holdings
+          .snapshots()
+          .filter(isOwnSnapshot)
+          .map(({ point }) => point.vm),
+      ),
+    ].filter((vm) => !vms.grantOf(vm)),
   delayMs: 1_000,
   retryMs: OFFER_MS,
   *run(context, vm) {

@@ -8,10 +8,18 @@
 import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/epoch.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
-import { REPLICA_ANSWER_MS, REPLICA_DOWNLOADS_MAX, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
-import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
+import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
+import { must, refuseIf } from '../../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../../protocols/points.ts'
-import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../../base/routine.ts'
+import {
+  attempt,
+  type Branch,
+  cancellable,
+  type Routine,
+  spawn,
+  waitFor,
+  within,
+} from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Pull } from '../../images/store/downloads.ts'
@@ -65,7 +73,7 @@ export class ReplicaReceiver {
       return false
     }
     const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer)
-    const outcome = yield* poll(REPLICA_ANSWER_MS, () => arrival.work.outcome)
+    const outcome = yield* within(REPLICA_ANSWER_MS, attempt(arrival.work.join()))
     if (outcome === undefined) return false
     if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
     must(outcome)
@@ -101,8 +109,6 @@ export class ReplicaReceiver {
   }
 
   *#begin(offer: Offer): Routine<Arrival> {
-    if ([...this.#arrivals.values()].filter(isRunning).length >= REPLICA_DOWNLOADS_MAX)
-      refuse({ code: 'PEER_BUSY', peer: 'the holder', what: 'replicas in transfer' })
     const cancellation = new AbortController()
     const arrival = {
       point: offer.point,
@@ -118,7 +124,8 @@ export class ReplicaReceiver {
     const { discard, pull, use } = this.#ports
     const earlier = this.#holdings.of(vm).at(-1)?.point.disks ?? []
     const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier[at]?.image }))
-    const wanted = { images: contentOf(disks, point), holders: [host], purpose: 'replicas' } as const
+    const lane = earlier.length === 0 ? 'first-copy' : 'replica'
+    const wanted = { images: contentOf(disks, point), holders: [host], lane, purpose: 'replicas' } as const
     const abandoned = this.#abandoned.get(vm) ?? []
     this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
     using _use = use(...imagesIn(point))

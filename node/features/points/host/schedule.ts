@@ -36,9 +36,13 @@ type Turn = {
   isUnchanged: boolean
 }
 
+/** `isFirst`: the VM has no scheduled point here, so all that it has written is read. */
+type Capture = { readonly isFirst: boolean; run(): Routine }
+
 const TICK_MS = 1_000
-/** Each has two threads of the store at work. */
-const AT_ONCE = 2
+/** Captures at once. Each takes 16 MiB. One counts as `young` for YOUNG_MS, so large captures hold up no small one. */
+const AT_ONCE = { young: 2, first: 4, all: 8 }
+const YOUNG_MS = 3_000
 /** After a point. A move asks for the disks once a second. */
 const GAP_MS = 2_000
 const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
@@ -56,7 +60,7 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
     isFailing: ({ points }) => points.schedule.isFailing(),
     *run({ points, vms }, vm) {
       const capture = points.schedule.running.get(vm)
-      if (capture !== undefined) return yield* capture()
+      if (capture !== undefined) return yield* capture.run()
       yield* sleep(TICK_MS)
       if (!vms.isStarted) return
       points.schedule.update()
@@ -66,7 +70,9 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
 
 export class Schedule {
   /** The VMs whose point is being made, each with its work. */
-  readonly running = new Map<VmId, () => Routine>()
+  readonly running = new Map<VmId, Capture & { readonly beganMs: number }>()
+  /** The VM that has waited longest comes first. */
+  #due = new Map<VmId, Capture>()
   readonly #ports: Ports
   readonly #holdings: Holdings
   readonly #capturer: Capturer
@@ -92,7 +98,7 @@ export class Schedule {
     return this.#turns.values().some(({ failure }) => failure !== undefined)
   }
 
-  /** Chooses the next points to make. The VM that has waited longest goes first. */
+  /** Chooses the next points to make. */
   update(): void {
     const { vms } = this.#ports
     const all = vms.grants().flatMap((grant) => {
@@ -106,11 +112,28 @@ export class Schedule {
     for (const vm of this.#turns.keys()) if (!ruled.has(vm)) this.#turns.delete(vm)
     const nowMs = this.#holdings.uptimeMs()
     all.sort((a, b) => (a.turn.lastMs ?? -1) - (b.turn.lastMs ?? -1))
+    this.#due = new Map()
     for (const { everyMs, grant, rule, turn } of all) {
       turn.isUnchanged &&= !vms.hasGuest(grant.vm) && this.#isOfNewest(grant)
       const isDue = nowMs >= Math.max(turn.notBeforeMs, (turn.lastMs ?? -Infinity) + everyMs)
-      if (isDue && !turn.isUnchanged && this.running.size < AT_ONCE && !this.running.has(grant.vm))
-        this.running.set(grant.vm, () => this.#capture(grant, rule, turn))
+      if (isDue && !turn.isUnchanged && !this.running.has(grant.vm))
+        this.#due.set(grant.vm, {
+          isFirst: turn.lastMs === undefined,
+          run: () => this.#capture(grant, rule, turn),
+        })
+    }
+    this.#admit()
+  }
+
+  #admit(): void {
+    const nowMs = this.#holdings.uptimeMs()
+    for (const [vm, capture] of this.#due) {
+      const all = [...this.running.values()]
+      const young = all.filter(({ beganMs }) => nowMs - beganMs < YOUNG_MS)
+      if (young.length >= AT_ONCE.young || all.length >= AT_ONCE.all) return
+      if (capture.isFirst && all.filter(({ isFirst }) => isFirst).length >= AT_ONCE.first) continue
+      this.#due.delete(vm)
+      this.running.set(vm, { ...capture, beganMs: nowMs })
     }
   }
 
@@ -139,6 +162,7 @@ export class Schedule {
       }
     } finally {
       this.running.delete(vm)
+      this.#admit()
     }
   }
 
