@@ -20,6 +20,8 @@ export type OutgoingStream = {
   finish(): Promise<void>
   /** After `finish`: resolves when the last frame was sent, with whether the link works and will deliver it in a moment. */
   landsSoon(): Promise<boolean>
+  /** Rejects when the migration stream has ended, with the destination's reason if that has ended it. */
+  failure(): Promise<void>
   /** Bytes on the wire so far. */
   sentBytes(): number
   close(): void

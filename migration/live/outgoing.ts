@@ -149,6 +149,10 @@ export class Outgoing implements OutgoingStream {
     this.#changed()
   }
 
+  failure(): Promise<void> {
+    return this.#until(() => false)
+  }
+
   sentBytes(): number {
     return this.#sender.sentBytes()
   }

@@ -22,6 +22,9 @@ export type Index = {
 const PACK = /^packs\/[0-9a-f]{2}\/([0-9a-f]{32})$/
 const INDEX = /^index\/[0-9a-f]{32}$/
 
+/** Larger index objects are read one at a time: each is in memory twice. */
+const LARGE_BYTES = 1024 ** 2
+
 export const readIndex = (repository: Repository): Promise<Index> =>
   (repository.indexCache ?? new IndexCache()).read(repository)
 
@@ -69,7 +72,11 @@ export class IndexCache {
     const table = last?.table ?? new BlobTable()
     for (const pack of table.packs) packs.set(pack.id, pack)
     const unread = [...objects.keys()].filter((name) => last?.objects.has(name) !== true)
-    await mapAtOnce(unread, (name) => this.#readObject(repository, name, packs))
+    const { large = [], small = [] } = Object.groupBy(unread, (name) =>
+      (objects.get(name) ?? 0) > LARGE_BYTES ? 'large' : 'small',
+    )
+    for (const name of large) await this.#readObject(repository, name, packs)
+    await mapAtOnce(small, (name) => this.#readObject(repository, name, packs))
     for (const { id } of table.packs) packs.delete(id)
     const added = [...packs.values()]
     await mapAtOnce(

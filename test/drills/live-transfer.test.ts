@@ -17,7 +17,7 @@ import { serialLines } from '../node/drivers/qemu/counted.ts'
 import type { Step } from '../node/drivers/qemu/direct-streams.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { suspend } from '../node/drivers/qemu/suspend.ts'
-import { openPair, type QemuHost, type QemuPair } from '../node/drivers/qemu/transfer-pair.ts'
+import { openPair, pairs, type QemuHost, type QemuPair } from '../node/drivers/qemu/transfer-pair.ts'
 
 const MIB = 1024 * 1024
 /** The guest's own access to its disk, for `qemu-io`. */
@@ -182,12 +182,12 @@ async function pauseEarly(
 test.serial(
   'a warm move ends well after a pause of more than a minute, and reports progress in it',
   async (t) => {
-    const pair = await openPair(t)
+    const pair = await openPair(t, pairs.isDirect ? { memoryMiB: 256 } : {})
     const { source, destination, images } = pair
     await countsOn(t, source)
     const isLong = (): boolean => performance.now() - (times.get('STOP') ?? Infinity) > 62_000
-    // A slow link, which never stands still for 10 s.
-    const times = await pauseEarly(pair, () => sleep(isLong() ? 0 : 8_000))
+    // A slow link, which never stands still for 10 s. TCP confirms what is read only in steps of a megabyte.
+    const times = await pauseEarly(pair, () => sleep(isLong() ? 0 : pairs.isDirect ? 20 : 8_000))
     const order = { m: 'one', images, from: source.id, to: destination.id, isWarm: true }
     valueOf(await answer<unknown>((done) => destination.transfer.receive(destination.machine, order, done)))
     const reported = new Set<number>()

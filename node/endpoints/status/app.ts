@@ -16,10 +16,11 @@ import { jsonText } from '../../base/text.ts'
 import { VERSION } from '../../base/version.ts'
 import type { Log } from '../../base/log.ts'
 import { type Method, OPERATIONS, type Params } from '../../rpc/operations.ts'
-import { SCHEMA_VERSION } from '../../rpc/views.ts'
+import { SCHEMA_VERSION, type VmView } from '../../rpc/views.ts'
 import { EventStreams } from './event-stream.ts'
 import { HEADERS } from './headers.ts'
 import { servePage } from './page-routes.ts'
+import { pageOf, pageQuery } from './vm-pages.ts'
 import { within } from '../control/deadline.ts'
 
 type Serving = { readonly peer: Peer; readonly log: Log }
@@ -92,9 +93,12 @@ function app({ log, peer }: Serving): OpenAPIHono {
       operationId: method,
       summary: summary ?? `the same as godwit ${method.replace('.', ' ')} -o json`,
       ...(takesQuery && { request: { query: params as z.ZodObject } }),
+      ...(method === 'vm.list' && { request: { query: pageQuery } }),
       responses: {
         200: method === 'events' ? eventAnswer() : json('the answer', envelopeSchema(method)),
-        ...(takesQuery && { 400: json('an unknown parameter, or an invalid value', errorSchema) }),
+        ...((takesQuery || method === 'vm.list') && {
+          400: json('an unknown parameter, or an invalid value', errorSchema),
+        }),
         500: json('a failure', errorSchema),
         503: json('too many requests, or no leader', errorSchema),
         504: json('no answer in time', errorSchema),
@@ -106,6 +110,7 @@ function app({ log, peer }: Serving): OpenAPIHono {
         return streamEvents(c, query)
       const outcome = await bounded(method, answer(peer, log, method, query))
       if (!outcome.ok) return fail(c, outcome.failure)
+      if (method === 'vm.list') return sendPage(c, outcome.value as VmView[])
       return sendJson(c, envelope(kind, outcome.value, new Date().toISOString()), 200)
     })
   }
@@ -148,6 +153,13 @@ function app({ log, peer }: Serving): OpenAPIHono {
     return fail(c, { code: 'INTERNAL', why: error.message.slice(0, 300) })
   })
   return app
+}
+
+function sendPage(c: Context, vms: readonly VmView[]): Response {
+  const page = pageOf(vms, c.req.query())
+  if (!page.ok) return fail(c, page.failure)
+  c.header('link', page.value.link)
+  return sendJson(c, envelope(OPERATIONS['vm.list'].kind, page.value.items, new Date().toISOString()), 200)
 }
 
 /** Unlike c.json, escapes control characters, which curl would pass to a terminal. */

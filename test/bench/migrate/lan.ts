@@ -1,6 +1,7 @@
 /**
  * A guest with 2 GiB of used memory moves between two hosts of one site, where the link may be faster than the codec. Stock QEMU moves the
- * same guest in its best form (stock.ts). Guest, codecs and both ends share this machine's CPUs, so their time is reported too.
+ * same guest in its best form (stock.ts). In the setting `TLS` it encrypts too, and each destination has the file of the image, as for
+ * another VM; in `plain` it does not, and Godwit's destination has only the image's chunks. Guest, codecs and both ends share this machine's CPUs, so their time is reported too.
  */
 import { join } from 'node:path'
 import { type Lab, openLab } from '../../lab/lab.ts'
@@ -12,7 +13,8 @@ import { openStock, type StockMove } from './stock.ts'
 
 const MIB = 1024 ** 2
 const RATES = [400, 1_000]
-const GOAL = { mbit: 400, time: { must: 1.1, aim: 0.7 } }
+const SETTINGS = ['TLS', 'plain'] as const
+const GOAL = { must: 1.15, aim: 0.9 }
 /** Used memory of the guest. */
 const USED_MIB = 2_048
 
@@ -20,42 +22,46 @@ export async function measureLan(
   folder: string,
   { quick, only = '', print }: Parameters<Bench>[0],
 ): Promise<Row[]> {
-  const lanCase = (rate: number): string =>
-    `lan, ${rate} Mbit/s, ${quick ? 'counting' : 'debian with 2 GiB in use'}, best`
-  const rates = RATES.filter((rate) => lanCase(rate).startsWith(only))
-  if (rates.length === 0) return []
+  const cases = SETTINGS.flatMap((setting) =>
+    RATES.map((rateMbit) => ({
+      name: `lan, ${setting}, ${rateMbit} Mbit/s, ${quick ? 'counting' : 'debian with 2 GiB in use'}`,
+      host: `${setting.toLowerCase()}${rateMbit}`,
+      isGoal: setting === 'TLS',
+      rateMbit,
+    })),
+  ).filter(({ name }) => name.startsWith(only))
+  if (cases.length === 0) return []
   const guest = await (quick ? countingGuest(folder, 'memory', { dataMiB: 8 }) : fullServer(USED_MIB))
   const usedMiB = Math.min(USED_MIB, guest.memoryMiB)
-  const hosts = ['origin', ...rates.map((rate) => `hill${rate}`)]
+  const hosts = ['origin', ...cases.map(({ host }) => host)]
   const [stockLab, ourLab] = [await lanOf(['origin', 'hill']), await lanOf(hosts)]
   const ours = await Ours.open(ourLab, hosts, 'origin')
   try {
     const vm = await ours.create('guest', guest, hosts.slice(1))
-    const first = await ours.hostOf(vm)
-    // Each move goes to a host that has only the image.
-    const route = [first, ...hosts.filter((host) => host !== first)]
+    // Each move goes to a host that has nothing of the VM.
+    for (const { host, isGoal } of cases) if (isGoal) await ours.createBeside(vm, host)
     const stock = await openStock(guest, stockLab, join(folder, 'stock'))
-    await untilReady(guest, ours.log(vm, first))
+    await untilReady(guest, ours.log(vm, 'origin'))
     print('lan: both guests are ready')
     await ours.pause(vm)
     const theirs: StockMove[] = []
-    for (const rateMbit of rates) {
+    for (const { isGoal, name, rateMbit } of cases) {
       await stockLab.set({ rateMbit })
-      theirs.push(await stock.move('best'))
-      print(`${lanCase(rateMbit)}: stock QEMU: ${theirs.at(-1)?.seconds.toFixed(1)} s`)
+      theirs.push(await stock.move(isGoal ? 'best with TLS' : 'best'))
+      print(`${name}: stock QEMU: ${theirs.at(-1)?.seconds.toFixed(1)} s`)
     }
     await stock.close()
     await ours.resume(vm)
 
     const rows: Row[] = []
-    for (const [at, rateMbit] of rates.entries()) {
+    for (const [at, { host, isGoal, name, rateMbit }] of cases.entries()) {
       await ourLab.set({ rateMbit })
-      const move = await ours.move(vm, [route[at] as string, route[at + 1] as string])
-      print(`${lanCase(rateMbit)}: godwit: ${move.seconds.toFixed(1)} s`)
+      const move = await ours.move(vm, [hosts[at] as string, host])
+      print(`${name}: godwit: ${move.seconds.toFixed(1)} s; ${move.phases}`)
       const other = theirs[at] as StockMove
       if (move.memoryBytes === undefined) throw new Error('the guest was shut down for the move')
-      const about = { case: lanCase(rateMbit), better: 'lower' } as const
-      const goal = rateMbit === GOAL.mbit && !quick && GOAL.time
+      const about = { case: name, better: 'lower' } as const
+      const goal = isGoal && !quick && GOAL
       rows.push(
         row({
           ...about,

@@ -2,7 +2,7 @@
  * Godwit moves a running guest between real peers, one in each site, over the same kind of link as stock QEMU. The site of the guest
  * is `origin`. Each other site has the guest's image and nothing else of it, so that each is the destination of a first move.
  */
-import { writeFileSync } from 'node:fs'
+import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { JobView, MoveForecast, StatusView, VmView } from '../../../node/rpc/views.ts'
@@ -25,6 +25,8 @@ export type OurMove = {
   readonly beats: Beats
   readonly forecast: MoveForecast
   readonly job: JobView
+  /** When each began, for people. */
+  readonly phases: string
 }
 
 export type Vm = { readonly name: string; readonly id: string; readonly guest: Guest }
@@ -73,7 +75,17 @@ export class Ours {
       await this.#ended(this.#peer(site), 'image.pull', { name: `origin/${name}` }, IMPORT_MS)
     // They would remember how fast the image came.
     for (const site of holders) await this.restart(site)
-    const flags = ['--image', name, '--memory', `${guest.memoryMiB}MiB`, '--detach', '-o', 'json']
+    const flags = [
+      '--image',
+      name,
+      '--memory',
+      `${guest.memoryMiB}MiB`,
+      '--host',
+      'origin',
+      '--detach',
+      '-o',
+      'json',
+    ]
     if (guest.userData !== undefined) {
       const path = join(mesh.folder, `${name}.user-data`)
       writeFileSync(path, guest.userData)
@@ -111,8 +123,26 @@ export class Ours {
     must(await this.#mesh.godwit(origin, ['vm', 'start', vm.name]))
   }
 
-  async hostOf({ name }: Vm): Promise<string> {
-    return (await this.#mesh.ask<{ vm: VmView }>(this.#peer('origin'), 'vm.show', { name })).vm.host
+  /** Another VM from the same image has run on that host, so the image is a file there. */
+  async createBeside({ name }: Vm, host: string): Promise<void> {
+    const [peer, other] = [this.#peer(host), `beside-${host}`]
+    must(
+      await this.#mesh.godwit(peer, [
+        'vm',
+        'create',
+        other,
+        '--image',
+        name,
+        '--memory',
+        '64MiB',
+        '--host',
+        host,
+      ]),
+    )
+    await this.#mesh.ask(peer, 'vm.stop', { name: other, kill: true })
+    const isWritten = (): boolean =>
+      readdirSync(join(peer.folder, 'disks', 'bases')).some((file) => file.endsWith('.raw'))
+    await until('the file of the image', isWritten, IMPORT_MS)
   }
 
   log(vm: Vm, site: string): string {
@@ -166,7 +196,9 @@ export class Ours {
     try {
       const [before, startedMs, cpuBefore] = [await linkBytes(this.lab), performance.now(), cpuSeconds()]
       let copyingAt: number | undefined
+      const phases: { phase: string; atMs: number }[] = []
       const moving = this.#ended(peer, 'vm.move', order, MOVE_MS, async ({ phase }) => {
+        if (phase !== phases.at(-1)?.phase) phases.push({ phase, atMs: performance.now() - startedMs })
         if (phase === 'copying') copyingAt ??= await linkBytes(this.lab)
       })
       const [job] = await Promise.all([moving, meanwhile()])
@@ -177,7 +209,16 @@ export class Ours {
       const memoryBytes = copyingAt === undefined ? undefined : after - copyingAt
       await seen.moved(BOOT_MS)
       await sleep(AFTER_MS)
-      return { seconds, cpuSeconds: cpu, wireBytes, memoryBytes, beats: await seen.end(), forecast, job }
+      return {
+        seconds,
+        cpuSeconds: cpu,
+        wireBytes,
+        memoryBytes,
+        beats: await seen.end(),
+        forecast,
+        job,
+        phases: phases.map(({ atMs, phase }) => `${phase} ${(atMs / 1_000).toFixed(1)}`).join(', '),
+      }
     } finally {
       seen.kill()
     }

@@ -4,11 +4,13 @@
  * - `usual`, as libvirt and Proxmox drive it: `blockdev-mirror` of the whole disk, then the memory as it is.
  * - `best`: the destination has the disk's base, so that only what the guest has written is mirrored; the memory crosses over
  *   several connections, compressed with zstd.
+ * - `best with TLS`: the same, with disk and memory encrypted with AES.
  *
  * Of a guest that writes to its memory, something is always left. So the allowed downtime doubles as in Proxmox: whenever there was
  * more left than before for the sixth time.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -16,6 +18,7 @@ import { promisify } from 'node:util'
 import { commandLine } from '../../../node/drivers/qemu/command-line.ts'
 import { machineFolder } from '../../../node/drivers/common/machine-folder.ts'
 import { createMachineFiles } from '../../../node/drivers/qemu/machine-files.ts'
+import { addKey } from '../../../node/drivers/qemu/pairing/copy-address.ts'
 import { connectQmp, type Qmp } from '../../../node/drivers/qemu/qmp.ts'
 import { until } from '../../e2e/support.ts'
 import type { Lab } from '../../lab/lab.ts'
@@ -25,7 +28,7 @@ import { cpuSeconds } from './cpu-seconds.ts'
 import { diskOn, type Guest, untilReady } from './guests.ts'
 import { linkBytes } from './link-bytes.ts'
 
-export type Form = 'usual' | 'best'
+export type Form = 'usual' | 'best' | 'best with TLS'
 export type StockMove = {
   readonly seconds: number
   readonly cpuSeconds: number
@@ -52,6 +55,9 @@ const BEAT_MS = 60_000
 /** So that its first beats there are seen before it is ended. */
 const AFTER_MS = 3_000
 const CHANNELS = 4
+const KEY = 'key'
+const AES = 'NORMAL:-CIPHER-ALL:+AES-128-GCM'
+const tlsOf = (form: Form): object => (form === 'best with TLS' ? { 'tls-creds': KEY } : {})
 
 type Qemu = { readonly qmp: Qmp; readonly serialLog: string; end(): Promise<void> }
 type Ram = { readonly transferred: number; readonly remaining: number }
@@ -101,7 +107,7 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
   async function move(form: Form): Promise<StockMove> {
     const target = join(folder, 'destination.qcow2')
     rmSync(target, { force: true })
-    if (form === 'best') await diskOn(guest.image, target)
+    if (form !== 'usual') await diskOn(guest.image, target)
     else await emptyLike(disk, target)
     const destination = await start('hill', target, ['-S', '-incoming', 'defer'])
     const host = lab.address('hill', 'host')
@@ -110,7 +116,7 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
     const cpuBefore = cpuSeconds()
     const deadlineMs = startedMs + LIMIT_MS
     try {
-      await prepare([qmp, destination.qmp], form)
+      await prepare([qmp, destination.qmp], form, folder)
       await mirror(host, destination.qmp, form, deadlineMs)
       await carry(host, destination.qmp, deadlineMs)
       const seconds = (performance.now() - startedMs) / 1_000
@@ -141,7 +147,10 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
   /** Copies the disk, and what the guest writes meanwhile, until both are the same. They stay so until the guest is paused. */
   async function mirror(host: string, there: Qmp, form: Form, deadlineMs: number): Promise<void> {
     const server = { type: 'inet', host, port: DISK_PORT }
-    await there.execute('nbd-server-start', { addr: { type: 'inet', data: { host, port: DISK_PORT } } })
+    await there.execute('nbd-server-start', {
+      addr: { type: 'inet', data: { host, port: DISK_PORT } },
+      ...tlsOf(form),
+    })
     await there.execute('block-export-add', {
       type: 'nbd',
       id: 'disk0',
@@ -152,13 +161,13 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
     await qmp.execute('blockdev-add', {
       driver: 'raw',
       'node-name': 'target',
-      file: { driver: 'nbd', server, export: 'disk0' },
+      file: { driver: 'nbd', server, export: 'disk0', ...tlsOf(form) },
     })
     await qmp.execute('blockdev-mirror', {
       'job-id': 'mirror',
       device: 'disk0',
       target: 'target',
-      sync: form === 'best' ? 'top' : 'full',
+      sync: form !== 'usual' ? 'top' : 'full',
       'auto-dismiss': false,
     })
     await reach(async () => (await jobStatus(qmp)) === 'ready', deadlineMs)
@@ -233,18 +242,23 @@ async function reach(holds: () => Promise<boolean>, deadlineMs: number): Promise
 }
 
 /** Both ends need the same. */
-async function prepare(ends: readonly Qmp[], form: Form): Promise<void> {
-  const isBest = form === 'best'
+async function prepare(ends: readonly Qmp[], form: Form, folder: string): Promise<void> {
+  const key = randomBytes(32).toString('hex')
+  const isBest = form !== 'usual'
   const capabilities = Object.entries({
     'pause-before-switchover': true,
     'late-block-activate': true,
     multifd: isBest,
   }).map(([capability, state]) => ({ capability, state }))
-  for (const qmp of ends) {
+  for (const [at, qmp] of ends.entries()) {
+    await qmp.execute('migrate-set-parameters', { 'tls-creds': '' })
+    const creds = { id: KEY, key, endpoint: at === 0 ? 'client' : 'server', priority: AES } as const
+    if (form === 'best with TLS') await addKey(qmp, creds, { folder, user: undefined })
     await qmp.execute('migrate-set-capabilities', { capabilities })
     await qmp.execute('migrate-set-parameters', {
       'max-bandwidth': BANDWIDTH,
       'downtime-limit': DOWNTIME_MS,
+      ...tlsOf(form),
       ...(isBest && { 'multifd-channels': CHANNELS, 'multifd-compression': 'zstd' }),
     })
   }

@@ -36,21 +36,22 @@ export const writeKey = (folder: string, key: string): Promise<void> =>
 
 /** A folder in which QEMU can read a file, and the user that it runs as, if not the peer's. */
 export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
-type Key = { readonly id: string; readonly endpoint: 'client' | 'server'; readonly key: string }
+type Key = {
+  readonly id: string
+  readonly endpoint: 'client' | 'server'
+  readonly key: string
+  readonly priority?: string
+}
 
 /** Replaces the object of that id. A client reads its key only once, so the file stays only for a server. */
-export async function addKey(
-  qmp: Qmp,
-  { id, endpoint, key }: Key,
-  { folder, user }: KeyPlace,
-): Promise<void> {
-  const path = keyFileIn(folder)
+export async function addKey(qmp: Qmp, { key, ...terms }: Key, { folder, user }: KeyPlace): Promise<void> {
+  const [path, { endpoint, id }] = [keyFileIn(folder), terms]
   await qmp.execute('object-del', { id }).catch(() => {})
   try {
     await writeKey(folder, key)
     if (user !== undefined) await chown(path, user, user)
     const named = endpoint === 'client' && { username: KEY_USER }
-    await qmp.execute('object-add', { 'qom-type': 'tls-creds-psk', id, endpoint, dir: folder, ...named })
+    await qmp.execute('object-add', { 'qom-type': 'tls-creds-psk', ...terms, dir: folder, ...named })
   } finally {
     if (endpoint === 'client') await rm(path, { force: true })
   }

@@ -9,6 +9,7 @@ import { connect } from 'node:net'
 import { z } from 'zod'
 import type { DirectAddress } from '../../../../protocols/move/messages.ts'
 import { outputOf } from '../../../../storage/files/subprocess.ts'
+import { textOf } from '../../../base/files.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import { addKey, keyFileIn, type KeyPlace } from '../pairing/copy-address.ts'
 import type { Qmp } from '../qmp.ts'
@@ -21,11 +22,16 @@ const KEY = 'migration-key'
 const DIAL_MS = 3_000
 const SS_MS = 2_000
 
+/** With a shared key GnuTLS would choose ChaCha20, which takes several times as long on a CPU with AES instructions. */
+const AES_FIRST = 'NORMAL:-CIPHER-ALL:+AES-128-GCM:+CHACHA20-POLY1305'
+const hasAes = (): boolean => /\baes\b/.test(textOf('/proc/cpuinfo', 'utf8'))
+
 export type Listening = { readonly host: string; readonly ports: string }
 
 async function useKey(qmp: Qmp, endpoint: 'client' | 'server', key: string, place: KeyPlace): Promise<void> {
   await qmp.execute('migrate-set-parameters', { 'tls-creds': '' })
-  await addKey(qmp, { id: KEY, endpoint, key }, place)
+  await addKey(qmp, { id: KEY, endpoint, key, ...(hasAes() && { priority: AES_FIRST }) }, place)
+  // Never `return-path`: two threads then use one session of GnuTLS, and the source's QEMU aborts when the link fails.
   await setCapabilities(qmp, ['multifd'])
   await qmp.execute('migrate-set-parameters', {
     'tls-creds': KEY,

@@ -29,6 +29,9 @@ const PROGRESS_MS = 1_000
 /** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
 const STILL_MS = 10_000
 
+/** For the destination to read the last words of its QEMU. The guest runs on meanwhile. */
+const CAUSE_MS = 3_000
+
 type Sending = SendOrder & {
   /** Of the guest, for errors. */
   readonly name: string
@@ -61,8 +64,8 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     // Not awaited: each millisecond before the offer makes the guest's pause longer.
     void transfer.close().then(free)
     return { stoppedAtMs: pauses.stoppedAtMs, ...sent }
-  } catch (error) {
-    migrationStream.close()
+  } catch (thrown) {
+    const cause = transfer.causeAtDestination(thrown).finally(() => migrationStream.close())
     // First: QEMU writes the last of the memory under its global lock, and answers no command until that write has failed.
     transfer.hangUp()
     // If its QEMU does not answer, the guest is reported as held.
@@ -73,7 +76,7 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
     free()
     await ended()
-    throw await causeOf(error, guest, qmp, 'source')
+    throw await causeOf(await cause, guest, qmp, 'source')
   }
 }
 
@@ -101,6 +104,7 @@ class Transfer {
   /** Read from QEMU's socket. */
   #readBytes = 0
   #hasCompleted = false
+  #hasQemuFailed = false
   /** With what is left, as QEMU said last. */
   #totalBytes = 0
 
@@ -204,6 +208,13 @@ class Transfer {
     return landing
   }
 
+  /** In its own stream QEMU sees only a closed socket. The destination's peer knows why. */
+  async causeAtDestination(thrown: unknown): Promise<unknown> {
+    if (this.#direct === undefined || !this.#hasQemuFailed) return thrown
+    const told = this.#sending.migrationStream.failure().catch((error: unknown) => error)
+    return (await Promise.race([told, idle(CAUSE_MS)])) ?? thrown
+  }
+
   hangUp(): void {
     void (this.#socket?.close() ?? cutMigration(this.#qmp)).catch(() => {})
   }
@@ -229,7 +240,10 @@ class Transfer {
       this.#fail('its migration was cancelled'),
     )
     void this.#next('MIGRATION', { status: 'failed' })
-      .then(() => migrationOf(this.#qmp))
+      .then(() => {
+        this.#hasQemuFailed = true
+        return migrationOf(this.#qmp)
+      })
       .then(({ 'error-desc': why }) => this.#fail(why ?? 'its migration has failed'))
       .catch(this.#broken.reject)
   }

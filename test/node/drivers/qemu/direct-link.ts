@@ -1,5 +1,7 @@
 /** Makes a GuestTransfer use QEMU's own stream, through a proxy that calls the same hook as the other path for each piece of memory. */
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
+import { closeSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import type { ExecutionContext } from 'ava'
 import type { GuestTransfer } from '../../../../node/drivers/guest-transfer.ts'
@@ -7,6 +9,7 @@ import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
 import type { DirectAddress } from '../../../../protocols/move/messages.ts'
 import type { DirectStreams } from './direct-streams.ts'
 
+const MIB = 1024 ** 2
 const PIECE_BYTES = 32 * 1024
 /** Of each connection: the handshake of TLS, and the first words of QEMU. */
 const GREETING_BYTES = 2_048
@@ -45,7 +48,6 @@ async function proxyTo(
       for (let at = 0; at < read.length; at += PIECE_BYTES) {
         const piece = read.subarray(at, at + PIECE_BYTES)
         if ((bytes += piece.length) > GREETING_BYTES) await (turn = turn.then(() => streams.before('memory')))
-        streams.sentBytes += piece.length
         await new Promise((resolve) => far.write(piece, resolve))
       }
     far.end()
@@ -63,4 +65,15 @@ async function proxyTo(
     cut()
   })
   return { ...to, port: (server.address() as AddressInfo).port }
+}
+
+/** Fills most of a guest's memory with noise. Otherwise all of it fits the buffers of the sockets, and no hook holds QEMU back. */
+export function fillMemory(pid: number, memoryMiB: number): void {
+  const [, start = ''] = readFileSync(`/proc/${pid}/maps`, 'utf8')
+    .matchAll(/^(\w+)-(\w+) rw/gm)
+    .find(([, from, to]) => Number(`0x${to}`) - Number(`0x${from}`) === memoryMiB * MIB)!
+  const file = openSync(`/proc/${pid}/mem`, 'r+')
+  for (let mib = 4; mib < memoryMiB - 4; mib++)
+    writeSync(file, randomBytes(MIB), 0, MIB, Number(`0x${start}`) + mib * MIB)
+  closeSync(file)
 }

@@ -15,6 +15,8 @@ export class DirectStreams implements MigrationStreams {
   readonly #expected = new Map<string, IncomingStream>()
   readonly #closed = new Map<string, Failure>()
 
+  readonly #ends = new Map<string, (error: GodwitError) => void>()
+
   expect({ m }: StreamOrder, incoming: IncomingStream): { close(why?: Failure): void } {
     this.#expected.set(m, incoming)
     return {
@@ -22,6 +24,7 @@ export class DirectStreams implements MigrationStreams {
         if (this.#expected.get(m) !== incoming) return
         this.#expected.delete(m)
         if (why !== undefined) this.#closed.set(m, why)
+        if (why !== undefined) this.#ends.get(m)?.(new GodwitError(why))
       },
     }
   }
@@ -40,6 +43,7 @@ export class DirectStreams implements MigrationStreams {
       failed.reject(failure)
       this.#expected.get(m)?.failed(failure.failure)
     }
+    this.#ends.set(m, fail)
     const pass = (step: Step, bytes: number, run: (incoming: IncomingStream) => Promise<void>) => {
       this.sentBytes += bytes
       const passed = turn.then(async () => {
@@ -71,6 +75,7 @@ export class DirectStreams implements MigrationStreams {
         await pass('finish', 0, (incoming) => incoming.finish())
         this.#expected.delete(m)
       },
+      failure: () => failed.promise,
       sentBytes: () => this.sentBytes,
       close: () => fail(new GodwitError({ code: 'CANCELLED', what: `passage ${m}` })),
     }

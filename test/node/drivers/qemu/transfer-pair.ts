@@ -14,7 +14,7 @@ import { outcomeOf, realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { serialLines } from './counted.ts'
-import { type Addresses, overDirectLink } from './direct-link.ts'
+import { type Addresses, fillMemory, overDirectLink } from './direct-link.ts'
 import { DirectStreams } from './direct-streams.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { valueOf } from './outcome.ts'
@@ -53,7 +53,10 @@ export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<Qe
     openHost(t, { folder: join(folder, 'destination'), vm, spec, migrationStreams, addresses }),
   ])
   // The hypervisor limits how long this takes.
-  valueOf(await new Promise<Outcome<Machine>>((done) => source.hypervisor.start(source.machine, done)))
+  const { pid } = valueOf(
+    await new Promise<Outcome<Machine>>((done) => source.hypervisor.start(source.machine, done)),
+  )
+  if (pairs.isDirect && !('firmware' in spec)) fillMemory(pid!, source.machine.spec.memoryMiB)
   const cutLink = (): void => {
     let pieces = 0
     migrationStreams.before = (step) => {
@@ -115,7 +118,11 @@ async function openHost(
     execFileSync('qemu-img', ['bitmap', '--add', path, `godwit-since-${IMAGE}`])
     return { path, format: 'qcow2' }
   })
-  const machine = machineConfig({ vm, disks, spec: { machine: 3, ...spec } })
+  const machine = machineConfig({
+    vm,
+    disks,
+    spec: { machine: 3, ...(addresses && { memoryMiB: 96 }), ...spec },
+  })
   let living: QemuHypervisor | undefined
   t.teardown(async () => {
     await outcomeOf<void>(realUntil, (done) => living?.kill(vm, done))
