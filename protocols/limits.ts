@@ -118,7 +118,7 @@ export const PROPOSE_MS = 2_000
 /** One attempt to send a proposal. Repeating it is safe. */
 export const ATTEMPT_MS = 1_000
 assert(ATTEMPT_MS < PROPOSE_MS)
-/** How long a request or a proposal waits for a peer that is slow, but answers (node/cluster/peers/patience.ts). */
+/** How long a request or a proposal waits for a peer that is slow, but answers (node/base/patience.ts). */
 export const SLOW_ANSWER_MS = 20_000
 /** Pause between attempts. */
 export const LEADER_AGAIN_MS = 100

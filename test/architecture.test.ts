@@ -109,6 +109,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/cluster/data-folder/init.ts': 'makes a data folder, joins a mesh',
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
   'node/base/systemd.ts': 'runs programs of systemd',
+  'node/base/priority.ts': 'sets the priority of its thread',
   'node/base/program.ts': 'runs a program',
   'node/base/commit.ts': 'asks git',
   'node/base/files.ts': 'reads files',

@@ -48,6 +48,8 @@ export type StreamOrder = {
   readonly peer: PeerId
   /** Images of the guest's disks, in their order. Both ends hold them. */
   readonly images: readonly ImageId[]
+  /** The memory crosses in QEMU's own stream, and this one has only blocks. */
+  readonly isDirect?: boolean
 }
 /** `bytesPerSecond`: the most that arrives. */
 type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined }

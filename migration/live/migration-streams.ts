@@ -42,7 +42,7 @@ export type Codecs = {
 
 const THREADS: Codecs = { encoder: encoderThread, decoder: decoderThread }
 
-type Disks = Pick<StreamOrder, 'vm' | 'images'>
+type Disks = Pick<StreamOrder, 'vm' | 'images' | 'isDirect'>
 type Versions = [versionBytes: number, known: PackedVersions | undefined]
 
 export function openMigrationStreams(
@@ -51,8 +51,11 @@ export function openMigrationStreams(
 ): MigrationStreams & { stop(): void } {
   const receiver = new StreamReceiver(ports)
 
-  const openEncoder = async ({ vm, images }: Disks, ...versions: Versions): Promise<Remote<GuestEncoder>> => {
-    const { blocks } = ports
+  const openEncoder = async (
+    { vm, images, isDirect }: Disks,
+    ...versions: Versions
+  ): Promise<Remote<GuestEncoder>> => {
+    const blocks = isDirect === true ? undefined : ports.blocks
     const found = await opened(images)
     const encoder = codecs.encoder(await orderOf(vm, found, versions), chunkReader(ports, found))
     for (const [at, manifest] of found.entries())

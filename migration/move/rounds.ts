@@ -11,6 +11,8 @@ const SMALL_ROUND_BYTES = 1024 ** 2
 const QUIET_S = 60
 /** A round that sends more than this share of the one before shows that the guest writes about as fast as the link carries. */
 const SHRINKING = 0.75
+/** Inside a site, what a guest writes in this time crosses beside its memory sooner than in another round. */
+const QUICK_ROUND_MS = 3_000
 /** Each sends at most SHRINKING of the one before, so the twelfth has 4 % of the first. */
 const ROUNDS_MAX = 12
 
@@ -22,7 +24,11 @@ const ROUNDS_MAX = 12
 export function endRound(source: Source, round: number | undefined): boolean {
   const bytes = source.cost.wireBytes - source.receivedBytes
   const isShrinking = bytes <= SHRINKING * source.lastRoundBytes
-  const isLast = source.round > 0 && (bytes <= SMALL_ROUND_BYTES || !isShrinking)
+  const isQuick =
+    source.scope === 'site' &&
+    source.whyCold === '' &&
+    source.nowMs - (source.roundBeganMs ?? -Infinity) < QUICK_ROUND_MS
+  const isLast = source.round > 0 && (bytes <= SMALL_ROUND_BYTES || !isShrinking || isQuick)
   // The first images are those of the base, which says nothing about what the guest writes.
   if (source.round > 0) source.lastRoundBytes = bytes
   source.receivedBytes = source.cost.wireBytes

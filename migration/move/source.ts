@@ -114,6 +114,8 @@ export type Source = Costs &
     phase: Phase
     /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
     seeds: DiskState
+    /** When the capture of `seeds` began. */
+    roundBeganMs?: number | undefined
     /** Number of `seeds`. */
     round: number
     /** What the destination has received before this round, and in the one before. */
@@ -560,6 +562,7 @@ function enter(source: Source, phase: Phase): SourceEffect[] {
     source.rest = wasPaused ? 'paused' : source.guest === 'asleep' ? undefined : restOf(source)
     source.readied = undefined
   }
+  if (phase === 'updating') source.roundBeganMs = source.nowMs
   if (phase === 'readying') {
     Object.assign(source, { rest: restOf(source), readied: source.machine })
     source.attempt++

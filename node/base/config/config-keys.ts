@@ -110,7 +110,8 @@ const ROWS = [
   {
     key: 'copyPorts',
     kind: 'text',
-    summary: 'TCP ports on which synchronous copies take writes from their VMs, one port for each copy',
+    summary:
+      'TCP ports on which synchronous copies take writes, and guests arrive from hosts of the site: one port for each',
     otherwise: '4800-4999',
   },
   {

@@ -23,7 +23,7 @@ import { MESH, meshCommand, type MeshCommand } from '../../state/mesh-machine.ts
 import { SITE, siteCommand, type SiteCommand } from '../../state/site-machine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import type { Recovering } from '../../state/recovery.ts'
-import { Patience } from '../peers/patience.ts'
+import { Patience } from '../../base/patience.ts'
 import { Tasks } from '../../base/tasks.ts'
 import type { SiteState } from '../../state/site.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'

@@ -8,7 +8,7 @@
  *                no answer, or not carried out    again after LEADER_AGAIN_MS, and at once when the leader changes
  *                                     └──┴─▶ after PROPOSE_MS: refused when it was surely not carried out, else OUTCOME_UNKNOWN
  *
- * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/cluster/peers/patience.ts).
+ * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/base/patience.ts).
  *
  * Invariant: a proposal that may still be carried out is never reported as refused. So when a session has expired, only
  * commands that can be in no log are sent again in a new session.

@@ -63,7 +63,13 @@ export function openGuestTransfer(
       const { m, to: peer, images, acknowledged } = order
       const stopping = new AbortController()
       const sent = hypervisor.needed(vm, 'moved').then((guest) => {
-        const migrationStream = migrationStreams.open({ m, vm, peer, images })
+        const migrationStream = migrationStreams.open({
+          m,
+          vm,
+          peer,
+          images,
+          isDirect: order.direct !== undefined,
+        })
         const { name } = guest.record
         return sendGuest(guest, { ...order, name, migrationStream, progress, stopping: stopping.signal })
       })

@@ -266,3 +266,37 @@ test('the standstill is counted from the stop to the guest seen running', (t) =>
   t.is(source.downtime.endedMs, 600)
   t.is<Phase, Phase>(source.phase, 'done')
 })
+
+test('a capture that still reads keeps the move from being withdrawn', (t) => {
+  const source: Source = { ...startSource(terms), phase: 'updating' }
+  const tickWith = (doneBytes: number): void => {
+    source.nowMs += terms.timeoutMs / 2
+    stepSource(source, { kind: 'tick', work: { name: 'reading', doneBytes, totalBytes: 100 } })
+  }
+  for (let doneBytes = 1; doneBytes <= 20; doneBytes++) tickWith(doneBytes)
+  t.is(source.phase, 'updating')
+  for (let ticks = 0; ticks < 3; ticks++) tickWith(20)
+  t.is(source.phase, 'cancelling')
+})
+
+test("QEMU's own stream is offered only inside a site, without a rate, and not after a failure", (t) => {
+  const offers = (more: Partial<Source>): boolean => {
+    const source: Source = {
+      ...startSource(terms),
+      phase: 'readying',
+      scope: 'site',
+      mayBeDirect: true,
+      ...more,
+    }
+    return stepSource(source, tick).some(
+      (effect) => effect.kind === 'send' && 'mayBeDirect' in effect.message,
+    )
+  }
+  const others = [
+    { scope: 'mesh' as const },
+    { bytesPerSecond: 10_000 },
+    { failures: 0.25 },
+    { mayBeDirect: false },
+  ]
+  t.deepEqual([offers({}), ...others.map(offers)], [true, false, false, false, false])
+})

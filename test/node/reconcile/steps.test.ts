@@ -7,10 +7,10 @@ import { World } from '../../../simulator/world.ts'
 import { Mesh } from '../mesh.ts'
 import { Tasks } from '../../../node/base/tasks.ts'
 
-function bench() {
+function bench(workOn?: ConstructorParameters<typeof Steps>[3]) {
   const world = new World(1)
   const late: string[] = []
-  const steps = new Steps(world.clock(), new Tasks(world.clock()), (_, name) => void late.push(name))
+  const steps = new Steps(world.clock(), new Tasks(world.clock()), (_, name) => void late.push(name), workOn)
   const begin = (name: StepName, cancel?: () => void) => {
     const step = { outcomes: [] as Outcome<void>[], end: () => {}, progressed: () => {} }
     const work = (done: Done<void>, progressed: () => void) => {
@@ -34,6 +34,20 @@ test('each step fails at its deadline, once, and its late outcome goes elsewhere
     t.deepEqual(step.outcomes, [{ ok: false, failure: { code: 'TIMEOUT', what, afterMs: deadlineMs } }])
     t.deepEqual(late, [name])
   }
+})
+
+test('a start has time while the check of a file system advances, and shows it', (t) => {
+  const work = { name: 'checking' as const, doneBytes: 0, totalBytes: 0 }
+  const { begin, run, steps } = bench(() => ({ ...work }))
+  const step = begin('guests.start')
+  for (let round = 0; round < 300; round++) {
+    work.doneBytes += 1024 ** 2
+    run(20_000)
+  }
+  t.deepEqual([step.outcomes, steps.slowOf('vm')], [[], undefined])
+  t.is(steps.workOf('vm'), 'its file systems are being checked: 300 MiB')
+  run(STEPS['guests.start'][2])
+  t.like(step.outcomes, [{ failure: { code: 'TIMEOUT' } }])
 })
 
 test('a download has time while it makes progress, and is cancelled without', (t) => {

@@ -1,9 +1,11 @@
 /** Real folders, and what a peer remembers of them. */
+import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { Backup, Opened, Opening } from '../../../storage/backup/backups.ts'
+import { type Backup, type Opened, type Opening, SILENT_PHASE } from '../../../storage/backup/backups.ts'
 import { folderObjects, whyUnmounted } from '../../../storage/backup/folder.ts'
+import { MARKER } from '../../../storage/backup/objects.ts'
 import { openBackups } from '../../../storage/backup/peer-backups.ts'
 import { keyIn, newKey } from '../../../storage/backup/sealing.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
@@ -47,6 +49,32 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
   writeFileSync(fstab, `# ${host.folder}\nUUID=1 / ext4 defaults\nUUID=2 ${usb} ext4 nofail\n`)
   t.regex((await whyUnmounted(join(usb, 'godwit'), fstab)) ?? '', /is not mounted/)
   t.is(await whyUnmounted(plain, fstab), undefined)
+})
+
+test('a place that hangs says so, holds no other, and its job can be cancelled', async (t) => {
+  const host = await newHost(t)
+  const backups = openBackups(host.folder, 'peer', host, 300)
+  t.teardown(() => backups.close())
+  const [nas, usb] = [join(host.folder, 'nas'), join(host.folder, 'usb')]
+  const order = { point: await pointOf(host, ['a']), storedMs: 1 }
+  for (const place of [nas, usb])
+    await toPromise((done) => backups.open(place, { plain: true, writes: true, isNew: false }, done))
+  // Whoever opens a pipe waits for its writer.
+  renameSync(join(nas, MARKER), join(host.folder, 'marker'))
+  execFileSync('mkfifo', [join(nas, MARKER)])
+
+  const [stop, silent] = [new AbortController(), Promise.withResolvers<void>()]
+  const progress = ({ phase }: { phase?: string }): void => void (phase === SILENT_PHASE && silent.resolve())
+  const hanging = toPromise((done) => backups.save(nas, order, { signal: stop.signal, progress }, done))
+  await silent.promise
+  t.true(backups.isSilent(nas))
+  await t.throwsAsync(
+    toPromise((done) => backups.list(nas, undefined, done)),
+    { message: /answer/ },
+  )
+  await toPromise((done) => backups.save(usb, order, TASK, done))
+  stop.abort()
+  await t.throwsAsync(hanging, { message: /cancelled/ })
 })
 
 test('a key is read however it was copied, and not with a wrong digit', (t) => {

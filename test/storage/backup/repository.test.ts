@@ -5,7 +5,7 @@ import { load } from '../../../storage/backup/load.ts'
 import { STALE_MS } from '../../../storage/backup/locks.ts'
 import { MARKER } from '../../../storage/backup/objects.ts'
 import { localImages } from '../../../storage/backup/local-images.ts'
-import { readIndex } from '../../../storage/backup/pack-index.ts'
+import { IndexCache, readIndex } from '../../../storage/backup/pack-index.ts'
 import { nameOf, openRepository, readBackups, type Repository } from '../../../storage/backup/repository.ts'
 import { newKey } from '../../../storage/backup/sealing.ts'
 import { sweep } from '../../../storage/backup/sweep.ts'
@@ -172,4 +172,20 @@ test('a sweep deletes nothing when a record is not returned, or is missing from 
   objects.list = (folder) => (folder === 'points/' && lists++ === 0 ? Promise.resolve([]) : list(folder))
   await t.throwsAsync(sweep(repository, CRANE, TASK), { message: /did not return it/ })
   t.deepEqual(await whole(repository), [1])
+})
+
+test('an index object is downloaded once, also by the next process', async (t) => {
+  const { host, repository } = await made(t)
+  const { get } = repository.objects
+  const read: string[] = []
+  repository.objects.get = (name, range) => {
+    if (name.startsWith('index/')) read.push(name)
+    return get(name, range)
+  }
+  for (const word of ['a', 'b', 'c']) {
+    const indexCache = new IndexCache(new IndexFiles(join(host.folder, 'cache', 'place')))
+    await saved({ ...repository, indexCache }, host, await pointOf(host, ['a', word]))
+  }
+  t.is(read.length, 2)
+  t.is(new Set(read).size, 2)
 })

@@ -22,21 +22,28 @@ const KNOWN_MS = 60 * 60_000
 export class LinkSpeeds {
   readonly #ports: Ports
   /** By site. */
-  readonly #speeds = new Map<string, { readonly bytesPerSecond: number; readonly atMs: number }>()
+  readonly #speeds = new Map<
+    string,
+    { readonly bytesPerSecond: number; readonly atMs: number; readonly isTested: boolean }
+  >()
 
   constructor(ports: Ports) {
     this.#ports = ports
     serveSpeedTests(ports.transport)
   }
 
-  /** Bytes per second: those of a recent download from the site of this peer, else those of a test. Undefined when that fails. */
-  from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void): void {
+  /**
+   * Bytes per second: those of a recent download from the site of this peer, else those of a test. Undefined when that fails.
+   *
+   * @param doubtedBelow A download that was slower may have waited for a CPU or a disk, so the link is tested.
+   */
+  from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void, doubtedBelow = 0): void {
     const site = this.#siteOf(peer)
     const known = this.#speeds.get(site)
-    if (known !== undefined && this.#ports.clock.nowMs() - known.atMs < KNOWN_MS)
-      return done(known.bytesPerSecond)
+    const isSure = known !== undefined && (known.isTested || known.bytesPerSecond >= doubtedBelow)
+    if (isSure && this.#ports.clock.nowMs() - known.atMs < KNOWN_MS) return done(known.bytesPerSecond)
     testSpeed(this.#ports, peer, (measured) => {
-      if (measured !== undefined) this.#keep(site, measured)
+      if (measured !== undefined) this.#keep(site, measured, true)
       done(measured)
     })
   }
@@ -53,8 +60,8 @@ export class LinkSpeeds {
         this.#keep(site, (wireBytes * 1_000) / ms)
   }
 
-  #keep(site: string, bytesPerSecond: number): void {
-    this.#speeds.set(site, { bytesPerSecond, atMs: this.#ports.clock.nowMs() })
+  #keep(site: string, bytesPerSecond: number, isTested = false): void {
+    this.#speeds.set(site, { bytesPerSecond, isTested, atMs: this.#ports.clock.nowMs() })
   }
 
   /** A peer whose site is not known yet counts as a site of its own. */

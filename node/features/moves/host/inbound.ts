@@ -373,7 +373,9 @@ export class Inbound {
     const { bytesPerSecond, vm } = this.destination
     const platform = drivers.of(vm).transfer?.platform(specOf({ spec }).arch)
     if (bytesPerSecond !== undefined || isCapped(this.#source) || !hasDirectStream(platform)) return false
-    const speed = yield* suspend<number | undefined>((resume) => speeds.from(this.#source, resume))
+    const speed = yield* suspend<number | undefined>((resume) =>
+      speeds.from(this.#source, resume, DIRECT_BYTES_PER_S_MIN),
+    )
     return speed !== undefined && speed >= DIRECT_BYTES_PER_S_MIN
   }
 

@@ -297,8 +297,8 @@ export class Outbound {
           (done) =>
             effect.action === 'update' ? vms.moving.captureRunning(vm, done) : vms.moving.capture(vm, done),
           (images) => {
-            // Their block lists are made while the destination fetches them.
-            if (effect.action === 'update') this.#deps.whenIndexed(() => {})
+            // Their block lists are made while the destination fetches them. Inside a site they are seldom needed.
+            if (effect.action === 'update' && this.source.scope === 'mesh') this.#deps.whenIndexed(() => {})
             return { kind: 'captured', images: images.map(({ image, bytes }) => ({ image, bytes })) }
           },
         )

@@ -41,7 +41,9 @@ export type Dependencies = {
   readonly spentOn: (peer: PeerId) => string | undefined
   /** Whether a rule of this host limits bulk to or from that peer, at any hour. */
   readonly isCapped: (peer: PeerId) => boolean
-  readonly speeds: { from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void): void }
+  readonly speeds: {
+    from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void, doubtedBelow: number): void
+  }
   /** The disks of a point of the VM that both this host and the destination have: that host, or another site. */
   readonly sharedDisks: (
     vm: VmId,

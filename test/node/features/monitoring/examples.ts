@@ -1,4 +1,5 @@
 /** What causes each kind of problem. docs/reference/problems.md shows their words. */
+import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import type { PeerView, VmView } from '../../../../node/rpc/views.ts'
 import type { Known } from '../../../../node/features/monitoring/problems/problems.ts'
 import { groupView, jobView } from '../../cli/support.ts'
@@ -149,6 +150,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'failed-backup': known(
     vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
   ),
+  'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
   'failed-drill': known(
     vmWith({
       backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },

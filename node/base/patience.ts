@@ -2,12 +2,12 @@
  * Requests that wait for a peer that is slow, but answers. While a request is open, the peer is asked now and then for a sign of life. The
  * timeout of the request then bounds the peer's silence, and SLOW_ANSWER_MS the whole wait. A peer that is gone fails it as soon as before.
  */
-import { ASK, ask } from '../../../protocols/ask/messages.ts'
-import type { Clock } from '../../../protocols/clock.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
-import { SLOW_ANSWER_MS } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import type { Transport } from '../../../protocols/transport.ts'
+import { ASK, ask } from '../../protocols/ask/messages.ts'
+import type { Clock } from '../../protocols/clock.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import { SLOW_ANSWER_MS } from '../../protocols/limits.ts'
+import type { Done } from '../../protocols/outcome.ts'
+import type { Transport } from '../../protocols/transport.ts'
 
 /** Longer than the round trips of usual links, so that most requests cause no probe. */
 const PROBE_MS = 700

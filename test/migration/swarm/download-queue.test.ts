@@ -1,0 +1,26 @@
+import test from 'ava'
+import { nextDownload, type Queued } from '../../../migration/swarm/download-queue.ts'
+import { DOWNLOADS_MAX } from '../../../protocols/limits.ts'
+
+const from = (source: string, lane?: Queued['lane']): Queued => ({ sources: [source], lane })
+const fill = (lane?: Queued['lane']): Queued[] =>
+  Array.from({ length: DOWNLOADS_MAX }, (_, n) => from(`shop${n}`, lane))
+
+test('first copies hold up neither a replica nor a pull', (t) => {
+  for (const other of [from('shop0', 'replica'), from('shop0')])
+    t.is(nextDownload(fill('first-copy'), [from('late', 'first-copy'), other]), other)
+})
+
+test('the source with the fewest downloads goes first, and of equals the oldest request', (t) => {
+  const [busy, quiet, later] = [from('busy', 'replica'), from('quiet', 'replica'), from('later', 'replica')]
+  t.is(nextDownload([from('busy', 'replica')], [busy, quiet, later]), quiet)
+})
+
+test('a source sends one first copy at a time', (t) => {
+  t.is(nextDownload([from('shop', 'first-copy')], [from('shop', 'first-copy')]), undefined)
+})
+
+test('the disks of a guest that is off wait for nothing', (t) => {
+  const urgent = { ...from('shop0'), isUrgent: true }
+  t.is(nextDownload(fill(), [from('other'), urgent]), urgent)
+})
