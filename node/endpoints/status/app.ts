@@ -108,11 +108,20 @@ function app({ log, peer }: Serving): OpenAPIHono {
       const query = takesQuery ? c.req.query() : {}
       if (method === 'events' && c.req.method === 'GET' && c.req.header('accept')?.includes(EVENT_STREAM))
         return streamEvents(c, query)
+      if (method === 'vm.list') return sendPage(c)
       const outcome = await bounded(method, answer(peer, log, method, query))
       if (!outcome.ok) return fail(c, outcome.failure)
-      if (method === 'vm.list') return sendPage(c, outcome.value as VmView[])
       return sendJson(c, envelope(kind, outcome.value, new Date().toISOString()), 200)
     })
+  }
+
+  async function sendPage(c: Context): Promise<Response> {
+    const list = (params: object) =>
+      bounded('vm.list', answer(peer, log, 'vm.list', params)) as Promise<Outcome<VmView[]>>
+    const page = await pageOf(c.req.query(), list)
+    if (!page.ok) return fail(c, page.failure)
+    c.header('link', page.value.link)
+    return sendJson(c, envelope(OPERATIONS['vm.list'].kind, page.value.items, new Date().toISOString()), 200)
   }
 
   async function streamEvents(c: Context, query: object): Promise<Response> {
@@ -153,13 +162,6 @@ function app({ log, peer }: Serving): OpenAPIHono {
     return fail(c, { code: 'INTERNAL', why: error.message.slice(0, 300) })
   })
   return app
-}
-
-function sendPage(c: Context, vms: readonly VmView[]): Response {
-  const page = pageOf(vms, c.req.query())
-  if (!page.ok) return fail(c, page.failure)
-  c.header('link', page.value.link)
-  return sendJson(c, envelope(OPERATIONS['vm.list'].kind, page.value.items, new Date().toISOString()), 200)
 }
 
 /** Unlike c.json, escapes control characters, which curl would pass to a terminal. */

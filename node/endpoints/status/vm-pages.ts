@@ -15,18 +15,23 @@ export const pageQuery = z.object({
 
 type Named = { readonly site: string; readonly name: string }
 
-export function pageOf<T extends Named>(
-  vms: readonly T[],
+/** VMs that are asked for beyond a page: they show whether it is the last. */
+const MORE = 8
+
+/** @param list Answers `vm.list`. */
+export async function pageOf<T extends Named>(
   query: object,
-): Outcome<{ items: T[]; link?: string }> {
+  list: (params: z.infer<typeof pageQuery>) => Promise<Outcome<T[]>>,
+): Promise<Outcome<{ items: T[]; link?: string }>> {
   const parsed = pageQuery.safeParse(query)
   if (!parsed.success) {
     const [issue] = parsed.error.issues
     return failed({ code: 'USAGE', why: `${issue?.path.join('.')}: ${issue?.message}` })
   }
-  const { after = '', limit = Infinity } = parsed.data
-  const [site = '', name = ''] = after.split('/')
-  const rest = vms.filter((vm) => order(vm, { site, name }) > 0)
+  const { limit = Infinity } = parsed.data
+  const listed = await list({ ...parsed.data, ...(limit < Infinity && { limit: limit + MORE }) })
+  if (!listed.ok) return listed
+  const rest = listed.value
   const last = rest[limit - 1]
   // During a move two VMs may have one name. `after` could not tell them apart.
   const items = last === undefined ? rest : rest.filter((vm) => order(vm, last) <= 0)

@@ -33,10 +33,10 @@ const fetchesOf = memory(() => new Map<string, Branch<void>>())
 
 export const VM_LIST = {
   *'vm.list'(context, { params }) {
-    if (!params.whole) return showVms(context)
+    if (!params.whole) return showVms(context, params)
     yield* refreshVms(context)
     yield* refreshReplicas(context)
-    return showVms(context)
+    return showVms(context, params)
   },
 
   /** For another peer: VMs of this host, or of this site, in the order of their ids. */

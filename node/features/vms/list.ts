@@ -34,16 +34,39 @@ type Host = {
 /** A VM of this site. The state of a VM on another host is the one that this host published last. */
 export const showVm = (context: Context, vm: SiteVm): VmView => vmViewer(context)(vm)
 
-export function showVms(context: Context): VmView[] {
-  const { agreement } = context
-  const { vms } = agreement.site.state
-  const own = Object.values(vms).map(vmViewer(context))
+/** A VM's place in the list. Its view takes many times as long, and is made only if it is shown. */
+type Entry = { readonly id: VmId; readonly site: string; readonly name: string; view(): VmView }
+/** `after`: site/name. */
+type Part = { readonly after?: string | undefined; readonly limit?: number | undefined }
+
+/** In the order of sites and names. */
+export function showVms(context: Context, { after = '', limit = Infinity }: Part = {}): VmView[] {
+  const { vms } = context.agreement.site.state
+  const [view, site] = [vmViewer(context), context.config.identity.siteName]
+  const own = Object.values(vms).map((vm): Entry => ({
+    id: vm.id,
+    site,
+    name: vm.name,
+    view: () => view(vm),
+  }))
   const others = onceEach(context, vmsElsewhere(context)).filter(({ id }) => vms[id] === undefined)
-  const listed = new Set([...own, ...others].map(({ id }) => id))
-  const arriving = arrivingVms(context, (vm) => listed.has(vm)).map((each) => showArriving(context, each))
-  return [...own, ...others, ...arriving].toSorted(
-    (a, b) => compare(a.site, b.site) || compare(a.name, b.name),
-  )
+  let listed: ReadonlySet<VmId> | undefined
+  const isListed = (vm: VmId): boolean =>
+    (listed ??= new Set([...own, ...others].map(({ id }) => id))).has(vm)
+  const arriving = arrivingVms(context, isListed).map((each): Entry => {
+    const shown = showArriving(context, each)
+    return { ...shown, view: () => shown }
+  })
+  const [afterSite = '', afterName = ''] = after.split('/')
+  const bySite = Map.groupBy([...own, ...others, ...arriving], (each) => each.site)
+  const shown: VmView[] = []
+  for (const [name, entries] of [...bySite].sort(([a], [b]) => compare(a, b))) {
+    if (compare(name, afterSite) < 0 || shown.length >= limit) continue
+    const rest = name === afterSite ? entries.filter((each) => compare(each.name, afterName) > 0) : entries
+    for (const each of rest.sort((a, b) => compare(a.name, b.name)).slice(0, limit - shown.length))
+      shown.push(each.view())
+  }
+  return shown
 }
 
 /** As the mesh's log has it. */
@@ -198,10 +221,10 @@ function lookUp(context: Context, id: PeerId): Host {
 }
 
 /** VMs of other sites. A digest is newer than an answer, or names what the answer has as well. */
-function vmsElsewhere(context: Context): VmView[] {
+function vmsElsewhere(context: Context): Entry[] {
   const { agreement, config, observation } = context
   const { moves, sites } = agreement.mesh.state
-  return Object.values(sites).flatMap((site): VmView[] => {
+  return Object.values(sites).flatMap((site): Entry[] => {
     const seen = site.id === config.identity.site ? undefined : observation.digest(site.id)
     if (seen === undefined) return []
     const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
@@ -215,13 +238,19 @@ function vmsElsewhere(context: Context): VmView[] {
       ageMs,
       stale: isLate || isHostSilent(hostState(context, vm.hostId)),
     })
+    const entry = ({ id, name }: Pick<Entry, 'id' | 'name'>, show: Entry['view']): Entry => ({
+      id,
+      site: site.name,
+      name,
+      view: show,
+    })
     const digested = seen.digest.vms.map(({ host, hostName, ...vm }) =>
-      view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale),
+      entry(vm, () => view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale)),
     )
     const known = new Set(digested.map(({ id }) => id))
-    const more = observation.moreVms(site.id)
-    const asked = [...(more?.vms.values() ?? [])].filter(({ id }) => !known.has(id))
-    return [...digested, ...asked.map((vm) => view(vm, more?.ageMs ?? 0, (more?.ageMs ?? 0) > STALE_MS))]
+    const { ageMs = 0, vms: more } = observation.moreVms(site.id) ?? {}
+    const asked = [...(more?.values() ?? [])].filter(({ id }) => !known.has(id))
+    return [...digested, ...asked.map((vm) => entry(vm, () => view(vm, ageMs, ageMs > STALE_MS)))]
   })
 }
 

@@ -92,6 +92,8 @@ export const VMS = {
   'vm.list': {
     params: z.strictObject({
       whole: z.boolean().default(true).describe('ask other peers for VMs that their reports leave out'),
+      after: z.string().max(256).optional().describe('only those that follow this site/name'),
+      limit: z.int().min(1).optional().describe('at most so many'),
     }),
     answer: z.array(vmView),
     kind: 'vm',

@@ -1,11 +1,11 @@
-/** Ten sites of one peer each have 10,000 stopped VMs. A client walks through `/v1/vms` at one of them, for longer than answers are kept. */
+/** Five sites of one peer each have together 10,000 stopped VMs. A client walks through `/v1/vms` at one of them, for longer than answers are kept. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Mesh, type Peer, until } from '../../e2e/support.ts'
 import { lower, type Row } from '../bench.ts'
 import { get, type Part, whileWatched } from './readings.ts'
 
 export const LISTS = 'lists'
-const SITES = 10
+const SITES = 5
 const VMS = 10_000
 const PAGE = 100
 const PAGES = 500

@@ -1,5 +1,7 @@
 /** The format of backups: what is written, what comes back, and what a kill, a rival or damage does to it. */
+import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { IndexFiles } from '../../../storage/backup/index-files.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { load } from '../../../storage/backup/load.ts'
 import { STALE_MS } from '../../../storage/backup/locks.ts'
