@@ -25,16 +25,24 @@ const SCENARIO =
 
 /**
  * The first saves an idle peer 40 MiB: Node lets the space for young objects grow to 128 MiB. The second saves 5 MiB of machine
- * code for functions that run now and then; those of a transfer are compiled by the optimising tier all the same. The last two save 7 MiB: the middle
- * tier with its code, and garbage that an idle peer would collect only after many minutes.
+ * code for functions that run now and then; those of a transfer are compiled by the optimising tier all the same. The next two save 7 MiB: the middle
+ * tier with its code, and garbage that an idle peer would collect only after many minutes. With the last, no collection of young objects waits for a
+ * helper thread, which has no precedence over guests (node/base/priority.ts).
+ * protocols/libp2p/engine-flags.ts lifts two of them during fast transfers.
  * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
-const LEAN = ['--max-semi-space-size=2', '--no-sparkplug', '--no-maglev', '--heap-growing-percent=10']
-/** glibc gives each thread a heap of its own, and none uses what another has freed. A single one saves 7 to 15 MiB. */
+const LEAN = [
+  '--max-semi-space-size=2',
+  '--no-sparkplug',
+  '--no-maglev',
+  '--heap-growing-percent=10',
+  '--no-parallel-scavenge',
+]
+/** glibc gives each thread a heap of its own, and none uses what another has freed. Two save some MiB; with one, a transfer is a seventh slower. */
 const ARENAS = 'MALLOC_ARENA_MAX'
 const isPeer = args.includes('up')
 const wanted = isPeer ? LEAN : []
-const env = () => ({ ...(isPeer && { [ARENAS]: '1' }), ...process.env })
+const env = () => ({ ...(isPeer && { [ARENAS]: '2' }), ...process.env })
 
 /** To make the bundle takes seconds. */
 const APART_MS_MAX = 60_000
@@ -65,7 +73,7 @@ if (here.includes('/node_modules/') && existsSync(compiled)) {
   process.execve(process.execPath, argv, env())
 } else {
   // Not for QEMU, whose threads allocate at the same time.
-  if (isPeer && process.env[ARENAS] === '1') delete process.env[ARENAS]
+  if (isPeer && process.env[ARENAS] === '2') delete process.env[ARENAS]
   keepCompiled()
   const simulated = args[0] === 'sim' && SCENARIO.test(args[1])
   if (simulated) process.argv.splice(2, 1)

@@ -8,6 +8,7 @@
 import type { PeerId } from '../ids.ts'
 import { type Bucket, quantum, readyMs, slowest, take } from '../rate/bucket.ts'
 import { type ActiveCap, type Cap, downBuckets, replaceCaps, upBuckets } from '../rate/caps.ts'
+import { noteBulk } from './engine-flags.ts'
 
 /** All bulk between this peer and another. */
 export type Flow = {
@@ -207,6 +208,7 @@ export class Pace {
     take(this.#up, allowed, this.#hasWaited ? Math.max(ready, nowMs - LATE_MS_MAX) : nowMs)
     this.#hasWaited = false
     this.#flow.sentBytes += allowed
+    noteBulk(allowed)
     return allowed
   }
 
@@ -225,6 +227,7 @@ export class Pace {
   /** Counts what was read from a stream, whose sender receive-window.ts has limited already. */
   countRead(bytes: number): void {
     this.#flow.readBytes += bytes
+    noteBulk(bytes)
     if (bytes > PACKET_BYTES) this.#shaper.recordFlow(this.#peer, this.#flow, 'readMs')
   }
 

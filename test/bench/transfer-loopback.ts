@@ -5,10 +5,12 @@
  * Time runs from the leecher's first request to its last sync, over existing connections. CPU is that of both ends.
  */
 import { randomFillSync } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, open, rm, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { newPrivateKey, peerIdOf } from '../../protocols/libp2p/identity.ts'
+import { released, SECOND } from '../upgrade/released.ts'
 import { type Bench, type Row, row } from './bench.ts'
 import { Child, type Output } from './child.ts'
 
@@ -17,13 +19,46 @@ const MIB = 1024 ** 2
 const TIMEOUT_MS = 600_000
 
 type Figures = { readonly mibPerS: number; readonly cpuPerMib: number }
-/**
- * Godwit on sockets of its own, and on libp2p's streams (docs/internals/decisions/0012-bulk-sockets.md); webtorrent in the order
- * of the file, its default, and rarest first, as in a swarm and as Godwit does.
- */
-type Method = 'godwit' | 'godwit-streams' | 'bare-tls' | 'webtorrent' | 'webtorrent-rarest'
+type Way = {
+  /** Of each end: `seed FILE FOLDER KEY OTHER HOW`, then `leech FOLDER HELLO KEY OTHER HOW`. */
+  readonly program: string
+  readonly how: string
+  readonly flags?: readonly string[]
+  readonly env?: NodeJS.ProcessEnv
+  /** The release whose program runs. */
+  readonly commit?: string
+}
 
-export const transferLoopback: Bench = async ({ quick, print }) => {
+/** As its launcher starts a peer. */
+const GODWIT = {
+  program: 'peer.ts',
+  flags: [
+    '--max-semi-space-size=2',
+    '--no-sparkplug',
+    '--no-maglev',
+    '--heap-growing-percent=10',
+    '--no-parallel-scavenge',
+  ],
+  env: { MALLOC_ARENA_MAX: '2' },
+}
+const EARLIER = { program: 'peer.ts', flags: ['--max-semi-space-size=2'], commit: SECOND }
+
+/**
+ * Godwit on sockets of its own, and on libp2p's streams (docs/internals/decisions/0012-bulk-sockets.md); the same of the second release;
+ * webtorrent in the order of the file, its default, and rarest first, as in a swarm and as Godwit does.
+ */
+const WAYS = {
+  'bare-tls': { program: 'tls.ts', how: '' },
+  godwit: { ...GODWIT, how: 'sockets' },
+  'godwit-release': { ...EARLIER, how: 'sockets' },
+  'godwit-streams': { ...GODWIT, how: 'streams' },
+  'godwit-release-streams': { ...EARLIER, how: 'streams' },
+  webtorrent: { program: 'torrent.ts', how: 'sequential' },
+  'webtorrent-rarest': { program: 'torrent.ts', how: 'rarest' },
+} satisfies Record<string, Way>
+type Method = keyof typeof WAYS
+
+export const transferLoopback: Bench = async ({ only = '', quick, print }) => {
   const mib = quick ? 256 : 2_048
   const folder = await mkdtemp(join(tmpdir(), 'godwit-bench-'))
   try {
@@ -33,13 +68,8 @@ export const transferLoopback: Bench = async ({ quick, print }) => {
     const file = join(folder, 'data.raw')
     await writeRandom(file, mib)
     const results = new Map<Method, Figures | Error>()
-    for (const method of [
-      'bare-tls',
-      'godwit',
-      'godwit-streams',
-      'webtorrent',
-      'webtorrent-rarest',
-    ] as const) {
+    for (const method of Object.keys(WAYS) as Method[]) {
+      if (method !== 'bare-tls' && !method.startsWith(only)) continue
       const figures = await copy(method, file, mib, folder, print).catch((error: unknown) => error as Error)
       print(
         figures instanceof Error
@@ -88,41 +118,32 @@ function rowsOf(results: ReadonlyMap<Method, Figures | Error>, mib: number): Row
       }),
     )
   }
-  const ratio = (to: Method): { value: number | null; why?: string } => {
-    const [ours, theirs] = [get('godwit'), get(to)]
-    if (ours === undefined) return { value: null, ...why('godwit') }
-    return theirs === undefined ? { value: null, ...why(to) } : { value: ours.mibPerS / theirs.mibPerS }
+  const hasSha = /\b(sha_ni|sha2)\b/.test(readFileSync('/proc/cpuinfo', 'utf8'))
+  const ratios = [
+    ['ratio_webtorrent', 'godwit', 'webtorrent', { must: 4 }],
+    ['ratio_webtorrent_rarest', 'godwit', 'webtorrent-rarest', { must: 4 }],
+    ['ratio_tls', 'godwit', 'bare-tls', hasSha ? { must: 0.8, aim: 0.95 } : { must: 0.55, aim: 0.7 }],
+    ['ratio_release', 'godwit', 'godwit-release', { must: 1, aim: 1.3 }],
+    ['ratio_release', 'godwit-streams', 'godwit-release-streams', { must: 1, aim: 1.3 }],
+  ] as const
+  for (const [metric, of, to, goal] of ratios) {
+    if (!results.has(of) || !results.has(to)) continue
+    const [ours, theirs] = [get(of), get(to)]
+    const value = ours && theirs ? ours.mibPerS / theirs.mibPerS : null
+    rows.push(
+      row({
+        case: name(of),
+        metric,
+        value,
+        unit: 'ratio',
+        better: 'higher',
+        ...why(of),
+        ...why(to),
+        ...goal,
+      }),
+    )
   }
-  const about = { case: name('godwit'), unit: 'ratio', better: 'higher' as const }
-  rows.push(row({ ...about, metric: 'ratio_webtorrent', ...ratio('webtorrent'), must: 4 }))
-  rows.push(row({ ...about, metric: 'ratio_webtorrent_rarest', ...ratio('webtorrent-rarest'), must: 4 }))
-  rows.push(row({ ...about, metric: 'ratio_tls', ...ratio('bare-tls'), aim: 0.6 }))
   return rows
-}
-
-/** The flags of Godwit's launcher, which trade some speed for memory. */
-const LEAN = ['--max-semi-space-size=2', '--no-sparkplug', '--no-maglev', '--heap-growing-percent=10']
-const NODE_FLAGS: Readonly<Partial<Record<Method, readonly string[]>>> = {
-  godwit: LEAN,
-  'godwit-streams': LEAN,
-}
-
-/** The program of each end: `seed FILE FOLDER KEY OTHER HOW`, then `leech FOLDER HELLO KEY OTHER HOW`. */
-const PROGRAMS: Readonly<Record<Method, string>> = {
-  godwit: 'loopback/peer.ts',
-  'godwit-streams': 'loopback/peer.ts',
-  'bare-tls': 'loopback/tls.ts',
-  webtorrent: 'loopback/torrent.ts',
-  'webtorrent-rarest': 'loopback/torrent.ts',
-}
-
-/** The last argument of a program. */
-const HOW: Readonly<Record<Method, string>> = {
-  godwit: 'sockets',
-  'godwit-streams': 'streams',
-  'bare-tls': '',
-  webtorrent: 'sequential',
-  'webtorrent-rarest': 'rarest',
 }
 
 async function copy(
@@ -132,19 +153,20 @@ async function copy(
   folder: string,
   print: (line: string) => void,
 ): Promise<Figures> {
-  const program = join(import.meta.dirname, PROGRAMS[method])
+  const { commit, env, flags = [], how, program: own }: Way = WAYS[method]
+  const program = join(commit ? join(released(commit), 'test/bench') : import.meta.dirname, 'loopback', own)
   const folders = [join(folder, `${method}-seed`), join(folder, `${method}-leech`)] as const
   for (const each of folders) await mkdir(each)
   const children: Child[] = []
   const start = (...args: string[]): Child => {
-    const child = new Child(process.execPath, [...(NODE_FLAGS[method] ?? []), program, ...args])
+    const child = new Child(process.execPath, [...flags, program, ...args], { ...process.env, ...env })
     children.push(child)
     return child
   }
   try {
     print(`${method}: seeding`)
     const [seederKey, leecherKey] = [newPrivateKey(), newPrivateKey()]
-    const seeder = start('seed', file, folders[0], hex(seederKey), peerIdOf(leecherKey), HOW[method])
+    const seeder = start('seed', file, folders[0], hex(seederKey), peerIdOf(leecherKey), how)
     const hello = await seeder.next(TIMEOUT_MS)
     const leecher = start(
       'leech',
@@ -152,7 +174,7 @@ async function copy(
       JSON.stringify(hello),
       hex(leecherKey),
       peerIdOf(seederKey),
-      HOW[method],
+      how,
     )
     const done = await leecher.next(TIMEOUT_MS)
     const seeded = await seeder.end()
