@@ -25,7 +25,7 @@ import { inFolder } from './swarm/setting.ts'
 
 const MIB = 1024 ** 2
 const RTT_MS = 80
-const FORMS: readonly Form[] = ['usual', 'best']
+const FORMS = ['usual', 'best'] as const
 /** While images are copied to where they are before the moves. */
 const PREPARING_MBIT = 500
 const IDLE_MS = { full: 30_000, quick: 5_000 }

@@ -5,7 +5,7 @@
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { JobView, MoveForecast, StatusView, VmView } from '../../../node/rpc/views.ts'
+import type { JobView, MoveForecast, StatusView } from '../../../node/rpc/views.ts'
 import { machineFolder, readProcesses } from '../../../node/drivers/common/machine-folder.ts'
 import { isAlive } from '../../../node/base/processes.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
