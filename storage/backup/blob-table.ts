@@ -123,6 +123,6 @@ export class BlobTable {
   }
 
   #read(pack: number, at: number, length: number): Buffer {
-    return (this.packs[pack]?.table as Table).subarray(at, at + length)
+    return ((this.packs[pack] as Pack).table as Table).subarray(at, at + length)
   }
 }

@@ -100,7 +100,8 @@ export class IndexCache {
       return sealed && sealer.open(name, sealed)
     }
     const read = await (this.#files?.read(name, download) ?? download().then((all) => all && inMemory(all)))
-    for (let at = 0; read !== undefined && at + ID_BYTES + 4 <= read.content.length;) {
+    if (read === undefined) return
+    for (let at = 0; at + ID_BYTES + 4 <= read.content.length;) {
       const pack = packs.get(read.content.toString('hex', at, at + ID_BYTES))
       const start = at + ID_BYTES + 4
       at = start + read.content.readUInt32BE(start - 4)

@@ -31,7 +31,10 @@ const labelOf = (id: Buffer, base: Buffer | undefined): string =>
   id.toString('hex') + (base?.toString('hex') ?? '')
 
 /** @returns the bytes that it has written. */
-export async function writeIndex({ objects, sealer }: Repository, packs: readonly Pick<Pack, 'id' | 'table'>[]): Promise<number> {
+export async function writeIndex(
+  { objects, sealer }: Repository,
+  packs: readonly Pick<Pack, 'id' | 'table'>[],
+): Promise<number> {
   let [parts, bytes, written]: [Buffer[], number, number] = [[], 0, 0]
   for (const [number, { id, table }] of packs.entries()) {
     if (table !== undefined)

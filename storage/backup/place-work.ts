@@ -47,7 +47,7 @@ export function placeWork(
 
   return {
     open: (_: Task, opening: Opening) => place.open(opening),
-    endpoint: (_: Task) => place.endpoint(),
+    endpoint: () => place.endpoint(),
     list: async (task: Task, vm: string | undefined) => readBackups(await connect(task), vm),
     async save(task: Task, order: Order) {
       const repository = await connect(task, true)

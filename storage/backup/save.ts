@@ -119,9 +119,10 @@ export async function save(
         task.signal.throwIfAborted()
         const hashes = await local.group(image, group)
         const parts = hashes === undefined ? Array.from<Buffer | undefined>({ length: GROUP_PARTS }) : []
-        for (let at = 0; hashes !== undefined && at < hashes.length; at += PART_BYTES) {
+        const all = hashes ?? Buffer.alloc(0)
+        for (let at = 0; at < all.length; at += PART_BYTES) {
           const number = group * GROUP_PARTS + parts.length
-          parts.push(await addChunks(hashes.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
+          parts.push(await addChunks(all.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
         }
         await packBatches(0)
         // One after the other in a pack, so that one request reads them.

@@ -20,7 +20,7 @@ import { countingGuest, debianServer, type Guest } from './migrate/guests.ts'
 import { measureLan } from './migrate/lan.ts'
 import { measureOff, measureResent } from './migrate/other-moves.ts'
 import { Ours, type OurMove } from './migrate/ours.ts'
-import { type Form, openStock, type StockMove } from './migrate/stock.ts'
+import { openStock, type StockMove } from './migrate/stock.ts'
 import { inFolder } from './swarm/setting.ts'
 
 const MIB = 1024 ** 2

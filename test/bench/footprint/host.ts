@@ -100,7 +100,7 @@ async function idleRows(host: Peer, print: (line: string) => void): Promise<Row[
     print(`minute ${minute}: ${mib.toFixed(0)} MiB of memory, ${bytes / 1024} KiB written`)
   }
   return [
-    lower(HOST, 'rss_mib_idle', mostMib, 'MiB', { must: 125, aim: 100 }),
+    lower(HOST, 'rss_mib_idle', mostMib, 'MiB', { must: 120, aim: 95 }),
     lower(HOST, 'cpu_share_idle', ((await cpuSeconds(pid)) - cpuBefore) / (IDLE_MINUTES * 60), 'of a core'),
     lower(HOST, 'disk_mb_day', (bytes / 1e6 / IDLE_MINUTES) * 24 * 60, 'MB', { must: 200, aim: 50 }),
   ]

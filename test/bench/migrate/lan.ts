@@ -24,7 +24,7 @@ export async function measureLan(
 ): Promise<Row[]> {
   const cases = SETTINGS.flatMap((setting) =>
     RATES.map((rateMbit) => ({
-      name: `lan, ${setting}, ${rateMbit} Mbit/s, ${quick ? 'counting' : 'debian with 2 GiB in use'}`,
+      name: `lan, ${rateMbit} Mbit/s, ${quick ? 'counting' : 'debian with 2 GiB in use'}, best, ${setting}`,
       host: `${setting.toLowerCase()}${rateMbit}`,
       isGoal: setting === 'TLS',
       rateMbit,

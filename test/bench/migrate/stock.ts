@@ -28,7 +28,7 @@ import { cpuSeconds } from './cpu-seconds.ts'
 import { diskOn, type Guest, untilReady } from './guests.ts'
 import { linkBytes } from './link-bytes.ts'
 
-export type Form = 'usual' | 'best' | 'best with TLS'
+type Form = 'usual' | 'best' | 'best with TLS'
 export type StockMove = {
   readonly seconds: number
   readonly cpuSeconds: number

@@ -27,6 +27,10 @@ export async function moves(sites: Sites, { print, quick }: Options): Promise<Ro
   return [
     lower(typical, 'downtime_ms', median(pauses), 'ms'),
     lower(typical, 'silence_ms', median(beyond), 'ms', { must: 250, aim: 75 }),
+    lower(typical, 'silence_over_downtime', median(beyond.map((ms, at) => ms / (pauses[at] ?? 0))), 'ratio', {
+      must: 0.4,
+      aim: 0.2,
+    }),
     lower(worst, 'silence_ms', Math.max(...beyond), 'ms', { must: 250, aim: 75 }),
     lower(worst, 'lost_datagrams', Math.max(...losses), 'datagrams', { must: 2, aim: 0 }),
   ]

@@ -47,8 +47,8 @@ export const manyVms: Part = async (shares, print) => {
       await whole()
       rows.push(
         lower(name, 'whole_list_ms', performance.now() - startedMs, 'ms'),
-        lower(name, 'page_p50_ms', quantile(0.5), 'ms'),
-        lower(name, 'page_p99_ms', quantile(0.99), 'ms', { must: 100, aim: 20 }),
+        lower(name, 'list_p50_ms', quantile(0.5), 'ms'),
+        lower(name, 'list_p99_ms', quantile(0.99), 'ms', { must: 100, aim: 20 }),
         ...watched,
       )
     }

@@ -34,7 +34,7 @@ export async function whileWatched(name: string, peer: Peer, work: () => Promise
   await work()
   return [
     lower(name, 'longest_turn_ms', await longestTurnMs(peer), 'ms', { must: 250, aim: 50 }),
-    lower(name, 'peer_mib', peakMib(pid), 'MiB', { must: 400, aim: 200 }),
+    lower(name, 'peer_rss_mib', peakMib(pid), 'MiB', { must: 400, aim: 200 }),
     lower(name, 'peer_cpu_s', (await cpuSeconds(pid)) - before, 's'),
   ]
 }

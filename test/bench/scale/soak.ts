@@ -57,7 +57,7 @@ export const soak: Part = async (shares, print) => {
           )
         const goal = share === 1 ? { must: 3, aim: 0 } : {}
         return [
-          lower(name, 'peer_mib', mibAt(1), 'MiB'),
+          lower(name, 'peer_rss_mib', mibAt(1), 'MiB'),
           lower(name, 'second_half_growth_percent', 100 * (mibAt(1) / mibAt(0.55) - 1), '%', goal),
         ]
       }),

@@ -178,7 +178,7 @@ test('a sweep deletes nothing when a record is not returned, or is missing from 
 
 test('an index object is downloaded once, also by the next process', async (t) => {
   const { host, repository } = await made(t)
-  const { get } = repository.objects
+  const get = repository.objects.get.bind(repository.objects)
   const read: string[] = []
   repository.objects.get = (name, range) => {
     if (name.startsWith('index/')) read.push(name)

@@ -26,9 +26,12 @@ export function overDirectLink(
   return {
     ...transfer,
     receive: (machine, order, done) =>
-      transfer.receive(machine, { ...order, isDirect: true }, async (outcome) => {
-        if (outcome.ok) addresses.set(order.m, await proxyTo(t, outcome.value!, streams))
-        done(outcome)
+      transfer.receive(machine, { ...order, isDirect: true }, (outcome) => {
+        if (!outcome.ok) return done(outcome)
+        void proxyTo(t, outcome.value!, streams).then((address) => {
+          addresses.set(order.m, address)
+          done(outcome)
+        })
       }),
     send: (vm, order, ...rest) => transfer.send(vm, { ...order, direct: addresses.get(order.m) }, ...rest),
   }
