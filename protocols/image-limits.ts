@@ -85,7 +85,7 @@ export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024
 assert(IN_FLIGHT_BYTES_MAX * 2 <= DOWNLOAD_BYTES_MAX)
 /** The same for all downloads of a peer together. */
 export const DOWNLOADS_BYTES_MAX = 4 * DOWNLOAD_BYTES_MAX
-/** At once on one peer: of first copies, of later replicas, and of all others, each. More wait (migration/swarm/download-queue.ts). */
+/** At once on one peer: of first copies, and of later replicas; of all others four times as many. More wait (migration/swarm/download-queue.ts). */
 export const DOWNLOADS_MAX = 6
 /** Downloads that wait on one peer. More are refused. */
 export const DOWNLOADS_QUEUED_MAX = 2_048

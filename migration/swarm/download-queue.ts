@@ -5,10 +5,17 @@
 import { DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import type { DownloadRequest } from './download-requests.ts'
 
-export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'sources'>
+export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'sources'>
 
-/** Downloads from one source at once. They share its link, so more would only make each end later. */
-const PER_SOURCE = { 'first-copy': 1, replica: 3, other: DOWNLOADS_MAX }
+/**
+ * Downloads at once, and those from one source: they share its link, so more would only make each end later. Starts and moves give up when
+ * nothing arrives for long, so they rather run side by side than wait.
+ */
+const SLOTS = {
+  'first-copy': { all: DOWNLOADS_MAX, perSource: 2 },
+  replica: { all: DOWNLOADS_MAX, perSource: 3 },
+  other: { all: 4 * DOWNLOADS_MAX, perSource: Infinity },
+}
 
 /** @param waiting The oldest first. */
 export function nextDownload<T extends Queued>(
@@ -17,11 +24,12 @@ export function nextDownload<T extends Queued>(
 ): T | undefined {
   let best: { readonly request: T; readonly beside: number } | undefined
   for (const request of waiting) {
-    // A guest is off until it ends.
-    if (request.isUrgent) return request
+    // A guest is off until the one ends, and the other takes a moment.
+    if (request.isUrgent || request.only === 'manifest') return request
+    const slots = SLOTS[request.lane ?? 'other']
     const inLane = running.filter(({ lane }) => lane === request.lane)
     const beside = inLane.filter(({ sources }) => sources[0] === request.sources[0]).length
-    const hasSlot = inLane.length < DOWNLOADS_MAX && beside < PER_SOURCE[request.lane ?? 'other']
+    const hasSlot = inLane.length < slots.all && beside < slots.perSource
     if (hasSlot && beside < (best?.beside ?? Infinity)) best = { request, beside }
   }
   return best?.request

@@ -34,6 +34,8 @@ export type DownloadRequest = {
   readonly like?: ImageId | undefined
   /** Whether a peer belongs to this site: its chunks are taken before those of other sites. */
   readonly isSameSite: (peer: PeerId) => boolean
+  /** Called when its wait for a turn is over. */
+  readonly onBegin?: () => void
   /** Called up to four times a second while something changes, and at the end. */
   readonly onProgress: (progress: Progress) => void
   /** Gets the name of the site whose budget stalls the download; empty when it goes on. */

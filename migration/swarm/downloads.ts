@@ -3,6 +3,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import {
   BAN_MS,
+  CHUNK_BYTES_MAX,
   DOWNLOAD_BYTES_MAX,
   DOWNLOADS_BYTES_MAX,
   DOWNLOADS_QUEUED_MAX,
@@ -13,6 +14,9 @@ import { Download } from './download.ts'
 import { nextDownload } from './download-queue.ts'
 import type { DownloadRequest } from './download-requests.ts'
 import type { SwarmPorts } from './ports.ts'
+
+/** With less, a download of the largest chunks could ask for none. */
+const SHARE_BYTES_MIN = 1.5 * CHUNK_BYTES_MAX
 
 export class Downloads {
   readonly #ports: SwarmPorts
@@ -62,7 +66,8 @@ export class Downloads {
     const { image } = first
     const download: Download = new Download(first, this.#ports, {
       complete: this.complete,
-      bytesMax: () => Math.min(DOWNLOAD_BYTES_MAX, DOWNLOADS_BYTES_MAX / this.#downloads.size),
+      bytesMax: () =>
+        Math.min(DOWNLOAD_BYTES_MAX, Math.max(SHARE_BYTES_MIN, DOWNLOADS_BYTES_MAX / this.#downloads.size)),
       chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
       isBanned: (peer) => this.#isBanned(peer),
       ban: (peer) => this.#banned.set(peer, this.#ports.clock.nowMs() + BAN_MS),
@@ -76,6 +81,7 @@ export class Downloads {
 
   #join(request: DownloadRequest): { cancel(): void } {
     const download = this.#downloads.get(request.image)?.download as Download
+    request.onBegin?.()
     const joined = download.join(request)
     for (const peer of this.#downloadersOf(request.image)) download.downloaderChanged(peer, true)
     return joined

@@ -194,18 +194,32 @@ export function firstOf<I, T>(
 export class Branch<T> {
   /** Undefined while it runs. */
   outcome: Outcome<T> | undefined
-  readonly #waiting: Done<T>[] = []
+  readonly #waiting = new Set<Done<T>>()
 
   constructor(runner: Runner, routine: Routine<T>) {
     runner.run(routine, (outcome) => {
       this.outcome = outcome
-      for (const done of this.#waiting.splice(0)) done(outcome)
+      for (const done of this.#waiting) done(outcome)
+      this.#waiting.clear()
     })
   }
 
   /** Waits for its result. Any number of routines may. */
   join(): Routine<T> {
-    return waitFor((done) => (this.outcome === undefined ? this.#waiting.push(done) : done(this.outcome)))
+    return waitFor((done) => (this.outcome === undefined ? this.#waiting.add(done) : done(this.outcome)))
+  }
+
+  /** Its outcome; undefined after `limitMs`. Unlike `within`, it leaves nothing behind then, so it may be repeated for days. */
+  *outcomeWithin(limitMs: number): Routine<Outcome<T> | undefined> {
+    if (this.outcome !== undefined) return this.outcome
+    return yield* suspend<Outcome<T> | undefined>((resume, runner) => {
+      const late = (): void => {
+        this.#waiting.delete(done)
+        resume(undefined)
+      }
+      const done: Done<T> = orAfter(runner, limitMs, late, resume)
+      this.#waiting.add(done)
+    })
   }
 }
 

@@ -72,7 +72,7 @@ export class GroupTiming {
   /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
   #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
   /** The last leader while it stays connected and does not hand over, and when it ceased to lead. */
-  #led: { readonly peer: PeerId; endedMs?: number } | undefined
+  #led: { readonly peer: PeerId; readonly term: number; endedMs?: number } | undefined
   #least: Least | undefined
   /** The timing that the core uses. */
   #current: Timing = DEFAULT_TIMING
@@ -150,16 +150,18 @@ export class GroupTiming {
     const led = this.#led
     if (led !== undefined && led.peer !== leader) led.endedMs ??= nowMs
     const isOver = led === undefined || nowMs - (led.endedMs ?? nowMs) > STALL_MS
-    if (isOver) this.#led = leader === '' ? undefined : { peer: leader }
+    if (isOver) this.#led = leader === '' ? undefined : { peer: leader, term: this.#group.status().term }
     else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
   }
 
   /** `peer` shows that it lives. */
   #noteReturn(peer: PeerId): void {
-    const endedMs = this.#led?.peer === peer ? this.#led.endedMs : undefined
+    const { endedMs, term = 0 } = (this.#led?.peer === peer && this.#led) || {}
     const nowMs = this.#clock.nowMs()
     if (endedMs === undefined || nowMs - endedMs > STALL_MS) return
-    this.#least = afterNeedlessElection(this.#group.timing ?? DEFAULT_TIMING, nowMs)
+    // In the same term this member has only asked for votes, and the others have refused.
+    if (this.#group.status().term > term)
+      this.#least = afterNeedlessElection(this.#group.timing ?? DEFAULT_TIMING, nowMs)
     this.#led = undefined
   }
 

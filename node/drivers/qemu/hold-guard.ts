@@ -1,4 +1,7 @@
-/** A process that lets a guest go on when the peer that has frozen, stopped or begun to send it is dead or hangs. hold.ts starts it, only then. */
+/**
+ * A process that lets a guest go on when the peer that has frozen, stopped or begun to send it is dead. hold.ts starts it, only then. A peer
+ * that hangs keeps QEMU's monitor, so then it can only thaw.
+ */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GuestAgent } from './guest-agent.ts'

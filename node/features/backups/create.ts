@@ -4,10 +4,10 @@
  * It keeps the newest point of a VM of another host, so that the next backup downloads only what has changed.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { refuse } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { attempt, type Routine, spawn, waitFor, within } from '../../base/routine.ts'
+import { attempt, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
@@ -78,8 +78,8 @@ function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId): Rou
     ask(context, host, 'backup.capture', { name: vm }, { timeoutMs: CAPTURE_MS }),
   )
   for (let heardMs = clock.nowMs(); ;) {
-    const made = yield* within(LOOK_MS, capturing.join())
-    if (made !== undefined) return made
+    const made = yield* capturing.outcomeWithin(LOOK_MS)
+    if (made !== undefined) return must(made)
     job.endIfCancelled('the recovery point')
     const shown = yield* attempt(ask(context, host, 'vm.show', { name: vm }))
     if (!shown.ok && clock.nowMs() - heardMs >= SILENT_MS) refuse(shown.failure)

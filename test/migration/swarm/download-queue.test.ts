@@ -16,11 +16,12 @@ test('the source with the fewest downloads goes first, and of equals the oldest 
   t.is(nextDownload([from('busy', 'replica')], [busy, quiet, later]), quiet)
 })
 
-test('a source sends one first copy at a time', (t) => {
-  t.is(nextDownload([from('shop', 'first-copy')], [from('shop', 'first-copy')]), undefined)
+test('a source sends two first copies at a time', (t) => {
+  const copy = from('shop', 'first-copy')
+  t.deepEqual([nextDownload([copy], [copy]), nextDownload([copy, copy], [copy])], [copy, undefined])
 })
 
 test('the disks of a guest that is off wait for nothing', (t) => {
   const urgent = { ...from('shop0'), isUrgent: true }
-  t.is(nextDownload(fill(), [from('other'), urgent]), urgent)
+  t.is(nextDownload([fill(), fill(), fill(), fill()].flat(), [from('other'), urgent]), urgent)
 })

@@ -138,3 +138,13 @@ test('a bug in the cancellation of a port fails only its routine', (t) => {
     ends: [[failed({ code: 'INTERNAL', why: 'planted' }), 100]],
   })
 })
+
+test('the outcome of a branch can be awaited for a while, again and again', (t) => {
+  const { ends } = ran(function* () {
+    const branch = yield* spawn(sleep(2_500))
+    const looks = []
+    while (looks.at(-1) === undefined) looks.push(yield* branch.outcomeWithin(1_000))
+    return looks
+  })
+  t.deepEqual(ends, [[ok([undefined, undefined, ok(undefined)]), 2_500]])
+})

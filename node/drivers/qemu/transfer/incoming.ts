@@ -69,7 +69,9 @@ export async function receiveGuest(
     await qmp.execute('nbd-server-stop')
     await arrived()
     isHere = true
-    if (direct !== undefined) void forgetKey(guest.keyPlace).catch(() => {})
+    // An earlier version of the peer would not undo these settings.
+    if (direct !== undefined)
+      guest.woken.then(() => Promise.all([forgetKey(guest.keyPlace), usePlainStream(qmp)])).catch(() => {})
   }
   return {
     direct,

@@ -72,6 +72,7 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     await leaving.takeBack().catch(() => {})
     pauses.close()
     await transfer.close()
+    if (sending.direct !== undefined) await usePlainStream(qmp).catch(() => {})
     // QEMU has handed over the disks of such a guest.
     if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
     free()
@@ -141,7 +142,9 @@ class Transfer {
     const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
     const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
     // QEMU would wait for a cut link as long as TCP does. The migration stream has its own limit.
-    const stopWatching = this.#direct && this.#endWhenStill(`the memory of ${this.#sending.name}`)
+    const direct = this.#direct
+    const stopWatching =
+      direct && this.#endWhenStill(`the memory of ${this.#sending.name}`, () => direct.wireBytes)
     await this.#unbroken(paused)
     stopWatching?.()
     await this.#unbroken(this.#seal())
@@ -252,17 +255,17 @@ class Transfer {
   #limitPause(pausedAt: number): void {
     const { name, pauseMsMax } = this.#sending
     const what = `the pause of ${name}`
-    this.#endWhenStill(what)
+    this.#endWhenStill(what, () => this.#wireBytes())
     if (pauseMsMax === undefined) return
     const timer = setTimeout(() => this.#timeOut(what, pauseMsMax), pausedAt + pauseMsMax - performance.now())
     this.#closing.push(() => clearTimeout(timer))
   }
 
   /** @returns Ends the watch. */
-  #endWhenStill(what: string): () => void {
-    let [sentBytes, movedAt] = [this.#wireBytes(), performance.now()]
+  #endWhenStill(what: string, bytes: () => number): () => void {
+    let [sentBytes, movedAt] = [bytes(), performance.now()]
     const look = setInterval(() => {
-      if (this.#wireBytes() !== sentBytes) [sentBytes, movedAt] = [this.#wireBytes(), performance.now()]
+      if (bytes() !== sentBytes) [sentBytes, movedAt] = [bytes(), performance.now()]
       else if (performance.now() - movedAt >= STILL_MS) this.#timeOut(what, STILL_MS)
     }, PROGRESS_MS)
     const end = (): void => clearInterval(look)

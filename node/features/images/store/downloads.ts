@@ -136,7 +136,8 @@ export class Downloads {
       !sources.includes(peer) && (needsOtherSites || this.#budgets.spentOn(peer) === undefined)
     const others = terms.exclusive === true ? [] : this.#sources().filter(isOther)
     const { clock } = this.#ports
-    const startedMs = clock.nowMs()
+    let startedMs = clock.nowMs()
+    const onBegin = (): void => void (startedMs = clock.nowMs())
     const done: DownloadRequest['done'] = (outcome) => {
       // A limit says nothing about the link.
       if (outcome.ok && terms.bytesPerSecond === undefined)
@@ -144,7 +145,7 @@ export class Downloads {
       on.done(outcome)
     }
     const peers = { sources: [...sources, ...others], isSameSite: this.#isSameSite }
-    return this.#swarm.download({ image, ...terms, ...peers, ...on, done })
+    return this.#swarm.download({ image, ...terms, ...peers, ...on, onBegin, done })
   }
 
   /** Images that are being pulled as changes of earlier ones. */

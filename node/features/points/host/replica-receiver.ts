@@ -11,15 +11,7 @@ import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
 import { must, refuseIf } from '../../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../../protocols/points.ts'
-import {
-  attempt,
-  type Branch,
-  cancellable,
-  type Routine,
-  spawn,
-  waitFor,
-  within,
-} from '../../../base/routine.ts'
+import { type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Pull } from '../../images/store/downloads.ts'
@@ -73,7 +65,7 @@ export class ReplicaReceiver {
       return false
     }
     const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer)
-    const outcome = yield* within(REPLICA_ANSWER_MS, attempt(arrival.work.join()))
+    const outcome = yield* arrival.work.outcomeWithin(REPLICA_ANSWER_MS)
     if (outcome === undefined) return false
     if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
     must(outcome)
