@@ -31,6 +31,9 @@ const AGAIN_MS = 2_000
 /** For a site to get room or a majority again. */
 const CLEAN_UP = { everyMs: 10_000, forMs: 86_400_000 }
 
+/** A slow leader may carry out a creation after the drill has given up waiting for it. */
+const LATE_LOOKS = 12
+
 type Order = { readonly path: string; readonly check?: string | undefined }
 
 export const BACKUP_DRILL = {
@@ -88,6 +91,7 @@ export function* cleanUpDrill(context: Context, job: Job): Routine {
   const endMs = clock.nowMs() + CLEAN_UP.forMs
   for (;;) {
     const deleted = yield* attempt(deleteDrillVms(context, job.id))
+    if (deleted.ok && deleted.value === 0) yield* spawn(deleteLateVms(context, job.id))
     if (deleted.ok) return
     if (job.signal.aborted) yield* spawn(keepDeleting(context, job.id, endMs))
     if (job.signal.aborted || clock.nowMs() >= endMs) refuse(deleted.failure)
@@ -103,8 +107,17 @@ function* keepDeleting(context: Context, id: string, endMs: number): Routine {
   }
 }
 
-/** Deletes all VMs of the drill with this job id. */
-function* deleteDrillVms(context: Context, id: string): Routine {
+function* deleteLateVms(context: Context, id: string): Routine {
+  const isOfDrill = ({ name }: { name: string }): boolean => name.endsWith(drillName({ id, subject: '' }))
+  for (let looks = 0; looks < LATE_LOOKS; looks++) {
+    yield* sleep(CLEAN_UP.everyMs)
+    if (Object.values(context.agreement.site.state.vms).some(isOfDrill))
+      return yield* keepDeleting(context, id, context.ports.clock.nowMs() + CLEAN_UP.forMs)
+  }
+}
+
+/** Deletes all VMs of the drill with this job id. @returns How many there were. */
+function* deleteDrillVms(context: Context, id: string): Routine<number> {
   const { agreement, config } = context
   yield* catchUp(context, 'site')
   const names = Object.values(agreement.site.state.vms)
@@ -118,6 +131,7 @@ function* deleteDrillVms(context: Context, id: string): Routine {
     const deleted = yield* attempt(askHere(context, 'vm.delete', { name, force: false }))
     if (!deleted.ok && deleted.failure.code !== 'NOT_FOUND') refuse(deleted.failure)
   }
+  return names.length
 }
 
 export function passedText(checks: readonly string[]): string {
