@@ -57,6 +57,6 @@ export function extractUserData(
   }
 }
 
-/** Checks the text first: most specs have none, and this runs every few seconds. */
+/** Checks the text first: most specs have none, and this runs every few seconds. A VM that came back from a backup has an empty text, which hides nothing. */
 const hasUserData = (vm: { readonly spec: string }): boolean =>
-  vm.spec.includes('"cloudInit"') && userDataIn(specOf(vm)) !== undefined
+  vm.spec.includes('"cloudInit"') && Boolean(userDataIn(specOf(vm)))
