@@ -2,12 +2,12 @@
  * Twin of the port of backups, for one life of a peer. It passes test/contracts/backups.ts. Each request to a place takes time, so a
  * peer or the place can fail between two of them. As in a real repository, the record of a backup is written last.
  */
-import { poll, type Routine, Runner, sleep } from '../node/base/routine.ts'
+import { type Routine, Runner, sleep } from '../node/base/routine.ts'
 import type { ImageId } from '../protocols/ids.ts'
 import { type Done, must, refuse } from '../protocols/outcome.ts'
 import { contentOf } from '../protocols/points.ts'
 import type { Shape } from '../protocols/shape.ts'
-import { type Backup, type Backups, SILENT_PHASE, type Task } from '../storage/backup/backups.ts'
+import { type Backup, type Backups, type Task } from '../storage/backup/backups.ts'
 import { damaged } from '../storage/backup/objects.ts'
 import { backup as backupShape, drill as drillShape, nameOf } from '../storage/backup/repository.ts'
 import { dataBytesOf } from '../storage/images/manifest.ts'
@@ -41,7 +41,8 @@ export class SimBackups implements Backups {
     this.#runner = new Runner(ports.life.clock)
   }
 
-  isSilent = (place: string): boolean => this.#ports.places.silent.has(place)
+  /** A simulated place answers or fails; it never hangs. */
+  isSilent = (): boolean => false
 
   open: Backups['open'] = (place, opening, done) =>
     this.#later(MS.record, done, () => this.#ports.places.open(place, opening, this.#ports.known))
@@ -147,10 +148,6 @@ export class SimBackups implements Backups {
   *#reach(place: string, { ms = MS.record, task, writes = false }: Request): Routine<SimRepository> {
     const { known, places } = this.#ports
     yield* sleep(ms)
-    if (task !== undefined && this.isSilent(place)) {
-      task.progress({ phase: SILENT_PHASE })
-      yield* poll(Infinity, () => task.signal.aborted || !this.isSilent(place), 1_000)
-    }
     if (task?.signal.aborted === true) refuse({ code: 'CANCELLED', what: `the work on ${place}` })
     return places.connect(place, known.get(place), writes)
   }

@@ -30,8 +30,6 @@ export type KnownPlace = {
 export class SimPlaces {
   /** While set, no place can be read or written. */
   isDown = false
-  /** Places that hang. */
-  readonly silent = new Set<string>()
   /** By path or URL. */
   readonly repositories = new Map<string, SimRepository>()
 
@@ -87,7 +85,7 @@ export class SimPlaces {
   }
 
   #reach(place: string): SimRepository | undefined {
-    if (this.isDown || this.silent.has(place)) throw silentPlace(place)
+    if (this.isDown) throw silentPlace(place)
     return this.repositories.get(place)
   }
 }

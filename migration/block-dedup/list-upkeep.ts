@@ -71,10 +71,7 @@ export class ListUpkeep {
   }
 
   start(): void {
-    this.#tasks.after(LISTING_MS, () => {
-      this.#searchAll()
-      this.start()
-    })
+    this.#tasks.every(LISTING_MS, () => this.#searchAll())
   }
 
   /** An image is complete. */

@@ -27,7 +27,7 @@ export class PieceHashes {
     this.#folder = folder
   }
 
-  /** Deletes the hashes of images that are not `held`. */
+  /** Deletes the hashes of images that this peer no longer holds. */
   static async open(folder: string, isHeld: (image: ImageId) => boolean): Promise<PieceHashes> {
     await mkdir(folder, { recursive: true })
     for (const each of await readdir(folder))

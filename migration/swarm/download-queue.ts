@@ -24,7 +24,7 @@ export function nextDownload<T extends Queued>(
 ): T | undefined {
   let best: { readonly request: T; readonly beside: number } | undefined
   for (const request of waiting) {
-    // A guest is off until the one ends, and the other takes a moment.
+    // These need no slot: a guest stays off until an urgent download ends, and a manifest is small.
     if (request.isUrgent || request.only === 'manifest') return request
     const slots = SLOTS[request.lane ?? 'other']
     const inLane = running.filter(({ lane }) => lane === request.lane)

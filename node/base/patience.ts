@@ -1,6 +1,7 @@
 /**
  * Requests that wait for a peer that is slow, but answers. While a request is open, the peer is asked now and then for a sign of life. The
- * timeout of the request then bounds the peer's silence, and SLOW_ANSWER_MS the whole wait. A peer that is gone fails it as soon as before.
+ * timeout of the request then bounds the peer's silence, and SLOW_ANSWER_MS the whole wait.
+ * So a request to a dead peer still fails after its own timeout.
  */
 import { ASK, ask } from '../../protocols/ask/messages.ts'
 import type { Clock } from '../../protocols/clock.ts'

@@ -132,7 +132,7 @@ export class Guests {
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       reaches: (peer) => deps.observation().liveness.reaches(peer),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
-      catchUp: (group) => catchUp({ agreement, rpc, ports }, group),
+      catchUp: (group) => catchUp({ agreement, rpc }, group),
     })
     const { unconfirmedGrants, vms } = this
     this.points = new Points({
@@ -173,7 +173,7 @@ export class Guests {
       isBlocked: () => demands.blocked() !== undefined,
       hasTakenCopy: (vm) => vms.grants().some((grant) => grant.vm === vm && demands.hasTakenCopy(grant)),
       isUnconfirmed: (vm) => demands.whyUnconfirmed(vm) !== undefined,
-      catchUp: () => catchUp({ agreement, rpc, ports }, 'site'),
+      catchUp: () => catchUp({ agreement, rpc }, 'site'),
     })
     this.health = new HealthWatcher({
       ...ports,

@@ -2,7 +2,6 @@
 import { must, type Outcome, refuse } from '../../protocols/outcome.ts'
 import { attempt, poll, type Routine, waitFor } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
-import type { Clock } from '../../protocols/clock.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { GroupName } from '../state/genesis.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
@@ -10,7 +9,7 @@ import type { SiteCommand } from '../state/site-machine.ts'
 import { askHere } from './ask.ts'
 
 type Writer<K extends keyof Agreement> = { readonly agreement: Pick<Agreement, K> }
-type Reader = Writer<GroupName> & { readonly rpc: Rpc; readonly ports: { readonly clock: Clock } }
+type Reader = Writer<GroupName> & { readonly rpc: Rpc }
 
 /** The entries that this peer lacks, over a slow link. */
 const CATCH_UP_MS = 6_000

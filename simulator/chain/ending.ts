@@ -47,7 +47,10 @@ export async function ending(chain: Chain): Promise<void> {
   if (chain.findings.length > 0) await recordLists(chain)
 }
 
-/** The leader of a site gets a tenth of a core. Each host of the site still has its commands carried out, and elections end. */
+/**
+ * Slows the leader of one site down to a tenth of a CPU core. Checks that a command typed at each host of that site still succeeds, and
+ * that the site does not keep electing new leaders.
+ */
 async function slowDown(chain: Chain): Promise<void> {
   const { shops, terminals } = chain
   const leaders = shops.up().filter(({ node, terms }) => {

@@ -4,7 +4,10 @@ import { HASH_BYTES } from '../images/merkle.ts'
 /** In a fuller table look-ups become slow. */
 const LOAD_MAX = 0.7
 
-/** The first word of a row is its *key*, the first four bytes of its id. The caller tells ids with equal keys apart. */
+/**
+ * A row is a fixed number of 32-bit words. The first one, the *key*, holds the first four bytes of an id. Two ids can have the same key,
+ * so `find` asks the caller whether a row belongs to the id that it looks for.
+ */
 export class IdTable {
   size = 0
   readonly #width: number

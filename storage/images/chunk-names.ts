@@ -11,7 +11,10 @@ const SLOTS_MIN = 8
 const LOAD_MAX = 0.7
 
 export class ChunkNames {
-  /** By the last byte of the second word. Each grows by itself: one table for 10 TiB would hold the event loop for seconds. */
+  /**
+   * The set is split into 256 tables, chosen by the eighth byte of a chunk's hash. Growing a table copies it, and copying a single table
+   * for 10 TiB of chunks would block the event loop for seconds.
+   */
   readonly #shards: (Shard | undefined)[] = []
   #size = 0
 

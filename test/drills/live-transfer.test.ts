@@ -186,7 +186,8 @@ test.serial(
     const { source, destination, images } = pair
     await countsOn(t, source)
     const isLong = (): boolean => performance.now() - (times.get('STOP') ?? Infinity) > 62_000
-    // A slow link, which never stands still for 10 s. TCP confirms what is read only in steps of a megabyte.
+    // The link is slow, but the sender must see progress at least every 10 s. In the direct stream it sees progress only after about a
+    // megabyte has been read, so the delays there are much shorter.
     const times = await pauseEarly(pair, () => sleep(isLong() ? 0 : pairs.isDirect ? 20 : 8_000))
     const order = { m: 'one', images, from: source.id, to: destination.id, isWarm: true }
     valueOf(await answer<unknown>((done) => destination.transfer.receive(destination.machine, order, done)))

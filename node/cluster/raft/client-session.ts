@@ -149,7 +149,7 @@ export class ClientSession {
         const answer = outcome.ok ? outcome.value : outcome
         if (answer.ok) {
           this.#session = { id: Number(answer.value), next: 0, open: new Set<number>() }
-          // A slow leader may have taken all their time for the session.
+          // With a slow leader, opening the session may have used up the time of the waiting commands. Each still gets one attempt.
           const leastMs = this.#clock.nowMs() + ATTEMPT_MS
           this.#waiting = this.#waiting.map((each) => ({ ...each, endMs: Math.max(each.endMs, leastMs) }))
           return this.#beginWaiting()

@@ -137,7 +137,10 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     super.stop()
   }
 
-  /** An encoded command of the group's own; it is carried out at most once. Without a leader it is refused within PROPOSE_MS. */
+  /**
+   * Proposes an encoded command for the group's state machine, which applies it at most once. If the group has no leader, the proposal
+   * fails within PROPOSE_MS.
+   */
   propose(command: Uint8Array, done: Done<unknown>): void {
     this.#session.propose(command, done)
   }

@@ -36,7 +36,7 @@ type Timed = Pick<
  * agreed.
  */
 const RELAXED_MS = 30_000
-/** A leader that is heard this soon after it was replaced had only stalled. */
+/** If a replaced leader is heard again within this time, it was slow and not dead, so the election was needless. */
 const STALL_MS = 5_000
 /** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
 const UNANSWERED_MAX = 64
@@ -156,7 +156,8 @@ export class GroupTiming {
 
   /** `peer` shows that it lives. */
   #noteReturn(peer: PeerId): void {
-    const { endedMs, term = 0 } = (this.#led?.peer === peer && this.#led) || {}
+    if (this.#led?.peer !== peer) return
+    const { endedMs, term } = this.#led
     const nowMs = this.#clock.nowMs()
     if (endedMs === undefined || nowMs - endedMs > STALL_MS) return
     // In the same term this member has only asked for votes, and the others have refused.

@@ -107,24 +107,27 @@ function* keepDeleting(context: Context, id: string, endMs: number): Routine {
   }
 }
 
+/** The full names of the VMs of the drill with this job id, as this peer's copy of the site's log has them. */
+function drillVms({ agreement, config }: Context, id: string): string[] {
+  return Object.values(agreement.site.state.vms)
+    .filter(({ name }) => name.endsWith(drillName({ id, subject: '' })))
+    .map(({ name }) => `${config.identity.siteName}/${name}`)
+}
+
 function* deleteLateVms(context: Context, id: string): Routine {
-  const isOfDrill = ({ name }: { name: string }): boolean => name.endsWith(drillName({ id, subject: '' }))
   for (let looks = 0; looks < LATE_LOOKS; looks++) {
     yield* sleep(CLEAN_UP.everyMs)
-    if (Object.values(context.agreement.site.state.vms).some(isOfDrill))
+    if (drillVms(context, id).length > 0)
       return yield* keepDeleting(context, id, context.ports.clock.nowMs() + CLEAN_UP.forMs)
   }
 }
 
 /** Deletes all VMs of the drill with this job id. @returns How many there were. */
 function* deleteDrillVms(context: Context, id: string): Routine<number> {
-  const { agreement, config } = context
   yield* catchUp(context, 'site')
-  const names = Object.values(agreement.site.state.vms)
-    .filter(({ name }) => name.endsWith(drillName({ id, subject: '' })))
-    .map(({ name }) => `${config.identity.siteName}/${name}`)
+  const names = drillVms(context, id)
   // A creation that has failed for lack of a majority may still be committed.
-  const { commit, lastIndex } = agreement.site.status()
+  const { commit, lastIndex } = context.agreement.site.status()
   if (names.length === 0 && commit < lastIndex)
     refuse({ code: 'BUSY', vm: 'the log of the site', by: 'a change that is not committed yet' })
   for (const name of names) {

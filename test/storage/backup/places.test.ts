@@ -59,7 +59,7 @@ test('a place that hangs says so, holds no other, and its job can be cancelled',
   const order = { point: await pointOf(host, ['a']), storedMs: 1 }
   for (const place of [nas, usb])
     await toPromise((done) => backups.open(place, { plain: true, writes: true, isNew: false }, done))
-  // Whoever opens a pipe waits for its writer.
+  // Opening a named pipe blocks until somebody writes to it, so this place hangs like a dead NFS mount.
   renameSync(join(nas, MARKER), join(host.folder, 'marker'))
   execFileSync('mkfifo', [join(nas, MARKER)])
 

@@ -15,7 +15,7 @@ import { addKey, keyFileIn, type KeyPlace } from '../pairing/copy-address.ts'
 import type { Qmp } from '../qmp.ts'
 import { type Migration, setCapabilities } from './migration.ts'
 
-/** More use no more of a link, and take more CPUs from guests. Both ends need the same number. */
+/** More channels are no faster, and take more CPU time from guests. Both ends need the same number. */
 const CHANNELS = 4
 const KEY = 'migration-key'
 /** Inside a site. QEMU cannot cancel a migration while it dials, so the peer tries the port first. */

@@ -4,8 +4,8 @@
  *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
  * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it, or straight to the
- * destination's QEMU (direct-stream.ts). Any failure before `sendGuest`
- * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
+ * destination's QEMU (direct-stream.ts). Any failure before `sendGuest` resolves leaves the guest here as it was. After that nothing in
+ * this file lets it run: it may have been offered.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import type { MemoryProgress } from '../../../../migration/move/source.ts'
