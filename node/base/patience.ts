@@ -17,12 +17,13 @@ const PROBE = ask.encode({ method: 'alive', params: '{}', hops: 1 })
 /** After a delay at either end, a silence of several times that delay is expected for a while. */
 const DELAY = { times: 3, silentMsMax: 8_000, keptMs: 60_000 }
 
-type Signs = { heardMs: number; isProbing: boolean; delayMs: number; delayedMs: number }
+type Signs = { heardMs: number; isProbing: boolean; delayMs: number; delayedMs: number; dueMs: number }
+const NO_SIGNS: Signs = { heardMs: -Infinity, isProbing: false, delayMs: 0, delayedMs: 0, dueMs: -Infinity }
 
 export class Patience {
   readonly #transport: Pick<Transport, 'path' | 'request'>
   readonly #clock: Clock
-  /** Of the peers that were ever probed. */
+  /** Of the peers that were ever probed, or have sent a heartbeat. */
   readonly #signs = new Map<PeerId, Signs>()
 
   constructor({ clock, transport }: { clock: Clock; transport: Pick<Transport, 'path' | 'request'> }) {
@@ -57,6 +58,15 @@ export class Patience {
     this.#transport.request(to, protocol, frame, timeoutMs, end, moreMs)
   }
 
+  /** A heartbeat has come, and the next is due in `nextMs`. Late ones show that a leader is slow before a request meets its first stall. */
+  noteHeartbeat(peer: PeerId, nextMs: number): void {
+    const signs = this.#signsOf(peer)
+    const lateMs = this.#clock.nowMs() - signs.dueMs
+    // After a longer silence the peer was cut off, or did not lead.
+    if (lateMs < DELAY.silentMsMax) this.#noteDelay(peer, lateMs)
+    signs.dueMs = this.#clock.nowMs() + nextMs
+  }
+
   #probe(peer: PeerId): void {
     const signs = this.#signsOf(peer)
     if (signs.isProbing || this.#transport.path(peer) === undefined) return
@@ -72,11 +82,13 @@ export class Patience {
 
   #noteDelay(peer: PeerId, delayMs: number): void {
     const signs = this.#signsOf(peer)
-    if (delayMs > signs.delayMs) Object.assign(signs, { delayMs, delayedMs: this.#clock.nowMs() })
+    // A similar delay keeps the longest one from being forgotten.
+    if (delayMs > signs.delayMs / 2) signs.delayedMs = this.#clock.nowMs()
+    signs.delayMs = Math.max(signs.delayMs, delayMs)
   }
 
   #signsOf(peer: PeerId): Signs {
-    const signs = this.#signs.get(peer) ?? { heardMs: -Infinity, isProbing: false, delayMs: 0, delayedMs: 0 }
+    const signs = this.#signs.get(peer) ?? { ...NO_SIGNS }
     this.#signs.set(peer, signs)
     if (this.#clock.nowMs() - signs.delayedMs > DELAY.keptMs) signs.delayMs = 0
     return signs

@@ -37,7 +37,7 @@ import { QUIET } from '../../protocols/features.ts'
 import { isResting } from '../state/sleep.ts'
 
 type Dependencies = {
-  readonly network: Pick<Network, 'border' | 'knownPeers' | 'permissions' | 'rpc'>
+  readonly network: Pick<Network, 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
   observation(): Pick<Observation, 'liveness'>
   /** The agreed state of a group has changed. */
@@ -160,8 +160,9 @@ export class Groups {
   }
 
   #openOwn(): Agreement {
-    const { permissions } = this.#deps.network
+    const { patience, permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
+      patience,
       changed: () => this.#deps.changed(),
       agreed: (command) => this.#deps.meshChanged(command),
       isReachable: (peer) =>

@@ -28,6 +28,7 @@ export class Network {
   readonly removal: Removal
   readonly permissions: Guard
   readonly border: Border
+  readonly patience: Patience
   readonly rpc: PeerRequests
 
   constructor(identity: Identity, ports: Ports, deps: Dependencies) {
@@ -52,12 +53,13 @@ export class Network {
         done(outcome.ok ? undefined : outcome.failure),
       )
     }
+    this.patience = new Patience(ports)
     this.rpc = new PeerRequests(
       ports.transport,
       handlers(deps.context, () => refusal ?? this.removal.failure()),
       checkPermission,
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
-      new Patience(ports),
+      this.patience,
     )
   }
 }

@@ -7,7 +7,7 @@ import { PROPOSE, proposal } from '../../../protocols/ask/messages.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { outcomeToJson } from '../../../protocols/failure.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { REQUEST_MS } from '../../../protocols/limits.ts'
+import { HEARTBEAT_TICKS, REQUEST_MS, TICK_MS } from '../../../protocols/limits.ts'
 import { type Done, failed } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand, type Machine } from '../../../protocols/raft/envelope.ts'
@@ -23,7 +23,7 @@ import { MESH, meshCommand, type MeshCommand } from '../../state/mesh-machine.ts
 import { SITE, siteCommand, type SiteCommand } from '../../state/site-machine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import type { Recovering } from '../../state/recovery.ts'
-import { Patience } from '../../base/patience.ts'
+import type { Patience } from '../../base/patience.ts'
 import { Tasks } from '../../base/tasks.ts'
 import type { SiteState } from '../../state/site.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
@@ -43,7 +43,8 @@ export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 /** A group, as far as the permissions of other peers depend on it. */
 export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
 
-type Events = Omit<Dependencies, 'headers' | 'patience' | 'nameOf' | 'leaderChanged'> & {
+type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
+  readonly patience: Patience
   /** The state, the role or the leader of the mesh's or the own site's group has changed. */
   changed(): void
   /** The mesh's state did, by this command; undefined: by any. */
@@ -65,7 +66,6 @@ export class Agreement {
   readonly siteGroup: string
   readonly #identity: Identity
   readonly #ports: ManagedPorts
-  readonly #patience: Patience
   readonly #events: Events
   readonly #groups = new Map<string, AnyGroup>()
   readonly #headers: Headers = new Map()
@@ -74,7 +74,6 @@ export class Agreement {
   constructor(identity: Identity, ports: ManagedPorts, events: Events) {
     this.#identity = identity
     this.#ports = ports
-    this.#patience = new Patience(ports)
     this.#events = events
     this.#tasks = new Tasks(ports.clock)
     this.siteGroup = siteGroupOf(identity)
@@ -121,7 +120,6 @@ export class Agreement {
     const deps: Dependencies = {
       ...this.#events,
       headers: this.#headers,
-      patience: this.#patience,
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }
@@ -219,6 +217,10 @@ export class Agreement {
     const group = this.#groups.get(message.group)
     if (group === undefined || !this.#events.mayVote(from, group)) return
     accepted(this.#headers, from, message)
+    if (message.kind === 'MsgHeartbeat') {
+      const ticks = message.restTicks ?? group.timing?.heartbeatTicks ?? HEARTBEAT_TICKS
+      this.#events.patience.noteHeartbeat(from, ticks * TICK_MS)
+    }
     group.hear(message)
   }
 

@@ -1,4 +1,5 @@
 import test from 'ava'
+import { Patience } from '../../../../node/base/patience.ts'
 import { Agreement } from '../../../../node/cluster/agreement/agreement.ts'
 import { SiteCopies } from '../../../../node/cluster/agreement/site-copies.ts'
 import { foundingOps } from '../../../../node/state/genesis.ts'
@@ -37,6 +38,7 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     founds: false,
   }
   const agreement = new Agreement(identity, ports, {
+    patience: new Patience(ports),
     changed: () => {},
     agreed: () => {},
     isReachable: () => true,

@@ -58,3 +58,17 @@ test('a command waits for a leader that answers late, and not for one that is si
   t.like(create(mesh, 'aa-2', 'never'), { ok: false })
   t.true(mesh.world.nowMs - cutMs <= PROPOSE_MS + 100, `${mesh.world.nowMs - cutMs} ms`)
 })
+
+test('a command outlasts the first long stall of a leader whose heartbeats have come late', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const { life } = mesh.host('aa-1').plug()
+  const stall = (ms: number): void => {
+    life.pause()
+    mesh.world.after(ms, () => life.resume())
+  }
+  mesh.run(70_000)
+  stall(1_800)
+  mesh.run(5_000)
+  stall(3_000)
+  t.like(create(mesh, 'aa-2', 'late'), { ok: true })
+})
