@@ -82,3 +82,21 @@ export function turnsByKey<K>(): <T>(key: K, work: () => Promise<T>) => Promise<
     return result
   }
 }
+
+/** A queue that runs `width` pieces of work at once. One that takes longer than `turnMs` goes on, but holds up no other. */
+export function pacedTurns(width: number, turnMs: number): <T>(work: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = []
+  let running = 0
+  const passOn = (): void => {
+    const next = waiting.shift()
+    if (next === undefined) running--
+    else next()
+  }
+  return async (work) => {
+    if (running < width) running++
+    else await new Promise<void>((resolve) => waiting.push(resolve))
+    const result = Promise.try(work)
+    void within('a turn', turnMs, () => result).then(passOn, passOn)
+    return result
+  }
+}

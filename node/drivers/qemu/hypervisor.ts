@@ -16,6 +16,7 @@
  * live.
  */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Epoch } from '../../../protocols/epoch.ts'
@@ -56,7 +57,7 @@ import { WorkInProgress } from '../common/work.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
-import { answer, POLL_MS, waitFor, withDone } from '../common/waits.ts'
+import { answer, pacedTurns, POLL_MS, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
@@ -65,6 +66,11 @@ import type { NamedDevices } from '../../base/config/device-address.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
+/**
+ * Guests boot a few at a time: a hundred QEMUs that start together starve each other and the peer. A start takes a third of a second of CPU.
+ * One that takes longer than `turnMs` waits for something else, such as a mount, and holds up no other.
+ */
+const STARTS = { atOnce: Math.max(2, availableParallelism()), turnMs: 1_000 }
 
 export type HypervisorOptions = {
   /** Contains the machine folders (machine-folder.ts); created when it does not exist. */
@@ -113,6 +119,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly #busy = new Map<VmId, string>()
   /** What guests lack on this host is noted once. */
   readonly #lacks = new Set<string>()
+  readonly #paced = pacedTurns(STARTS.atOnce, STARTS.turnMs)
   #closed = false
 
   constructor(
@@ -209,7 +216,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const { vm, name } = machine
     if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
     return this.#exclusively(vm, 'start', async () => {
-      const guest = (await this.#resume(machine)) ?? (await this.#start(machine))
+      const guest = (await this.#resume(machine)) ?? (await this.#paced(() => this.#start(machine)))
       this.#watch(guest)
       return guest.describe()
     })

@@ -15,7 +15,9 @@ export const manyGuests: Part = async (shares, print) => {
     const [mesh, vms] = [new Mesh(), VMS * share]
     const name = `${GUESTS}: ${vms} on a host`
     try {
-      const peer = await mesh.peer('crane', 'harbour', { driver: 'tcg', cpus: VMS, memoryMiB: 65_536 })
+      // In a session of its own, as under systemd: Linux shares the CPU among sessions first (node/base/priority.ts).
+      const host = { driver: 'tcg', cpus: VMS, memoryMiB: 65_536, prefix: ['setsid'] } as const
+      const peer = await mesh.peer('crane', 'harbour', host)
       const timed = async (metric: string, begin: () => Promise<unknown>): Promise<void> => {
         const startedMs = performance.now()
         await begin()
