@@ -2,7 +2,7 @@
 import type { Context } from '../features/context.ts'
 import { allVersions } from '../features/images/store/versions.ts'
 import { showJobs, showPeers, showTokens } from '../features/mesh/show.ts'
-import { showVms } from '../features/vms/list.ts'
+import { listedVms } from '../features/vms/list.ts'
 import { networksOf } from '../state/networks.ts'
 import { projectsOf } from '../state/projects.ts'
 import { showPlans } from '../toolkit/jobs/plan-view.ts'
@@ -25,7 +25,7 @@ export function completionNames(context: Context) {
     site: sites,
     group: ['mesh', ...sites.map((name) => `site/${name}`)],
     // A name without a site means this site.
-    vm: showVms(context).map(({ name, site }) => (site === own ? name : `${site}/${name}`)),
+    vm: [...listedVms(context)].map(({ name, site }) => (site === own ? name : `${site}/${name}`)),
     project: namesOf(projectsOf(mesh)),
     network: namesOf(networksOf(mesh)),
     image: namesOf(allVersions(agreement.site.state.images)),

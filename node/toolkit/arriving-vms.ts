@@ -27,16 +27,29 @@ export function arrivingVms(context: Context, isListed: (vm: string) => boolean)
   })
 }
 
-/** VMs of other sites: the old site's digest may name a VM for some seconds after the new one does. */
-export function onceEach<T extends { readonly id: string; readonly site: string }>(
+/**
+ * VMs of other sites, each at one of them: the old site's digest may name a VM for some seconds after the new one does. `reportedBy` is
+ * called only for the sites that an answer needs.
+ */
+export function onceEach<T extends { readonly id: string }>(
   { agreement }: Context,
-  vms: readonly T[],
-): T[] {
+  reportedBy: (site: string) => ReadonlyMap<string, T>,
+): { has(vm: string): boolean; at(site: string): T[] } {
   const { state } = agreement.mesh
-  const found = new Map<string, T>()
-  for (const vm of vms)
-    if (!found.has(vm.id) || vm.site === state.sites[homeOf(state, vm.id).site]?.name) found.set(vm.id, vm)
-  return [...found.values()]
+  const reports = new Map<string, ReadonlyMap<string, T>>()
+  const reportsOf = (site: string): ReadonlyMap<string, T> => {
+    const reported = reports.get(site) ?? reportedBy(site)
+    reports.set(site, reported)
+    return reported
+  }
+  const siteOf = (vm: string): string | undefined => {
+    const { site: home } = homeOf(state, vm)
+    return reportsOf(home).has(vm) ? home : Object.keys(state.sites).find((site) => reportsOf(site).has(vm))
+  }
+  return {
+    has: (vm) => siteOf(vm) !== undefined,
+    at: (site) => [...reportsOf(site).values()].filter(({ id }) => siteOf(id) === site),
+  }
 }
 
 /** What the new site reports, where it does not name the VM. */

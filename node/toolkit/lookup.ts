@@ -93,18 +93,16 @@ export function reportedVms(context: Context): FoundVm[] {
     ...own.map(({ id }) => id),
     ...(agreement.site.state.tombstones ?? []).map(({ vm }) => vm),
   ])
-  const others = Object.values(agreement.mesh.state.sites).flatMap((site) => {
-    if (site.id === config.identity.site) return []
-    const digested = observation.digest(site.id)?.digest.vms ?? []
-    const asked = [...(observation.moreVms(site.id)?.vms.values() ?? [])]
-    const vms = new Map(
-      [...asked.map((vm) => ({ ...vm, host: vm.hostId })), ...digested].map((vm) => [vm.id, vm]),
-    )
-    return [...vms.values()].flatMap(({ id, name, host }) =>
-      known.has(id) ? [] : [{ id, name, host, site: site.name, siteId: site.id }],
-    )
+  const { sites } = agreement.mesh.state
+  const others = onceEach(context, (siteId): Map<string, FoundVm> => {
+    const site = sites[siteId]?.name
+    if (site === undefined || siteId === config.identity.site) return new Map()
+    const digested = observation.digest(siteId)?.digest.vms ?? []
+    const asked = [...(observation.moreVms(siteId)?.vms.values() ?? [])]
+    const vms = [...asked.map(({ id, name, hostId }) => ({ id, name, host: hostId })), ...digested]
+    return new Map(vms.map(({ id, name, host }) => [id, { id, name, host, site, siteId }]))
   })
-  return [...own, ...onceEach(context, others)]
+  return [...own, ...Object.keys(sites).flatMap((site) => others.at(site).filter(({ id }) => !known.has(id)))]
 }
 
 function allPeers({ agreement }: Context): FoundPeer[] {

@@ -42,7 +42,7 @@ import { learnHosts } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
-import { showVms } from '../vms/list.ts'
+import { listedVms } from '../vms/list.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -228,7 +228,9 @@ export const hostAnswers = (context: Context, name: string, host: PeerId): Failu
 
 /** As its site has last reported it. */
 function asListed(context: Context, vm: VmId): Home['vm'] {
-  const view = showVms(context).find(({ id }) => id === vm)
+  const view = listedVms(context)
+    .find(({ id }) => id === vm)
+    ?.view()
   if (view === undefined) return undefined
   const { hostId: host, name, wanted } = view
   return { name, host, isHostLost: isHostLost(context, host), start: wanted === 'running' }

@@ -2,7 +2,7 @@
 import type { MetricName, MetricValues } from '../../observation/metrics.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from '../mesh/show.ts'
-import { showVms } from '../vms/list.ts'
+import { listedVms } from '../vms/list.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
 import type { Context } from './context.ts'
 
@@ -17,11 +17,12 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
   const self = peers.get(context.config.identity.peer)
   const isShown = ({ host, site }: { readonly host: string; readonly site: string }): boolean =>
     isOfMesh || (host === self?.name && site === self.site)
-  const views = loadViews(context, loads).filter(isShown)
+  const ofSites = listedVms(context).filter(({ site }) => isOfMesh || site === self?.site)
+  const listed = new Map(ofSites.map((vm) => [vm.id, vm.view()]))
+  const views = loadViews(context, loads, [...listed.values()]).filter(isShown)
   const hosts = views.filter(({ kind }) => kind === 'host')
   const vms = views.filter(({ kind }) => kind === 'vm')
   const counters = new Map([...loads.values()].flatMap((load) => Object.entries(load.counters)))
-  const listed = new Map(showVms(context).map((vm) => [vm.id, vm]))
   type View = (typeof views)[number]
   const ofHosts = (value: (host: View) => number | null | undefined) =>
     hosts.map((each) => ({ host: each.host, site: each.site, value: value(each) ?? Number.NaN }))

@@ -62,7 +62,7 @@ export function* loadOfMesh(context: Context): Routine<Loads> {
 }
 
 /** Hosts, then VMs, those that use most CPU first. What a host has not answered comes from gossip, or is null. */
-export function loadViews(context: Context, loads: Loads): LoadView[] {
+export function loadViews(context: Context, loads: Loads, listed = showVms(context)): LoadView[] {
   const hosts = showPeers(context).map((peer): LoadView => {
     const load = loads.get(peer.id)
     const known = load?.loads[HOST]
@@ -90,7 +90,7 @@ export function loadViews(context: Context, loads: Loads): LoadView[] {
       Object.entries(each).map(([id, known]) => [id, { known, ageMs, stale: ageMs > STALE_MS }] as const),
     ),
   )
-  const vms = showVms(context)
+  const vms = listed
     .filter(({ state }) => state !== 'stopped')
     .map((vm): LoadView => {
       const { host, id, name, site, state } = vm

@@ -39,34 +39,42 @@ type Entry = { readonly id: VmId; readonly site: string; readonly name: string; 
 /** `after`: site/name. */
 type Part = { readonly after?: string | undefined; readonly limit?: number | undefined }
 
-/** In the order of sites and names. */
-export function showVms(context: Context, { after = '', limit = Infinity }: Part = {}): VmView[] {
-  const { vms } = context.agreement.site.state
-  const [view, site] = [vmViewer(context), context.config.identity.siteName]
-  const own = Object.values(vms).map((vm): Entry => ({
-    id: vm.id,
-    site,
-    name: vm.name,
-    view: () => view(vm),
-  }))
-  const others = onceEach(context, vmsElsewhere(context)).filter(({ id }) => vms[id] === undefined)
-  let listed: ReadonlySet<VmId> | undefined
-  const isListed = (vm: VmId): boolean =>
-    (listed ??= new Set([...own, ...others].map(({ id }) => id))).has(vm)
+export const showVms = (context: Context, { after, limit = Infinity }: Part = {}): VmView[] =>
+  listedVms(context, after)
+    .take(limit)
+    .map((each) => each.view())
+    .toArray()
+
+/** In the order of sites and names. A site is looked at only when the caller gets to it. */
+export function listedVms(context: Context, after = ''): IteratorObject<Entry> {
+  const { agreement, config } = context
+  const { siteName } = config.identity
+  const { vms } = agreement.site.state
+  const view = vmViewer(context)
+  const sites = Map.groupBy(Object.values(agreement.mesh.state.sites), ({ name }) => name)
+  const others = onceEach(context, (site) => reportedBy(context, site))
+  const isListed = (vm: VmId): boolean => vms[vm] !== undefined || others.has(vm)
   const arriving = arrivingVms(context, isListed).map((each): Entry => {
     const shown = showArriving(context, each)
     return { ...shown, view: () => shown }
   })
+  const own = (): Entry[] =>
+    Object.values(vms).map((vm) => ({ id: vm.id, site: siteName, name: vm.name, view: () => view(vm) }))
+  const entriesOf = (site: string): Entry[] => [
+    ...(site === siteName ? own() : []),
+    ...(sites.get(site) ?? []).flatMap(({ id }) => others.at(id)).filter(({ id }) => vms[id] === undefined),
+    ...arriving.filter((each) => each.site === site),
+  ]
   const [afterSite = '', afterName = ''] = after.split('/')
-  const bySite = Map.groupBy([...own, ...others, ...arriving], (each) => each.site)
-  const shown: VmView[] = []
-  for (const [name, entries] of [...bySite].sort(([a], [b]) => compare(a, b))) {
-    if (compare(name, afterSite) < 0 || shown.length >= limit) continue
-    const rest = name === afterSite ? entries.filter((each) => compare(each.name, afterName) > 0) : entries
-    for (const each of rest.sort((a, b) => compare(a.name, b.name)).slice(0, limit - shown.length))
-      shown.push(each.view())
-  }
-  return shown
+  return [...new Set([siteName, ...sites.keys(), ...arriving.map(({ site }) => site)])]
+    .filter((site) => site >= afterSite)
+    .sort(compare)
+    .values()
+    .flatMap((site) =>
+      entriesOf(site)
+        .filter(({ name }) => site > afterSite || name > afterName)
+        .sort((a, b) => compare(a.name, b.name)),
+    )
 }
 
 /** As the mesh's log has it. */
@@ -220,38 +228,36 @@ function lookUp(context: Context, id: PeerId): Host {
   }
 }
 
-/** VMs of other sites. A digest is newer than an answer, or names what the answer has as well. */
-function vmsElsewhere(context: Context): Entry[] {
+/** VMs of another site. Its digest is newer than an answer, or names what the answer has as well. */
+function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const { agreement, config, observation } = context
   const { moves, sites } = agreement.mesh.state
-  return Object.values(sites).flatMap((site): Entry[] => {
-    const seen = site.id === config.identity.site ? undefined : observation.digest(site.id)
-    if (seen === undefined) return []
-    const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
-      ...vm,
-      why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
-      // A digest does not say it, and the mesh's log has each move between sites.
-      job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
-      site: site.name,
-      createdAt: createdAt(vm.id),
-      hostState: hostState(context, vm.hostId),
-      ageMs,
-      stale: isLate || isHostSilent(hostState(context, vm.hostId)),
-    })
-    const entry = ({ id, name }: Pick<Entry, 'id' | 'name'>, show: Entry['view']): Entry => ({
-      id,
-      site: site.name,
-      name,
-      view: show,
-    })
-    const digested = seen.digest.vms.map(({ host, hostName, ...vm }) =>
-      entry(vm, () => view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale)),
-    )
-    const known = new Set(digested.map(({ id }) => id))
-    const { ageMs = 0, vms: more } = observation.moreVms(site.id) ?? {}
-    const asked = [...(more?.values() ?? [])].filter(({ id }) => !known.has(id))
-    return [...digested, ...asked.map((vm) => entry(vm, () => view(vm, ageMs, ageMs > STALE_MS)))]
+  const entries = new Map<VmId, Entry>()
+  const site = sites[id]?.name
+  const seen = id === config.identity.site ? undefined : observation.digest(id)
+  if (site === undefined || seen === undefined) return entries
+  const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
+    ...vm,
+    why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
+    // A digest does not say it, and the mesh's log has each move between sites.
+    job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
+    site,
+    createdAt: createdAt(vm.id),
+    hostState: hostState(context, vm.hostId),
+    ageMs,
+    stale: isLate || isHostSilent(hostState(context, vm.hostId)),
   })
+  const { ageMs = 0, vms: asked } = observation.moreVms(id) ?? {}
+  for (const vm of asked?.values() ?? [])
+    entries.set(vm.id, { id: vm.id, site, name: vm.name, view: () => view(vm, ageMs, ageMs > STALE_MS) })
+  for (const { host, hostName, ...vm } of seen.digest.vms)
+    entries.set(vm.id, {
+      id: vm.id,
+      site,
+      name: vm.name,
+      view: () => view({ ...UNREPORTED, ...vm, hostId: host, host: hostName }, seen.ageMs, seen.stale),
+    })
+  return entries
 }
 
 /** What a digest does not say of a VM. */

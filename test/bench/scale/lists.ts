@@ -1,5 +1,12 @@
-/** Five sites of one peer each have together 10,000 stopped VMs. A client walks through `/v1/vms` at one of them, for longer than answers are kept. */
+/**
+ * A client walks through `/v1/vms` among 10,000 stopped VMs, for longer than answers are kept. It asks a host with as many VMs as a host
+ * may have. Five sites of one peer each stand in for the other 99 hosts.
+ */
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { VERSION } from '../../../node/base/version.ts'
+import { connectControl } from '../../../node/endpoints/control/client.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
 import { Mesh, type Peer, until } from '../../e2e/support.ts'
 import { lower, type Row } from '../bench.ts'
 import { get, type Part, whileWatched } from './readings.ts'
@@ -7,26 +14,28 @@ import { get, type Part, whileWatched } from './readings.ts'
 export const LISTS = 'lists'
 const SITES = 5
 const VMS = 10_000
+const OWN_VMS = 100
 const PAGE = 100
 const PAGES = 500
-const CREATED_AT_ONCE = 8
+const CREATED_AT_ONCE = 12
 
 export const manyVms: Part = async (shares, print) => {
   const mesh = new Mesh()
   const rows: Row[] = []
   try {
     const peers: Peer[] = []
-    for (let site = 0; site < SITES; site++)
+    for (let site = 0; site <= SITES; site++)
       peers.push(
         await mesh.peer(`host${site}`, `site${site}`, { driver: 'tcg', cpus: 1_024, memoryMiB: 65_536 }),
       )
     await mesh.form(...peers)
-    const [peer] = peers as [Peer]
+    const [peer, ...others] = peers as [Peer, ...Peer[]]
+    await create(peer, 0, OWN_VMS)
     let made = 0
     for (const share of shares) {
       const name = `${LISTS}: ${VMS * share} VMs in a mesh`
-      const each = (VMS * share) / SITES
-      await Promise.all(peers.map((host) => create(mesh, host, made, each)))
+      const each = (VMS * share - OWN_VMS) / SITES
+      await Promise.all(others.map((host) => create(host, made, each)))
       made = each
       const whole = async (): Promise<number> =>
         ((await (await get(peer, '/v1/vms')).json()) as { items: [] }).items.length
@@ -58,13 +67,17 @@ export const manyVms: Part = async (shares, print) => {
   return rows
 }
 
-async function create(mesh: Mesh, peer: Peer, from: number, to: number): Promise<void> {
+/** Over one connection: a peer with twenty times the VMs that a host may have is slow to accept new ones. */
+async function create(peer: Peer, from: number, to: number): Promise<void> {
+  const client = await connectControl(join(peer.folder, 'control.sock'), VERSION)
+  if (!client.ok) throw new GodwitError(client.failure)
   let next = from
   const lane = async (): Promise<void> => {
     while (next < to) {
       const spec = { name: `vm${next++}`, cpus: 1, memoryMiB: 16, disks: [{ sizeMiB: 1 }], nics: [] }
-      await mesh.ask(peer, 'vm.create', { spec, start: false })
+      const created = await client.value.ask('vm.create', { spec, start: false }, 60_000)
+      if (!created.ok) throw new GodwitError(created.failure)
     }
   }
-  await Promise.all(Array.from({ length: CREATED_AT_ONCE }, lane))
+  await Promise.all(Array.from({ length: CREATED_AT_ONCE }, lane)).finally(() => client.value.close())
 }
