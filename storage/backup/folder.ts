@@ -3,7 +3,7 @@
  *
  * Invariant: only `create` writes where there is no marker. So the mount point of a disk that was pulled out stays empty.
  */
-import { link, mkdir, open, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises'
+import { link, mkdir, open, readdir, readFile, realpath, rename, rm, stat, unlink } from 'node:fs/promises'
 import { randomBytes } from 'node:crypto'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -96,6 +96,8 @@ export function folderObjects(root: string): Objects {
     create: (name, content) => described(create(name, content)),
     get: (name, range) => described(get(name, range)),
     list: (folder, mustExist) => described(list(folder, mustExist)),
+    // The page cache answers reads also for a file system that is frozen, or whose server is gone. No file has this name.
+    probe: () => unlink(join(root, `probe-${randomBytes(8).toString('hex')}`)),
     // Synced, because a pack may be deleted only once no record that needs it can come back.
     remove: (name) =>
       described(

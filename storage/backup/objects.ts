@@ -19,6 +19,8 @@ export type Objects = {
   list(folder: string, mustExist?: boolean): Promise<Listed[]>
   /** Also done if there is none. */
   remove(name: string): Promise<void>
+  /** For a place that may answer reads while writes hang: a tiny write that changes nothing. */
+  probe?(): Promise<unknown>
 }
 
 export const isFolder = (place: string): boolean => place.startsWith('/')

@@ -28,6 +28,8 @@ const IDLE_MS = 30_000
 const GIVE_UP_MS = 10 * 60_000
 /** For the jobs of a peer that stops to release their locks. */
 const CLOSE_MS = 5_000
+/** Within PLACE_SILENT_MS. A process that is held at each of them cannot report a silence itself. */
+const LOOKS = 6
 /** Threads for files. With Node's four, slow writes would hold up the probe of silence.ts. */
 const FILE_THREADS = '48'
 
@@ -100,6 +102,10 @@ class PlaceProcess {
   readonly #child: Child
   readonly #open = new Map<number, OpenCall>()
   readonly #killed = Promise.withResolvers<void>()
+  /** As the process has reported it. */
+  #isPlaceSilent = false
+  /** Looks in a row that have found the process held. */
+  #heldLooks = 0
   #giveUp: NodeJS.Timeout | undefined
   #lastId = 0
 
@@ -123,10 +129,18 @@ class PlaceProcess {
         count: ({ bytes, id }: { id: number; bytes: number }) => ({
           value: this.#open.get(id)?.task?.count?.(bytes),
         }),
-        silence: (isSilent: boolean) => ({ value: this.#setSilent(isSilent) }),
+        silence: (isSilent: boolean) => {
+          this.#isPlaceSilent = isSilent
+          return { value: this.#updateSilence() }
+        },
       },
     })
+    const looks = setInterval(() => {
+      this.#heldLooks = this.#child.isHeld() ? this.#heldLooks + 1 : 0
+      this.#updateSilence()
+    }, terms.silentMs / LOOKS).unref()
     void this.#child.exited.then((isClean) => {
+      clearInterval(looks)
       clearTimeout(this.#giveUp)
       ended.abort()
       onExit(isClean)
@@ -174,7 +188,9 @@ class PlaceProcess {
     call?.task?.progress(figures)
   }
 
-  #setSilent(isSilent: boolean): void {
+  #updateSilence(): void {
+    const isSilent = this.#isPlaceSilent || this.#heldLooks >= LOOKS
+    if (isSilent === this.isSilent) return
     this.isSilent = isSilent
     clearTimeout(this.#giveUp)
     if (isSilent) this.#giveUp = setTimeout(() => this.#kill(), GIVE_UP_MS).unref()

@@ -1,5 +1,5 @@
 /**
- * Tells a place that hangs from one that is slow: while requests are open and none ends, it asks for the marker, which is tiny.
+ * Tells a place that hangs from one that is slow: while requests are open and none ends, it sends a tiny one.
  * Time is counted in ticks of a timer, so a long computation of this process or a suspend of its host is not taken for silence.
  */
 import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
@@ -21,7 +21,9 @@ export class SilenceWatch {
 
   /** The same objects, whose requests are watched. */
   watch(objects: Objects): Objects {
-    const probe = (): Promise<unknown> => objects.get(MARKER, { start: 0, length: 1 })
+    // A refusal is an answer too.
+    const probe = (): Promise<unknown> =>
+      Promise.allSettled([objects.get(MARKER, { start: 0, length: 1 }), objects.probe?.()])
     const watched = <T>(work: Promise<T>): Promise<T> => {
       const request = { probe }
       this.#open.add(request)
@@ -46,12 +48,10 @@ export class SilenceWatch {
     if (++this.#quietTicks === TICKS) this.#onChange(true)
     if (this.#isProbing || this.#quietTicks < 2) return
     this.#isProbing = true
-    // A refusal is an answer too.
-    const answered = (): void => {
+    void request.probe().then(() => {
       this.#isProbing = false
       this.#heard()
-    }
-    request.probe().then(answered, answered)
+    })
   }
 
   #heard(): void {

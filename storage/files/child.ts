@@ -5,6 +5,7 @@
  * Invariant: it does not outlive its peer, which holds the lock of the data folder.
  */
 import { type ChildProcess, fork } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { extname } from 'node:path'
 import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
@@ -60,6 +61,15 @@ export class Child {
       this.calls.end(errorOf(why))
       return child.exitCode === 0
     })
+  }
+
+  /** Whether its main thread is stopped, or waits in the kernel, at this moment. */
+  isHeld(): boolean {
+    try {
+      return /\) [DTt] [^)]*$/.test(readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1'))
+    } catch {
+      return false
+    }
   }
 
   /** Calls its handler `exit`, which finishes what is in progress. */
