@@ -180,8 +180,11 @@ export const BACKUP_COMMANDS: readonly Command[] = [
 ]
 
 /** Any URL is passed on as it is, and the peer refuses all but s3://. */
-const placeOf = ({ io }: Session, typed: string): string =>
-  /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
+function placeOf({ io }: Session, typed: string): string {
+  // A shell variable that is not set would mean the current folder.
+  if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
+  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
+}
 
 /** Gives the peer what it needs for the place. A new key is printed also with --quiet. */
 async function open(session: Session, path: string, writes: boolean): Promise<Answer<'backup.open'>> {
