@@ -111,6 +111,8 @@ export type Source = Costs &
     /** The destination has not confirmed the last of the memory yet. */
     isInFlight?: boolean | undefined
     memory: MemoryProgress
+    /** What earlier attempts have sent of the memory. */
+    earlierWireBytes: number
     phase: Phase
     /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
     seeds: DiskState
@@ -259,6 +261,7 @@ export function startSource(
     | 'failures'
     | 'isMemorySent'
     | 'memory'
+    | 'earlierWireBytes'
   > & { readonly attempt?: number },
   recovered?: Resumed,
 ): Source {
@@ -288,6 +291,7 @@ export function startSource(
     attempt: recovered?.attempt ?? terms.attempt ?? 0,
     failures: 0,
     isMemorySent: recovered?.attempt !== undefined,
+    earlierWireBytes: 0,
     memory: NO_MEMORY,
     failure:
       recovered?.withdrawn === undefined
@@ -566,6 +570,8 @@ function enter(source: Source, phase: Phase): SourceEffect[] {
   if (phase === 'readying') {
     Object.assign(source, { rest: restOf(source), readied: source.machine })
     source.attempt++
+    source.earlierWireBytes += source.memory.wireBytes
+    source.memory = NO_MEMORY
   }
   source.progressMs = source.nowMs
   source.phase = phase

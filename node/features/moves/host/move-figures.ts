@@ -12,7 +12,10 @@ import type { Source } from '../../../../migration/move/source.ts'
 import { fetchedBytesOf, NO_COST } from '../../../../protocols/move/messages.ts'
 import type { JobStep, JobView } from '../../../rpc/views.ts'
 
-type Move = Pick<Source, 'base' | 'cost' | 'images' | 'memory' | 'phase' | 'round' | 'work'>
+type Move = Pick<
+  Source,
+  'base' | 'cost' | 'earlierWireBytes' | 'images' | 'memory' | 'phase' | 'round' | 'work'
+>
 
 type Figures = Pick<
   JobView,
@@ -49,7 +52,7 @@ export class MoveFigures {
       logicalBytes,
       dedupBytes: cost.dedupBytes,
       compressedBytes: cost.compressedBytes,
-      wireBytes: cost.wireBytes + memory.wireBytes,
+      wireBytes: cost.wireBytes + move.earlierWireBytes + memory.wireBytes,
     }
   }
 

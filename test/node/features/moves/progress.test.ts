@@ -48,6 +48,7 @@ function moving(sizes = [4_000]) {
     images: [],
     cost: NO_COST,
     memory: { wireBytes: 0, memoryBytes: 0, totalBytes: 0 },
+    earlierWireBytes: 0,
     phase: 'seeding',
     round: 0,
   }
@@ -109,4 +110,10 @@ test('progress and bytes on the wire go on after a restart of the destination', 
   t.deepEqual(reports(1, 4_000, 700, 900, { wireBytes: 80, since: 2 }), [3_300, 'disks -: 200/900'])
   t.is(move.cost.wireBytes, 380)
   t.deepEqual(reports(1, 8_000, 950, 1_600), [3_300, 'disks -: 200/900'], 'a message from before it')
+})
+
+test('the bytes on the wire include those of attempts that have failed', (t) => {
+  const { move } = moving()
+  const memory = { wireBytes: 30, memoryBytes: 100, totalBytes: 500 }
+  t.is(new MoveFigures().of({ ...move, memory, earlierWireBytes: 400 }, 500).wireBytes, 430)
 })
