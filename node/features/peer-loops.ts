@@ -20,7 +20,7 @@ import { DEVICE_RELEASE } from './vms/device-release.ts'
 import { UNKNOWN_VMS } from './moves/host/departures.ts'
 import { RESERVATION_EXPIRY } from './moves/host/reservations.ts'
 import { SITE_TIES } from './moves/host/site-ties.ts'
-import { DELETED_MOVES, FORWARDED_COMMANDS } from './moves/host/homes.ts'
+import { DELETED_MOVES, FORWARDED_COMMANDS, UNRECORDED_ARRIVALS } from './moves/host/homes.ts'
 
 /** Between two looks at an interrupted job. */
 const LOOK_MS = 1_000
@@ -92,6 +92,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   SITE_TIES,
   FORWARDED_COMMANDS,
   DELETED_MOVES,
+  UNRECORDED_ARRIVALS,
   INTERRUPTED_JOBS,
   REMOVED_HOSTS,
   FLEET_TRACING,

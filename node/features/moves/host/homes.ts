@@ -14,7 +14,7 @@ import { mayAdopt } from './invited.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { homeOf, takenEpoch } from '../../../state/mesh.ts'
+import { homeOf, isRemoved, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
 import { deletedUnder, type SiteVm } from '../../../state/site.ts'
 import type { SiteCommand } from '../../../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
@@ -22,6 +22,7 @@ import { newGrant } from '../../../vm/record.ts'
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import { movesHome } from '../../../toolkit/arriving-vms.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine } from '../../../base/routine.ts'
 import { proposeMesh, proposeSite } from '../../../toolkit/logs.ts'
@@ -51,6 +52,24 @@ export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreemen
     return move === undefined || move.state === 'intended' ? [] : [{ kind: 'vm-deleted', vm, epoch }]
   }),
 )
+
+/**
+ * A host that was removed before it had recorded a VM that it took leaves that VM in no site's log, where no command reaches it. The leader
+ * records it, so that it can be failed over or deleted like the other VMs of that host.
+ */
+export const UNRECORDED_ARRIVALS = proposing('unrecorded-arrivals', proposeSite, (context) => {
+  const { agreement, border, config } = context
+  const { mesh, site } = agreement
+  return movesHome(mesh.state).flatMap((move): SiteCommand[] => {
+    const { host, to, vm } = move
+    if (to !== config.identity.site || !isRemoved(mesh.state, host) || border.isClosed) return []
+    const epoch = takenEpoch(move)
+    const known = site.state.vms[vm]?.epoch ?? deletedUnder(site.state, vm)
+    const isNewest = compareEpochs(homeOf(mesh.state, vm).epoch, epoch) === 0
+    if (!isNewest || (known !== undefined && compareEpochs(known, epoch) >= 0)) return []
+    return [adoption(site, arrivalOf(move))]
+  })
+})
 
 /** A loop in which the site's leader proposes commands until none is missing. */
 function proposing<C>(
@@ -137,7 +156,7 @@ export class Homes {
     const { agreement, self, site, vms } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
       if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
-      const { vm, disks } = move
+      const { vm } = move
       const epoch = takenEpoch(move)
       const origin = move.recovered && { origin: move.recovered.origin }
       const record = agreement.site.state.vms[vm]
@@ -149,7 +168,7 @@ export class Homes {
       const grant = vms.grantOf(vm)
       if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0)
         vms.take(newGrant(vm, { ...move, ...origin, epoch }))
-      this.#adopt({ ...recordOf(move), ...origin, m: move.m, vm, disks, host: self, epoch })
+      this.#adopt(arrivalOf(move))
     }
   }
 
@@ -169,13 +188,32 @@ export class Homes {
     }
   }
 
-  #adopt(record: Omit<SiteCommand & { kind: 'vm-adopt' }, 'kind' | 'renames'>): void {
+  #adopt(record: Arrival): void {
     const { site } = this.#deps.agreement
     // An empty log, which waits for a new generation, does not tell the group's level, nor whether it has the VM.
     if (site.appliedIndex === 0) return
-    const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
     this.#proposals.run(`adopt ${record.m}`, (done) =>
-      this.#deps.agreement.proposeSite(transition(site, { kind: 'vm-adopt', ...record, ...renames }), done),
+      this.#deps.agreement.proposeSite(adoption(site, record), done),
     )
   }
+}
+
+type Arrival = Omit<SiteCommand & { kind: 'vm-adopt' }, 'kind' | 'renames'>
+
+function arrivalOf(move: MeshMove): Arrival {
+  const { disks, host, m, recovered, vm } = move
+  return {
+    ...recordOf(move),
+    ...(recovered && { origin: recovered.origin }),
+    m,
+    vm,
+    disks,
+    host,
+    epoch: takenEpoch(move),
+  }
+}
+
+function adoption(site: { readonly level: number }, record: Arrival): SiteCommand {
+  const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
+  return transition(site, { kind: 'vm-adopt', ...record, ...renames })
 }
