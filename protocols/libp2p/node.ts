@@ -114,6 +114,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
   libp2p.addEventListener('peer:identify', ({ detail }) => sharedPort.addObserved(detail))
   const transport: Libp2pTransport = new Libp2pTransport(libp2p, gate, log, {
     dialler: libp2p.services.dialler,
+    confirmAddresses: libp2p.services.listening.confirm,
     lookUp: (peer, timeoutMs) => directory.addressesOf(peer, timeoutMs),
     sockets,
     shaper: config.shaper ?? new Shaper(),

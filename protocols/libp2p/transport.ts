@@ -51,6 +51,8 @@ import { needOf, dialAllowanceMs } from '../keep-alive.ts'
 type Log = (line: string) => void
 type Options = {
   readonly dialler: Dialler
+  /** Makes libp2p name the public addresses that this host has just got. */
+  readonly confirmAddresses: () => void
   /** Asks other peers for the addresses of a peer. */
   readonly lookUp: (peer: PeerId, timeoutMs: number) => Promise<readonly string[]>
   readonly sockets: BulkSockets
@@ -70,6 +72,7 @@ export class Libp2pTransport implements Transport {
   readonly #log: Log
   readonly connections: Connections
   readonly #relayed: () => string[]
+  readonly #confirmAddresses: () => void
   readonly #sockets: BulkSockets
   readonly #channels = new Map<string, NonNullable<Service['channel']>>()
   readonly #roundTrips: RoundTrips
@@ -95,6 +98,7 @@ export class Libp2pTransport implements Transport {
     this.#log = log
     this.#removalNotices = new RemovalNotices(gate, log)
     this.#relayed = relayed
+    this.#confirmAddresses = options.confirmAddresses
     this.#sockets = sockets
     this.connections = new Connections(libp2p, { gate, dialler, lookUp, log })
     this.#roundTrips = new RoundTrips(
@@ -302,6 +306,8 @@ export class Libp2pTransport implements Transport {
   }
 
   addresses(): string[] {
+    // A peer that joins keeps these, and may have no other way into the mesh.
+    this.#confirmAddresses()
     return [...this.ownAddresses(), ...this.#relayed()]
   }
 
