@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { vmNamed } from '../e2e/guests.ts'
 import { type Ran, until } from '../e2e/support.ts'
+import { qemu10 } from '../guest/qemu-10.ts'
 import { busyboxImage, systemRoot } from '../lab/container-images.ts'
 import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
 import { allowingBridges } from '../faults/server/scene.ts'
@@ -44,6 +45,7 @@ async function importNewerKernel(): Promise<void> {
 test.before(async (t) => {
   t.timeout(TEST_MS)
   useOwnGroups()
+  process.env['PATH'] = `${process.env['PATH']}:${qemu10('aarch64')}`
   sites = await openSites({ hosts: { hill: [] }, forms: false })
   const tower = sites.machine('tower')
   await once(
@@ -166,7 +168,7 @@ test.serial('it keeps its kernel until it is given a newer one, also through a b
   await typed(`vm backup app --to ${file('backups')} --plain`)
   await typed('vm stop app')
   await typed('vm delete app --yes')
-  await typed(`backup restore ${file('backups')} app --plain --no-start`, 'quay')
+  await typed(`backup restore ${file('backups')} app --to harbour --plain --no-start`, 'quay')
   await sites.lab.down('town')
   await typed('vm start app', 'quay')
   await until(
