@@ -120,7 +120,7 @@ export class Observation {
   readonly #tasks: Tasks
   /** What the last digest was made of: how far the site's log was applied, and what others learn at once. */
   #digestedIndex = -1
-  /** When this peer last heard of a leader of its site. */
+  /** When a peer of this site was last known to lead it. */
   #ledMs: number
   #digestedFacts = ''
   /** The newest digest that this peer has published to a quiet mesh. */
@@ -173,10 +173,10 @@ export class Observation {
     this.#comparisons.start()
     this.#tasks.nowAndEvery(TICK_MS, () => {
       const nowMs = clock.nowMs()
-      const { appliedIndex, leader } = this.#deps.agreement.site
-      if (leader !== '') this.#ledMs = nowMs
+      const { appliedIndex, role } = this.#deps.agreement.site
+      if (this.#isLedFromInside()) this.#ledMs = nowMs
       const isLeader = this.#speaksForSite(nowMs)
-      if (isLeader && (appliedIndex !== this.#digestedIndex || leader === '')) this.#siteChanged()
+      if (isLeader && (appliedIndex !== this.#digestedIndex || role !== 'leader')) this.#siteChanged()
       this.#digestedIndex = appliedIndex
       for (const effect of stepSchedule(this.#schedule, { kind: 'tick', nowMs, isLeader }, dice))
         this.#publish(effect)
@@ -209,12 +209,13 @@ export class Observation {
   }
 
   /**
-   * The leader, and while there has been none for a while the first reachable peer: other sites should know that nothing can change there.
+   * The leader, and while no peer of the site has led for a while the first reachable one: other sites should know that nothing can change
+   * there, and a witness of another site, which leads while all hosts drain, has no samples.
    */
   #speaksForSite(nowMs: number): boolean {
     const { mesh, site } = this.#deps.agreement
     if (site.role === 'leader') return true
-    if (site.leader !== '' || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
+    if (this.#isLedFromInside() || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
     // A host that has not got the log yet would report a site without VMs.
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
@@ -223,6 +224,12 @@ export class Observation {
         (peer === this.#self || this.liveness.reachability(peer).reachable),
     )
     return first === this.#self
+  }
+
+  #isLedFromInside(): boolean {
+    const { mesh, site } = this.#deps.agreement
+    const own = this.#config.identity.site
+    return site.leader !== '' && (mesh.state.peers[site.leader]?.site ?? own) === own
   }
 
   #siteChanged(): void {
