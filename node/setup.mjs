@@ -59,6 +59,7 @@ const TOOLS = [
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
         ['mmdebstrap', 'mmdebstrap'],
+        ['qemu-system-aarch64', 'qemu-system-arm'],
       ]
     : []),
 ]
