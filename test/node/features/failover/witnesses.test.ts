@@ -334,3 +334,30 @@ long('a peer of an older version is refused as a witness', (t) => {
   })
   t.is(groupAt(mesh, 'aa-1').state.witness, undefined)
 })
+
+test('other sites see the changes of a site that its remote witness leads', (t) => {
+  const mesh = new PairMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: name === 'aa' ? 2 : 1 })))
+  mesh.value('bb-1', 'site.witness', { name: 'aa', peer: 'bb-1' })
+  const id = mesh.running('web', 'aa-1')
+  mesh.run(30_000)
+  // A host that lacks an entry cannot win the election, and one that drains is not handed the lead.
+  lead(mesh, 'aa-1')
+  mesh.host('aa-2').kill()
+  mesh.value('aa-1', 'site.protect', { changes: { every: '1h' } })
+  mesh.host('aa-1').kill()
+  mesh.run(10_000)
+  for (const host of ['aa-1', 'aa-2']) {
+    const peer = mesh.host(host).terms.id
+    mesh.context('cc-1').agreement.proposeMesh({ kind: 'peer-drain', peer, draining: true }, () => {})
+  }
+  mesh.run(5_000)
+  mesh.host('aa-2').start()
+  const isLedByWitness = (): boolean => nameOf(mesh, groupAt(mesh, 'aa-2').leader) === 'bb-1'
+  mesh.until('the witness leads', isLedByWitness)
+  mesh.host('aa-1').start()
+  mesh.run(10_000)
+  mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true, dryRun: false })
+  const listed = () => mesh.value<Answer<'vm.list'>>('cc-1', 'vm.list', { whole: false })
+  mesh.until('cc sees it stopped', () => listed().find((vm) => vm.id === id)?.state === 'stopped', 90_000)
+  t.true(isLedByWitness())
+})
