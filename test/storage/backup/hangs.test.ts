@@ -7,7 +7,6 @@ import { SILENT_PHASE } from '../../../storage/backup/backups.ts'
 import { openBackups } from '../../../storage/backup/peer-backups.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../contracts/until.ts'
-import { longSerial } from '../../tier.ts'
 import { newHost, pointOf, TASK } from './support.ts'
 
 /** @returns What ends the hang. */
@@ -41,7 +40,7 @@ test.serial('a stopped process counts as a place that hangs', (t) =>
 )
 
 const hasLoops = process.getuid?.() === 0 && spawnSync('losetup', ['--find']).status === 0
-const withLoops = hasLoops ? longSerial : test.serial.skip
+const withLoops = hasLoops ? test.serial : test.serial.skip
 
 withLoops('a frozen file system counts as a place that hangs', (t) =>
   outlasts(t, (folder) => {
