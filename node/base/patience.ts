@@ -23,7 +23,7 @@ const NO_SIGNS: Signs = { heardMs: -Infinity, isProbing: false, delayMs: 0, dela
 export class Patience {
   readonly #transport: Pick<Transport, 'path' | 'request'>
   readonly #clock: Clock
-  /** Of the peers that were ever probed, or have sent a heartbeat. */
+  /** Has an entry for each peer that was ever probed, or has sent a heartbeat. */
   readonly #signs = new Map<PeerId, Signs>()
 
   constructor({ clock, transport }: { clock: Clock; transport: Pick<Transport, 'path' | 'request'> }) {
@@ -62,7 +62,7 @@ export class Patience {
   noteHeartbeat(peer: PeerId, nextMs: number): void {
     const signs = this.#signsOf(peer)
     const lateMs = this.#clock.nowMs() - signs.dueMs
-    // After a longer silence the peer was cut off, or did not lead.
+    // A longer gap says nothing about the peer's speed: its link was down, or it was not the leader in between.
     if (lateMs < DELAY.silentMsMax) this.#noteDelay(peer, lateMs)
     signs.dueMs = this.#clock.nowMs() + nextMs
   }
@@ -82,7 +82,7 @@ export class Patience {
 
   #noteDelay(peer: PeerId, delayMs: number): void {
     const signs = this.#signsOf(peer)
-    // A similar delay keeps the longest one from being forgotten.
+    // The longest delay is forgotten after `keptMs`, unless one of more than half its length occurs meanwhile.
     if (delayMs > signs.delayMs / 2) signs.delayedMs = this.#clock.nowMs()
     signs.delayMs = Math.max(signs.delayMs, delayMs)
   }

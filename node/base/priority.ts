@@ -1,6 +1,6 @@
 /**
  * Gives the thread that renews leases and votes precedence over the guests of its host. Linux sets priorities for each thread, and
- * `chrt --reset-on-fork` keeps this one from being inherited: guests, programs and worker threads stay equals.
+ * `chrt --reset-on-fork` keeps this one from being inherited: guests, programs and the threads for files keep the usual priority.
  */
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { setPriority } from 'node:os'

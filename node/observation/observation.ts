@@ -209,8 +209,9 @@ export class Observation {
   }
 
   /**
-   * The leader, and while no peer of the site has led for a while the first reachable one: other sites should know that nothing can change
-   * there, and a witness of another site, which leads while all hosts drain, has no samples.
+   * Whether this peer publishes its site's digest. Usually the leader does. If no peer of the site has been the leader for a while, the first
+   * reachable one does. Then either the site has no leader, which other sites should learn, or its witness at another site leads. That
+   * witness cannot make the digest, because it gets no samples from the hosts.
    */
   #speaksForSite(nowMs: number): boolean {
     const { mesh, site } = this.#deps.agreement

@@ -57,6 +57,9 @@ export function extractUserData(
   }
 }
 
-/** Checks the text first: most specs have none, and this runs every few seconds. A VM that came back from a backup has an empty text, which hides nothing. */
+/**
+ * Searches the spec's text before it parses it, because most specs have no user data and this runs every few seconds. Empty user data, which
+ * a VM restored from a backup may have, holds no secret and stays in the spec.
+ */
 const hasUserData = (vm: { readonly spec: string }): boolean =>
   vm.spec.includes('"cloudInit"') && Boolean(userDataIn(specOf(vm)))

@@ -51,7 +51,7 @@ import { needOf, dialAllowanceMs } from '../keep-alive.ts'
 type Log = (line: string) => void
 type Options = {
   readonly dialler: Dialler
-  /** Makes libp2p name the public addresses that this host has just got. */
+  /** libp2p leaves a new public address of this host out of its list until this is called. */
   readonly confirmAddresses: () => void
   /** Asks other peers for the addresses of a peer. */
   readonly lookUp: (peer: PeerId, timeoutMs: number) => Promise<readonly string[]>
@@ -306,7 +306,7 @@ export class Libp2pTransport implements Transport {
   }
 
   addresses(): string[] {
-    // A peer that joins keeps these, and may have no other way into the mesh.
+    // A joining peer stores this list. If a new address were missing from it, that peer might never reach the mesh.
     this.#confirmAddresses()
     return [...this.ownAddresses(), ...this.#relayed()]
   }

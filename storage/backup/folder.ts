@@ -96,7 +96,8 @@ export function folderObjects(root: string): Objects {
     create: (name, content) => described(create(name, content)),
     get: (name, range) => described(get(name, range)),
     list: (folder, mustExist) => described(list(folder, mustExist)),
-    // The page cache answers reads also for a file system that is frozen, or whose server is gone. No file has this name.
+    // The page cache may answer a read although the file system is frozen or its server is gone. Deleting a file that does not exist
+    // has to ask the file system, and changes nothing.
     probe: () => unlink(join(root, `probe-${randomBytes(8).toString('hex')}`)),
     // Synced, because a pack may be deleted only once no record that needs it can come back.
     remove: (name) =>

@@ -28,7 +28,10 @@ const IDLE_MS = 30_000
 const GIVE_UP_MS = 10 * 60_000
 /** For the jobs of a peer that stops to release their locks. */
 const CLOSE_MS = 5_000
-/** Within PLACE_SILENT_MS. A process that is held at each of them cannot report a silence itself. */
+/**
+ * How often within PLACE_SILENT_MS the peer checks the state of a place's process. A process that is stopped or blocked in the kernel at
+ * every check cannot report anything, so its place counts as silent.
+ */
 const LOOKS = 6
 /** Threads for files. With Node's four, slow writes would hold up the probe of silence.ts. */
 const FILE_THREADS = '48'
@@ -102,9 +105,9 @@ class PlaceProcess {
   readonly #child: Child
   readonly #open = new Map<number, OpenCall>()
   readonly #killed = Promise.withResolvers<void>()
-  /** As the process has reported it. */
+  /** Whether the process has reported that its place does not answer. */
   #isPlaceSilent = false
-  /** Looks in a row that have found the process held. */
+  /** How many checks in a row have found the process stopped or blocked. */
   #heldLooks = 0
   #giveUp: NodeJS.Timeout | undefined
   #lastId = 0

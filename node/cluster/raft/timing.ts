@@ -36,7 +36,10 @@ type Timed = Pick<
  * agreed.
  */
 const RELAXED_MS = 30_000
-/** If a replaced leader is heard again within this time, it was slow and not dead, so the election was needless. */
+/**
+ * A former leader that sends a message within this time after its successor's election had only been slow. This member then asks for a
+ * longer election timeout, so that the next such delay causes no election.
+ */
 const STALL_MS = 5_000
 /** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
 const UNANSWERED_MAX = 64

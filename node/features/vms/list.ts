@@ -228,7 +228,7 @@ function lookUp(context: Context, id: PeerId): Host {
   }
 }
 
-/** VMs of another site. Its digest is newer than an answer, or names what the answer has as well. */
+/** The VMs that another site reports, in its digest or in answer to `vm.page`. If both name a VM, the digest counts. */
 function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const { agreement, config, observation } = context
   const { moves, sites } = agreement.mesh.state

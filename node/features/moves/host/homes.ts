@@ -54,8 +54,8 @@ export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreemen
 )
 
 /**
- * A host that was removed before it had recorded a VM that it took leaves that VM in no site's log, where no command reaches it. The leader
- * records it, so that it can be failed over or deleted like the other VMs of that host.
+ * The new host of a VM adds it to its site's log. If that host is removed first, the VM is in no site's log, and no command finds it. So the
+ * site's leader adds it instead. Then it can be failed over or deleted like the other VMs of the removed host.
  */
 export const UNRECORDED_ARRIVALS = proposing('unrecorded-arrivals', proposeSite, (context) => {
   const { agreement, border, config } = context
