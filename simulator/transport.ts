@@ -137,7 +137,7 @@ export class SimTransport implements Transport {
       const leftMs = Math.floor(moreMs())
       if (leftMs > 0) return void (timer = clock.after(leftMs, () => timeOut(afterMs + leftMs)))
       withdraw()
-      end(failed({ code: 'TIMEOUT', what: protocol, afterMs }))
+      end(failed({ code: 'TIMEOUT', what: 'the request', afterMs }))
     }
     let timer = clock.after(timeoutMs + dialMs, () => timeOut(timeoutMs))
     if (asked.size >= REQUESTS_PER_PEER_MAX) return this.#soon(() => end(failed(busy(to))))
