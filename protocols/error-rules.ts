@@ -721,7 +721,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 4,
     say: (f) => `group ${f.group} may have carried out the change: ${f.why}`,
-    next: () => 'godwit raft list, and look at the result before you repeat the command',
+    next: (f) => `${f.check ?? 'godwit raft list'}, and look at the result before you repeat the command`,
   },
   SESSION_EXPIRED: {
     retry: true,

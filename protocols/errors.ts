@@ -166,7 +166,8 @@ export type Failure =
   | { code: 'NOT_LEADER'; group: string; leader: string }
   | { code: 'NOT_VOTER'; group: string; peer: string; choices: string[] }
   | { code: 'PROPOSAL_DROPPED'; group: string; why: Words }
-  | { code: 'OUTCOME_UNKNOWN'; group: string; why: string }
+  /** `check`: the command that shows whether it was carried out. */
+  | { code: 'OUTCOME_UNKNOWN'; group: string; why: string; check?: string }
   | { code: 'SESSION_EXPIRED'; group: string; session: number }
   /** `pending`: the command is in a log, and may be committed later. */
   | { code: 'NO_QUORUM'; group: string; voters: number; missing: string[]; afterMs: number; pending: boolean }

@@ -38,6 +38,7 @@ export function* withEffect(
   const { failure } = outcome
   if (failure.code === 'TIMEOUT' && failure.what === 'the request')
     refuse({ ...failure, next: `${check}: the command may have been carried out` })
+  if (failure.code === 'OUTCOME_UNKNOWN') refuse({ ...failure, check })
   // With an effect it comes from a peer that is nearer to the silent one.
   if (failure.code !== 'PEER_UNREACHABLE' || failure.effect !== undefined) refuse(failure)
   const { afterMs, peer } = failure

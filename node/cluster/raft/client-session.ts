@@ -8,7 +8,8 @@
  *                no answer, or not carried out    again after LEADER_AGAIN_MS, and at once when the leader changes
  *                                     └──┴─▶ after PROPOSE_MS: refused when it was surely not carried out, else OUTCOME_UNKNOWN
  *
- * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/base/patience.ts).
+ * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/base/patience.ts), or while this peer itself stalls. If another
+ * leader was elected meanwhile, that one is still asked.
  *
  * Invariant: a proposal that may still be carried out is never reported as refused. So when a session has expired, only
  * commands that can be in no log are sent again in a new session.
@@ -31,7 +32,9 @@ type Session = { readonly id: number; next: number; readonly open: Set<number> }
 
 /** A request that is tried until it is answered, or its time is over. */
 type Attempts = {
-  readonly endMs: number
+  endMs: number
+  /** `endMs` was moved for the successor of a slow leader. That happens once. */
+  isExtended?: true
   readonly asked: () => Asked
   readonly done: Done<Outcome<unknown>>
   /** Why the last attempt failed that may have been carried out. */
@@ -228,11 +231,17 @@ export class ClientSession {
     if (!this.#attempts.has(attempts)) return
     attempts.timer?.cancel()
     const turn = ++attempts.turn
-    const leftMs = attempts.endMs - this.#clock.nowMs()
-    if (leftMs <= 0) return this.#giveUp(attempts)
-    attempts.leader = this.#group.leader
+    const leftMs = (): number => attempts.endMs - this.#clock.nowMs()
+    const { leader } = this.#group
+    const isReplaced = attempts.leader !== '' && leader !== '' && leader !== attempts.leader
+    if (leftMs() <= 0 && isReplaced && attempts.isExtended !== true) {
+      attempts.isExtended = true
+      attempts.endMs = this.#clock.nowMs() + ATTEMPT_MS
+    }
+    if (leftMs() <= 0) return this.#giveUp(attempts)
+    attempts.leader = leader
     attempts.unanswered++
-    this.#reach(attempts.asked(), Math.min(leftMs, ATTEMPT_MS), (outcome) => {
+    this.#reach(attempts.asked(), Math.min(leftMs(), ATTEMPT_MS), (outcome) => {
       attempts.unanswered--
       if (!this.#attempts.has(attempts)) return
       if (outcome.ok) return this.#end(attempts, outcome)
@@ -245,8 +254,9 @@ export class ClientSession {
       if (failure.code === 'SESSION_EXPIRED')
         return isSure ? this.#end(attempts, outcome) : this.#giveUp(attempts)
       if (turn !== attempts.turn) return
-      if (this.#clock.nowMs() + LEADER_AGAIN_MS >= attempts.endMs) return this.#giveUp(attempts)
-      attempts.timer = this.#tasks.after(LEADER_AGAIN_MS, () => this.#attempt(attempts))
+      // Also when the time is over: a leader that steps down fails its proposals before it notes its successor.
+      const againMs = Math.max(0, Math.min(Math.ceil(leftMs()), LEADER_AGAIN_MS))
+      attempts.timer = this.#tasks.after(againMs, () => this.#attempt(attempts))
     })
   }
 

@@ -72,3 +72,29 @@ test('a command outlasts the first long stall of a leader whose heartbeats have 
   stall(3_000)
   t.like(create(mesh, 'aa-2', 'late'), { ok: true })
 })
+
+test('a leader that stalls with a proposal in its log asks its successor when it goes on', (t) => {
+  const { mesh, leader } = settled()
+  t.like(create(mesh, leader, 'first'), { ok: true })
+  const { life } = mesh.host(leader).plug()
+  const { site } = mesh.context(leader).agreement
+  const submit = site.submit.bind(site)
+  site.submit = (...args) => {
+    site.submit = submit
+    submit(...args)
+    life.pause()
+    mesh.world.after(2 * PROPOSE_MS, () => life.resume())
+  }
+  t.like(create(mesh, leader, 'second'), { ok: true })
+  t.not(mesh.context(leader).agreement.site.role, 'leader')
+})
+
+test('a change whose leader falls silent names the command that shows its outcome', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  t.like(create(mesh, 'aa-2', 'till'), { ok: true })
+  mesh.run(1_000)
+  mesh.host('aa-1').plug().life.pause()
+  t.like(mesh.answer('aa-2', 'vm.set', { name: 'till', changes: { cpus: 2 }, dryRun: false }), {
+    failure: { code: 'OUTCOME_UNKNOWN', check: 'godwit vm show aa/till' },
+  })
+})
