@@ -34,6 +34,8 @@ export type LocalVm = {
   operation: Operation['kind'] | undefined
   /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */
   isRead: boolean
+  /** Its move keeps the guest paused for long. The driver reports a pause only once the destination has all of the memory. */
+  isStoppedByMove: boolean
   failures: number
   /** Of a container, whose start succeeds also when its command fails a moment later. */
   crashes?: { readonly count: number; readonly atMs: number } | undefined
@@ -98,6 +100,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   hasImages: false,
   operation: undefined,
   isRead: false,
+  isStoppedByMove: false,
   ...NO_FAILURES,
   hasPoweredOff: false,
   broughtAs: undefined,
@@ -158,10 +161,10 @@ const SHOWN: { readonly [K in Operation['kind']]?: LocalState } = {
   fetch: 'fetching',
 }
 
-export function stateOf({ machine, operation, failure }: LocalVm): LocalState {
+export function stateOf({ machine, operation, failure, isStoppedByMove }: LocalVm): LocalState {
   const shown = operation && SHOWN[operation]
   if (shown !== undefined) return shown
-  if (machine?.state === 'running') return 'running'
+  if (machine?.state === 'running') return isStoppedByMove ? 'paused' : 'running'
   if (machine?.state === 'paused' && machine.paused === 'asleep') return 'asleep'
   if (machine?.state === 'paused' || machine?.state === 'held') return 'paused'
   return failure === undefined ? 'stopped' : 'failed'

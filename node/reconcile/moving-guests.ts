@@ -4,12 +4,14 @@
  */
 import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
+import type { Timer } from '../../protocols/clock.ts'
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began, DirectAddress } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { Routine, Runner } from '../base/routine.ts'
+import type { Tasks } from '../base/tasks.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
 import type { Moment } from '../drivers/moment.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -18,9 +20,14 @@ import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from '.
 import { type LocalVm, promisedTo } from './local-vm.ts'
 import type { Dependencies } from './wanted-state.ts'
 
+/** A guest counts as running during the pause of its move, until that has lasted this long. */
+const LONG_PAUSE_MS = 1_000
+
 type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
   readonly runner: Runner
+  readonly tasks: Tasks
+  changed(): void
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */
   busyWith(local: LocalVm): string | undefined
@@ -145,15 +152,37 @@ export class MovingGuests {
   ): { cancel(): void } | undefined {
     const { transfer } = this.#ports.drivers.of(vm)
     // A guest that is about to start again can be sent soon.
-    return this.#whileFree(vm, done, ({ machine }) => {
-      if (transfer === undefined || machine === undefined) {
+    return this.#whileFree(vm, done, (local) => {
+      if (transfer === undefined || local.machine === undefined) {
         done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
         return undefined
       }
-      const sent = this.#ports.whileAlone(vm, 'it is being moved', done)
-      const stopped = (hasStopped: boolean): void => this.#ports.cards.steer(vm, hasStopped)
+      const notePause = this.#reportLongPauses(local)
+      const sent = this.#ports.whileAlone<Sent>(vm, 'it is being moved', (outcome) => {
+        notePause(false)
+        done(outcome)
+      })
+      const stopped = (hasStopped: boolean): void => {
+        this.#ports.cards.steer(vm, hasStopped)
+        notePause(hasStopped)
+      }
       return sent && transfer.send(vm, { ...order, stopped }, progress, sent)
     })
+  }
+
+  /** @returns What to call when a move stops the guest's CPUs, and when that pause is over. */
+  #reportLongPauses(local: LocalVm): (hasStopped: boolean) => void {
+    let timer: Timer | undefined
+    const report = (isStopped: boolean): void => {
+      if (local.isStoppedByMove === isStopped) return
+      local.isStoppedByMove = isStopped
+      this.#ports.changed()
+    }
+    return (hasStopped) => {
+      timer?.cancel()
+      if (hasStopped) timer = this.#ports.tasks.after(LONG_PAUSE_MS, () => report(true))
+      else report(false)
+    }
   }
 
   /** Tells which spec a move brings, before its disks are staged. */

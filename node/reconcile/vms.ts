@@ -138,6 +138,8 @@ export class Vms {
       busyWith: (local) => this.#busyWith(local),
       awaitsOperator: (local) => awaitsOperator(local, deps),
       runner: this.#runner,
+      tasks: this.#tasks,
+      changed: () => deps.changed(),
       makeDisks: (local) => makeDisks(local, this.#actionPorts, this.#compareDisks(local)),
       whileAlone: (...args) => deps.whileAlone(...args),
       cards: deps,

@@ -118,7 +118,7 @@ function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entr
         params['name'] === name &&
         (site === undefined || site === homeNameOf(context, String(vm)))
       )
-    const isMove = code === 'move-phase' || params['kind'] === 'move'
+    const isMove = code === 'move-phase' || code === 'move-attempt-failed' || params['kind'] === 'move'
     const isNamed = isMove ? params['name'] === name : code === 'peer-request' && subject === name
     // These events have only a name, which means the VM of their peer's site if that has one.
     return (

@@ -30,6 +30,30 @@ test('it is paused for a moment, and counts on at the destination', (t) => {
   t.true(countOf(mesh, id) > before + 40)
 })
 
+test('while a move that hangs keeps it paused, no peer says that it runs', (t) => {
+  const mesh = new Mesh()
+  mesh.running('web', 'aa-1')
+  const ends: (() => void)[] = []
+  const send: GuestTransfer['send'] = (vm, { stopped }, _progress, done) => {
+    stopped?.(true)
+    ends.push(() => done({ ok: false, failure: { code: 'HYPERVISOR', vm, why: 'the link was cut' } }))
+    return { cancel: () => {} }
+  }
+  Object.assign(mesh.context('aa-1').ports.drivers.main.transfer as object, { send })
+  const stateAt = (host: string): string =>
+    mesh.value<{ state: string }[]>(host, 'vm.list', {})[0]?.state ?? ''
+  begin(mesh)
+  mesh.until('it is paused', () => ends.length > 0)
+  t.is(stateAt('aa-1'), 'running')
+  mesh.run(1_100)
+  t.is(stateAt('aa-1'), 'moving')
+  mesh.until('the other site knows', () => stateAt('bb-1') === 'paused', 3_000)
+  ends[0]?.()
+  t.is(stateAt('aa-1'), 'running')
+  mesh.run(1_000)
+  t.regex(JSON.stringify(mesh.value('aa-1', 'events', { vm: 'web' })), /has failed: .*the link was cut/)
+})
+
 test('its memory keeps to the limit of the move as well', (t) => {
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
