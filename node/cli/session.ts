@@ -171,7 +171,7 @@ export class Session implements Typed {
   /**
    * Parameters that are undefined are not sent, so an older peer need not know them.
    *
-   * @param ifSlow What to type when the answer takes long.
+   * @param ifSlow What to say when the answer takes long.
    * @throws GodwitError the peer's failure, TIMEOUT, or DAEMON_UNREACHABLE.
    */
   async ask<M extends Method>(

@@ -26,7 +26,7 @@ const rows = {
   'image-publish': { done: 'published', advice: again('image publish') },
   backup: {
     done: 'backed up',
-    advice: (vm) => `godwit vm backup ${vm} again: it goes on from what was written`,
+    advice: (vm) => `${again('vm backup')(vm)}: it goes on from what was written`,
   },
   'backup-restore': {
     done: 'restored',

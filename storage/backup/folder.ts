@@ -26,6 +26,8 @@ export function folderObjects(root: string): Objects {
   const described = <T>(work: Promise<T>): Promise<T> =>
     work.catch((error: unknown) => {
       if (error instanceof GodwitError) throw error
+      if ((error as NodeJS.ErrnoException).code === 'ENOTDIR')
+        throw unusable(root, 'it is a file, or lies below one', 'name a folder')
       const failure = fileFailure(error, root)
       throw unusable(root, failure.code === 'DISK_FULL' ? DISK_IS_FULL : (error as Error).message)
     })

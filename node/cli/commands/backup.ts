@@ -206,14 +206,16 @@ async function open(session: Session, path: string, writes: boolean): Promise<An
     accessKeyId: variable('AWS_ACCESS_KEY_ID'),
     secretAccessKey: variable('AWS_SECRET_ACCESS_KEY'),
   }
-  const opened = await session.get('backup.open', {
+  const opening = {
     path,
     key: file && readText(io, file),
     login: isBucket ? login : undefined,
     plain: session.has('plain'),
     isNew: session.has('new'),
     writes,
-  })
+  }
+  const ifSlow = `${path} has not answered yet`
+  const { value: opened } = await session.ask('backup.open', opening, session.timeoutMs, ifSlow)
   if (opened.isFresh)
     io.err(
       `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,

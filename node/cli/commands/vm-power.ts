@@ -1,5 +1,6 @@
 /** Commands that start, stop, pause and restart guests. */
 import type { Command } from '../command.ts'
+import type { Values, Words } from '../invocation.ts'
 import { YES } from '../input/confirmation.ts'
 import { VMS } from './arguments.ts'
 import { QUEUE_FLAGS } from '../queue.ts'
@@ -7,6 +8,11 @@ import { QUEUE_FLAGS } from '../queue.ts'
 const KILL = { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }
 const HOST_AWAY =
   'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'
+
+const adviseKill =
+  (verb: string) =>
+  ({ vm }: Words, { kill }: Values): string | undefined =>
+    kill === true ? undefined : `if the guest does not react: godwit vm ${verb} ${vm} --kill`
 
 export const VM_POWER_COMMANDS: readonly Command[] = [
   {
@@ -54,8 +60,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     waits: true,
     kind: 'vm',
     params: ({ vm }, { kill }) => ({ name: vm, kill: kill === true }),
-    ifSlow: ({ vm }, { kill }) =>
-      kill === true ? undefined : `if the guest does not react: godwit vm stop ${vm} --kill`,
+    ifSlow: adviseKill('stop'),
   },
   {
     name: 'vm restart',
@@ -72,6 +77,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     waits: true,
     kind: 'vm',
     params: ({ vm }, { kill }) => ({ name: vm, ...(kill === true && { kill }) }),
+    ifSlow: adviseKill('restart'),
   },
   {
     name: 'vm reset',

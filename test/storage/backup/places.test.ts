@@ -49,6 +49,7 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
   writeFileSync(fstab, `# ${host.folder}\nUUID=1 / ext4 defaults\nUUID=2 ${usb} ext4 nofail\n`)
   t.regex((await whyUnmounted(join(usb, 'godwit'), fstab)) ?? '', /is not mounted/)
   t.is(await whyUnmounted(plain, fstab), undefined)
+  await t.throwsAsync(open(crane, fstab, {}), { message: /it is a file/ })
 })
 
 test('a place that hangs says so, holds no other, and its job can be cancelled', async (t) => {
