@@ -9,5 +9,5 @@ export const backupPlace = z
   .max(512)
   .refine(
     (text) => FOLDER.test(text) || BUCKET.test(text),
-    'write the absolute path of a folder, or s3://bucket/path with letters, digits and . _ = - in the path; without / at the end',
+    'write the absolute path of a folder, or s3://bucket/path: 3 to 63 small letters, digits and . - for the bucket, letters, digits and . _ = - in the path; without / at the end',
   )
