@@ -13,7 +13,7 @@ import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
 import { findPoint } from '../points/catalog.ts'
-import { captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
+import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
@@ -85,7 +85,7 @@ function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId): Rou
     if (!shown.ok && clock.nowMs() - heardMs >= SILENT_MS) refuse(shown.failure)
     if (!shown.ok) continue
     heardMs = clock.nowMs()
-    job.progress({ step: shown.value.work ?? null })
+    job.progress({ phase: capturePhase(shown.value.vm.state), step: shown.value.work ?? null })
   }
 }
 

@@ -25,6 +25,10 @@ const START_MS = 40 * SETTLE_MS
 
 type Named = { readonly id: VmId; readonly name: string }
 
+/** A guest that ignores its power button holds a capture up for minutes. */
+export const capturePhase = (state: string | undefined): string =>
+  state === 'starting' || state === 'stopping' ? `waiting while the VM is ${state}` : 'capturing'
+
 /** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
 export function* captureSoon(
   { points, ports, vms }: Context,
@@ -38,7 +42,7 @@ export function* captureSoon(
     const work = ports.drivers.workOn(vm)
     if (hasAdvanced(seen, work)) progressMs = ports.clock.nowMs()
     seen = work
-    job?.progress({ step: work ?? null })
+    job?.progress({ phase: capturePhase(vms.view(vm)?.state), step: work ?? null })
   })
   const grant = vms.grantOf(vm)
   // A container is always frozen: it needs no agent for that, and its unsynced files would be missing.

@@ -54,7 +54,7 @@ const hasKnownCause = (vm: VmView): boolean =>
   ['unhealthy', 'given-up'].includes(vm.health?.state ?? '') ||
   (vm.state === 'asleep' && vm.wanted === 'running' && vm.job === '')
 
-type Gap = 'deleting' | 'moving' | 'stopping' | 'off' | 'starting'
+type Gap = 'deleting' | 'moving' | 'stopping' | 'restarting' | 'off' | 'starting'
 
 /** How a VM differs from what is wanted of it. */
 function gapOf({ deleting, job, state, wanted }: VmView): Gap | undefined {
@@ -63,6 +63,7 @@ function gapOf({ deleting, job, state, wanted }: VmView): Gap | undefined {
     return ['running', 'paused', 'asleep', 'stopping'].includes(state) ? 'stopping' : undefined
   if (state === 'running') return undefined
   if (job !== '') return 'moving'
+  if (state === 'stopping') return 'restarting'
   return state === 'stopped' ? 'off' : 'starting'
 }
 
@@ -179,6 +180,14 @@ export const ABSENCES = {
     title: vmsThat('has not stopped yet', 'have not stopped yet'),
     text: statesOf,
     next: (vms) => vmCommand('stop', vms, '--kill'),
+    does: () => 'cut the power, if the shutdown does not end',
+  }),
+  'restarting-vm': row<VmView>({
+    level: 'watch',
+    of: withGap('restarting'),
+    title: vmsThat('shuts down for a restart', 'shut down for restarts'),
+    text: statesOf,
+    next: (vms) => vmCommand('restart', vms, '--kill'),
     does: () => 'cut the power, if the shutdown does not end',
   }),
   'deleting-vm': row<VmView>({

@@ -90,6 +90,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'starting-vm': known(vmWith({ state: 'fetching' })),
   'moving-vm': known(vmWith({ state: 'moving', job: jobView.id, why: 'it moves to heron' })),
   'stopping-vm': known(vmWith({ state: 'stopping', wanted: 'stopped' })),
+  'restarting-vm': known(vmWith({ state: 'stopping' })),
   'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
   'silent-host': silentPeer(),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),

@@ -130,3 +130,16 @@ test('a host without its group makes snapshots; they are deleted with their VM, 
   mesh.run(100)
   t.true(images() <= before)
 })
+
+test('a snapshot says that it waits for a restart that hangs, and `status` names the way out', (t) => {
+  const mesh = new PointMesh()
+  const id = mesh.running('web', 'aa-1')
+  mesh.host('aa-1').hypervisor.hangGuest(id)
+  mesh.ask('aa-1', 'vm.restart', { name: 'web' })
+  mesh.run(1_000)
+  const { job } = mesh.value<{ job: string }>('aa-1', 'vm.snapshot', { name: 'web' })
+  mesh.phaseIs('aa-1', job, 'waiting while the VM is stopping')
+  t.like(mesh.value('aa-1', 'problems', {}), [{ next: ['godwit', 'vm', 'restart', 'aa/web', '--kill'] }])
+  mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
+  mesh.until('it is made', () => mesh.job('aa-1', job)?.state === 'done')
+})
