@@ -33,7 +33,9 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const actual = describing(member, was, own, revision ?? UNKNOWN_REVISION)
   if (phase === 'checking' || phase === 'baking') {
     const entry = withoutUpdate(site, { member: actual, vm }, id)
-    if (!isRestore) return entry
+    // The disks need not be those from before the update. So the next step compares them with that revision.
+    const again = { isRestore, ...(revision && { revision }) }
+    if (!isRestore) return { ...entry, ...(entry.member && { member: { ...entry.member, replaced: again } }) }
     const why = `${vm.name} was restored to an earlier state before it had passed its checks`
     return { ...entry, head: { ...head, failed: { revision: has.revision, digest: has.digest, why } } }
   }

@@ -139,6 +139,19 @@ long('disks of an unknown revision do not become the way back from a candidate',
   })
 })
 
+test('a pilot that fails over to a replica of an even earlier revision does not pass for the stable one', (t) => {
+  const shops = new Shops(REPLICATED)
+  const system = (): unknown => specOf(shops.till).disks[1]?.image
+  shops.offer('base')
+  shops.reach(() => shops.end === 'stable')
+  const stable = system()
+  shops.breakPilot()
+  shops.failOver()
+  t.not(system(), stable)
+  t.deepEqual(shops.result(), { ...WITHDRAWN, revision: 2 })
+  t.is(system(), stable)
+})
+
 long('a VM that fails over to a replica of an earlier revision gets the stable one again', (t) => {
   const shops = new Shops(REPLICATED)
   shops.offer('base', { memory: '300MiB' })
