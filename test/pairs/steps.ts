@@ -90,7 +90,14 @@ const command = (verb: string, ...flags: string[]): Pick<Step, 'name' | 'run'> =
 })
 
 export const stop: Step = { ...command('stop'), after: off }
-export const kill: Step = { ...command('stop', '--kill'), after: off }
+export const kill: Step = {
+  ...command('stop', '--kill'),
+  // Windows boots from SATA, where the firmware through which the test guest writes never flushes. A power cut may lose such writes.
+  after: (before, now) => ({
+    ...off(before, now),
+    ...(before.spec.os === 'windows' && { count: now.count }),
+  }),
+}
 export const start: Step = { ...command('start'), after: started }
 export const restart: Step = { ...command('restart'), after: booted }
 export const resume: Step = { ...command('resume'), fails: isOff, after: resumed }
