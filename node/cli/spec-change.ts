@@ -32,9 +32,10 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
 export async function changeRule(session: Session, name: string, change: RuleChange): Promise<Protection> {
   const rule = await unlessOlder(session.get('vm.protect', { name, ...change }))
   if (rule !== undefined) return rule
-  await retryOnConflict(session, async (bind) => {
+  const id = await retryOnConflict(session, async (bind) => {
     const shown = await session.get('vm.show', { name })
     await session.get('vm.set', { name, changes: specChangesFor(shown, change), ...(await bind(shown.spec)) })
+    return shown.vm.id
   })
-  return (await session.get('vm.show', { name })).protect ?? {}
+  return (await session.get('vm.show', { name: id })).protect ?? {}
 }

@@ -129,7 +129,9 @@ async function protectVm(session: Session): Promise<number> {
   const before = await session.get('vm.show', { name })
   const isChanged = Object.keys(changes).length > 0 || (reset ?? failover) !== undefined
   if (isChanged) await changeRule(session, name, { changes, reset, failover })
-  const { protect: rule = {}, spec, vm } = isChanged ? await session.get('vm.show', { name }) : before
+  // By id: a move to another site, or a new name, may follow the change at once.
+  const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
+  const { protect: rule = {}, spec, vm } = after
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))
     await untilCopied(session, vm.id, await hostsNamed(session, vm.site))
