@@ -5,7 +5,7 @@ import { failureOfJob } from '../../../node/cli/failures.ts'
 import { RULES } from '../../../protocols/error-rules.ts'
 import { exitOf, type Failure } from '../../../protocols/errors.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import { fakeIo, jobView, refusing, served, type, vmView } from './support.ts'
+import { fakeIo, jobView, refusing, served, spec, type, vmView } from './support.ts'
 
 const peer = await served()
 test.after.always(() => peer.end())
@@ -20,6 +20,18 @@ test('a hint keeps the site that was typed', async (t) => {
     const { stderr } = await type(failing, ['vm', 'start', ...names])
     for (const name of names) t.true(stderr.includes(`try: ${hintFor(name)}\n`), stderr)
   }
+})
+
+test('vm protect succeeds when the VM leaves its site just after the change', async (t) => {
+  const moving = await served({
+    'vm.protect': { vm: 'web', every: '1h' },
+    'vm.show': ({ name }: { name: string }, call: number) =>
+      call > 1 && name !== vmView.id
+        ? failed({ code: 'NOT_FOUND', what: 'vm', name })
+        : ok({ vm: vmView, spec }),
+  })
+  t.teardown(() => moving.end())
+  t.like(await type(moving, ['vm', 'protect', 'harbour/web', '--every', '1h']), { exit: 0 })
 })
 
 test('exit statuses are those of the failures', async (t) => {
