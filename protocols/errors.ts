@@ -166,7 +166,7 @@ export type Failure =
   | { code: 'NOT_LEADER'; group: string; leader: string }
   | { code: 'NOT_VOTER'; group: string; peer: string; choices: string[] }
   | { code: 'PROPOSAL_DROPPED'; group: string; why: Words }
-  /** `check`: the command that shows whether it was carried out. */
+  /** `check` is a command for the operator, such as `godwit vm show web`. Its output tells whether the change was made. */
   | { code: 'OUTCOME_UNKNOWN'; group: string; why: string; check?: string }
   | { code: 'SESSION_EXPIRED'; group: string; session: number }
   /** `pending`: the command is in a log, and may be committed later. */
