@@ -77,7 +77,9 @@ const placeholder = new Proxy<object>(
 ) as Failure
 
 /** The page shows the usual next step of a failure that may bring its own. */
-const withoutNext = Object.create(placeholder, { next: { value: undefined } }) as Failure
+const withoutNext = new Proxy(placeholder, {
+  get: (failure, field) => (field === 'next' || field === 'check' ? undefined : Reflect.get(failure, field)),
+})
 
 type Say = (failure: Failure) => string | undefined
 
