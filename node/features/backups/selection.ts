@@ -13,6 +13,7 @@ import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
 import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../../toolkit/lookup.ts'
+import { searchVm } from '../../toolkit/resolver.ts'
 import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
 import { repositoryAt } from './repository.ts'
@@ -49,14 +50,27 @@ export function matching(
 }
 
 /** For commands that change something: the backups of one VM. */
-export function ofOneVm(
+export function* ofOneVm(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup[]> {
+  return ofNamedVm(context, all, asked, yield* presentVm(context, all, asked.name))
+}
+
+/** The VM that has this name now. This peer's copies lag, so the sites are asked before the name is taken for another VM's former one. */
+function* presentVm(context: Context, all: readonly Backup[], typed: string): Routine<FoundVm | undefined> {
+  const known = findVm(context, typed)
+  if (known.ok) return known.value
+  const { name } = splitName(typed)
+  if (!savedVms(context, all).some((vm) => vm.name !== name && wasNamedAtItsSite(vm, name))) return undefined
+  const resolution = yield* searchVm(context, typed)
+  return resolution.kind === 'found' ? resolution.vm : undefined
+}
+
+function ofNamedVm(
   context: Context,
   all: readonly Backup[],
   { name: typed, path, point }: Asked,
+  present: FoundVm | undefined,
 ): Backup[] {
   const { name, site: typedSite } = splitName(typed)
-  const found = findVm(context, typed)
-  const present = found.ok ? found.value : undefined
   const isOwn = present?.name === typed && present.siteId === context.config.identity.site
   const site = isOwn ? present.site : typedSite
   const saved = savedVms(context, all)
@@ -105,11 +119,11 @@ export function ofOneVm(
 }
 
 /** By name or id, by time, or the newest. */
-export function chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Backup {
-  const found = ofOneVm(context, all, asked)
+export function* chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup> {
+  const present = yield* presentVm(context, all, asked.name)
+  const found = ofNamedVm(context, all, asked, present)
   // A VM that has come back may have older backups than a namesake which was deleted meanwhile.
-  const present = findVm(context, asked.name)
-  const own = found.filter(({ point }) => present.ok && isSameMachine(point.vm, present.value.id))
+  const own = found.filter(({ point }) => present !== undefined && isSameMachine(point.vm, present.id))
   const isNewest = asked.point === undefined && asked.atMs === undefined
   const candidates = isNewest && own.length > 0 ? own : found
   const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
@@ -125,7 +139,7 @@ export type Chosen = { readonly backup: Backup; readonly site: string; readonly 
 /** Without a choice it fails if a record is damaged that may be newer: the operator would get an older state than the newest unawares. */
 export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
-  const backup = chooseBackup(context, backups, asked)
+  const backup = yield* chooseBackup(context, backups, asked)
   const { id, vm } = backup.point
   const newer = unreadable.find((record) => {
     const [, of = '', point = ''] = record.split('/')

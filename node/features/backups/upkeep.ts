@@ -46,7 +46,7 @@ export const BACKUP_UPKEEP = {
     const { dryRun, path } = params
     const repository = repositoryAt(context, path)
     const listing = yield* repository.list()
-    const chosen = unwanted(context, listing, params)
+    const chosen = yield* unwanted(context, listing, params)
     const deleted = chosen.length === 0 ? 'none' : `${chosen.length}: ${listed(chosen.map(describe))}`
     const left = String(listing.backups.length + listing.unreadable.length - chosen.length)
     return yield* startJob(context, { kind: 'backup-prune', subject: path }, function* (job) {
@@ -73,11 +73,11 @@ export function* verify(context: Context, job: Job, place: string, listing: List
   refuse({ code: 'BACKUP_DAMAGED', place, why })
 }
 
-function unwanted(
+function* unwanted(
   context: Context,
   { backups, unreadable }: Listing,
   { keep, name, path, point }: Params<'backup.prune'>,
-): Described[] {
+): Routine<Described[]> {
   const misread = whyMisread({ keep })
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   if (point !== undefined) {
@@ -85,9 +85,9 @@ function unwanted(
       refuse({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
     const [, vm, id] = unreadable.find((record) => record.endsWith(`/${point}`))?.split('/') ?? []
     if (vm !== undefined && id !== undefined) return [{ point: { vm, id, name } }]
-    return [chooseBackup(context, backups, { name, path, point })]
+    return [yield* chooseBackup(context, backups, { name, path, point })]
   }
-  const found = name === undefined ? backups : ofOneVm(context, backups, { name, path })
+  const found = name === undefined ? backups : yield* ofOneVm(context, backups, { name, path })
   if (keep === undefined) return []
   return [...Map.groupBy(found, (each) => each.point.vm).values()].flatMap((own) => unkept(own, keep))
 }

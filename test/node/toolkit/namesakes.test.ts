@@ -79,6 +79,18 @@ test.serial(
 )
 
 test.serial(
+  'a former name does not mean its VM once another has it, also before this site has heard of that',
+  withTills(async (t, { restores, run, stage }) => {
+    await run('vm rename hill/till old')
+    await run('vm create new --image guest --site hill')
+    await stage.linger()
+    await run('vm rename new till', 0, 'hill-1')
+    t.regex(await run('backup restore /nas hill/till', 8), /those named till are of .*hill\/old/)
+    t.is(await restores('hill/old'), 0)
+  }),
+)
+
+test.serial(
   'the name that a VM had at another site does not mean it at its new one',
   withTills(async (t, { restores, run, stage }) => {
     await run('vm create db --image guest')
