@@ -8,7 +8,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
-import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine, sleep, within } from '../../base/routine.ts'
 import { successorLog } from '../../cluster/data-folder/recover.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
@@ -28,10 +28,13 @@ export type Home = Answer<'failover.check'> & { readonly peer: PeerId }
 export const CHECK_MS = 15_000
 /** A single voter elects itself within an election timeout. */
 const LEAD_MS = 12_000
+/** Voters that reach each other elect a leader within this time. */
+const ELECTION_MS = 5_000
+const READ_AGAIN_MS = 250
 
 export const FAILOVER_SITE = {
   *'failover.check'(context, { params }) {
-    const read = yield* attempt(catchUp(context, 'site'))
+    const isWritable = (yield* within(LEAD_MS, readsLog(context))) === true
     const { site } = context.agreement
     const vm = site.state.vms[params.name]
     const copy = context.pairs.copies.of(params.name)
@@ -45,7 +48,7 @@ export const FAILOVER_SITE = {
       armedAt: isArmed(site.state, vm) ? vm.pair?.standby : undefined,
     }
     return {
-      isWritable: read.ok,
+      isWritable,
       ...(known && { vm: known }),
       ...(copy && { copy: { id: copy.id, atMs: Math.round(copy.atMs), point: copy.point } }),
       ...(vm && mayRecover(context, vm.host) && { recoversFrom: site.appliedIndex }),
@@ -73,6 +76,17 @@ export const FAILOVER_SITE = {
     refuse({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })
   },
 } satisfies Handlers
+
+/** A site that cannot be written gets a fork, so an election or a handover is waited for while enough voters answer. */
+function* readsLog(context: Context): Routine<boolean> {
+  const { agreement, ports } = context
+  const untilMs = ports.clock.nowMs() + ELECTION_MS
+  while (!(yield* attempt(catchUp(context, 'site'))).ok) {
+    if (agreement.site.contact.missing().length > 0 || ports.clock.nowMs() >= untilMs) return false
+    yield* sleep(READ_AGAIN_MS)
+  }
+  return true
+}
 
 /** Asks the peers of a site, but not those that are named as `silent`. Those that can write its log come first. */
 export function* askHomePeers(

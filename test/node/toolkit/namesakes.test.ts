@@ -221,6 +221,13 @@ longSerial(
     await run('peer remove hill-1 --force --yes')
     await run('peer remove hill-2 --force --yes')
     keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
+    await stage.until('the new box knows a leader', () => box.node?.context.agreement.site.leader !== '')
+    // While the keeper hands the group over, the site has its majority.
+    await stage.until('the new box leads', async () => {
+      const plan = await stage.type({ peer: 'harbour-1' }, 'vm failover hill/till --dry-run'.split(' '))
+      t.notRegex(plan.err + plan.out, /has no majority/)
+      return box.node?.context.agreement.site.role === 'leader'
+    })
     await says('backup restore /nas hill/till', /vm delete hill\/till --force/)
     t.regex(await run('backup restore /nas --all', 7), /which was removed/)
     await run('vm delete hill/till --force --yes')
