@@ -4,9 +4,10 @@
  * only to an earlier state of the same disk.
  */
 import { volumeIn } from '../../../node/state/volumes.ts'
-import { type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
+import { diskIn, type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
 import { packState } from '../../../node/vm/firmware-state.ts'
 import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
+import { specOf } from '../../../node/vm/stored-spec.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../../protocols/epoch.ts'
 import { isSameMachine } from '../../../node/vm/twins.ts'
 import type { SimHost } from '../../host.ts'
@@ -40,6 +41,8 @@ type Disk = {
   seenMs: number
   /** When a guest has last found its data in a volume of another name. */
   renamedMs?: number
+  /** As `nameOf`, if it has come to another site under another name. */
+  alias?: string
   readonly volume: string | undefined
   /** The stamp that the next guest has to find. */
   last: Stamp | undefined
@@ -84,6 +87,12 @@ export class Data {
       // A recovery point also brings a volume that was being removed when it was made.
       for (const disk of this.#disks)
         if (disk.vm === id && (disk.volume === undefined || volumeIn(record, disk.volume))) disk.site = site
+    }
+    for (const disk of this.#disks) {
+      const vm = vms.get(disk.vm)
+      if (vm === undefined || disk.volume === undefined || volumeIn(vm.record, disk.volume)) continue
+      const volume = diskIn(specOf(vm.record), disk.slot)?.volume
+      if (volume?.startsWith(`${disk.volume}-`)) disk.alias = nameOf({ ...disk, site: vm.site, volume })
     }
     for (const guest of this.#shops.guests()) {
       const epochs = this.#epochs.get(guest.vm) ?? []
@@ -270,7 +279,8 @@ export class Data {
   }
 
   #mayBeGone(disk: Disk): boolean {
-    if (disk.isLost || this.#orders.mayDestroy(disk.vm, nameOf(disk))) return true
+    const names = [nameOf(disk), disk.alias ?? []].flat()
+    if (disk.isLost || names.some((name) => this.#orders.mayDestroy(disk.vm, name))) return true
     // An earlier state may lack a disk that was added. A volume outlives even that.
     return disk.volume === undefined && disk.slot > 0 && this.#mayGoBack(disk.vm, disk.seenMs)
   }
