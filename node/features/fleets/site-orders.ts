@@ -10,7 +10,7 @@ import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import { atNamedLeader, atNamedSite } from '../../toolkit/ask-site.ts'
 import { isConflict } from './rules/local-changes.ts'
 import { changesOf, nameOf } from './rules/members.ts'
-import { ORDERS } from './rules/orders.ts'
+import { type Order, ORDERS } from './rules/orders.ts'
 import { commitEntry } from './site-entries.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context, Handlers } from './context.ts'
@@ -50,7 +50,8 @@ function* carryOut(context: Context, { dryRun, name, order }: Params<'fleet.orde
   for (let entries = 0; ; entries++) {
     const fleet = fleetAt(agreement.site.state, name)
     const newId = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
-    const entry = must(ORDERS[order](agreement.site.state, fleet, newId))
+    const next: Order = ORDERS[order]
+    const entry = must(next(agreement.site.state, fleet, newId, entries === 0))
     if (entry === undefined || dryRun) return
     if (entries === ENTRIES_MAX) refuse({ code: 'BUSY', vm: fleet.name, by: 'its update' })
     const outcome = yield* attempt(commitEntry(context, fleet, entry))

@@ -18,13 +18,18 @@ import {
 } from './members.ts'
 import { placedIn } from '../../../state/fleet-vms.ts'
 
-/** The next entry, until there is none. */
-type Order = (site: SiteState, fleet: SiteFleet, newVm: string) => Outcome<Entry | undefined>
+/** The next entry, until there is none. `isFirst`: the order has made none so far. */
+export type Order = (
+  site: SiteState,
+  fleet: SiteFleet,
+  newVm: string,
+  isFirst?: boolean,
+) => Outcome<Entry | undefined>
 
 export const ORDERS = {
   hold: (_, { head }) => ok(head.isHeld ? undefined : { head: { ...head, isHeld: true } }),
 
-  resume(site, fleet) {
+  resume(site, fleet, _?: string, isFirst = false) {
     const { failed: last, ...head } = fleet.head
     // A stuck VM with other system disks would only fail its checks again. An empty digest makes the fleet update it.
     const { member } =
@@ -32,7 +37,11 @@ export const ORDERS = {
     if (member !== undefined) return ok({ member: { ...member, has: { ...member.has, digest: '' } } })
     const stuck = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
     if (stuck !== undefined) return ok({ member: { ...stuck, phase: 'checking' } })
-    return ok(head.isHeld || last ? { head: { ...head, isHeld: false } } : undefined)
+    if (head.isHeld || last) return ok({ head: { ...head, isHeld: false } })
+    // Nothing else is left to try. Its way back may have led to a broken system, as when a recovered log has lost an update.
+    const broken = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest !== '')
+    if (!isFirst || broken === undefined) return ok(undefined)
+    return ok({ member: { ...broken, has: { ...broken.has, digest: '', userDataDigest: '' } } })
   },
 
   reset(site, fleet, newVm) {

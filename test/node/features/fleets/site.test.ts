@@ -362,3 +362,15 @@ test('a system disk whose update a recovered log has lost is still replaced', (t
   const site = { ...shop.state, vms: { [vm.id]: { ...vm, spec: writeSpec(updated) } } }
   t.like(ORDERS.resume(site, { ...fleet, members: [member] }), { value: { member: { has: { digest: '' } } } })
 })
+
+test('a VM that stays stuck gets new system disks from an order that has nothing else to do', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  const fleet = fleetAt(shop.state, 'till')
+  const stuck = { ...fleet, members: [{ ...fleet.members[0]!, phase: 'stuck' as const }] }
+  t.like(ORDERS.resume(shop.state, stuck, '', true), {
+    value: { member: { has: { digest: '', userDataDigest: '' } } },
+  })
+  // Its staff may have repaired it during the hold that the same order has ended.
+  t.deepEqual(ORDERS.resume(shop.state, stuck, '', false), { ok: true, value: undefined })
+})
