@@ -43,7 +43,9 @@ export class SimPower {
   }
 
   pressButton(): void {
-    this.#switchOn?.()
+    // A host that is still on stays armed.
+    if (this.#switchOn === undefined) return
+    this.#switchOn()
     this.#switchOn = undefined
     this.#isArmed = false
   }

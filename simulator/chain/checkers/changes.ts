@@ -56,7 +56,9 @@ export class Changes {
     for (const [id, { site }] of order.vms) {
       const vm = this.#shops.vms().get(id)
       // A site that is cut off may still have the record of a VM that was recovered elsewhere, and deleted there.
-      if (vm?.site === site && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
+      // A witness that leads answers before the site's own hosts have applied the entry. `end` checks it then.
+      const isLed = this.#shops.up(site).some(({ node }) => node?.context.agreement.site.role === 'leader')
+      if (vm?.site === site && isLed && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
     }
   }
 

@@ -138,7 +138,7 @@ export class Data {
     for (const disk of this.#disks) {
       const free = this.#shops.stateOf(disk.site)?.volumes?.find(({ name }) => name === disk.volume)
       const holder = this.#shops.vms().get(disk.vm)
-      if (free !== undefined) disk.isLost ||= free.host === host.terms.id
+      if (free?.host !== undefined) disk.isLost ||= free.host === host.terms.id
       else if (disk.host === host || holder?.host === host) disk.isLost ||= !hasCopy(disk.vm, disk.volume)
     }
   }
