@@ -28,7 +28,7 @@ const SCENARIO =
  * code for functions that run now and then; those of a transfer are compiled by the optimising tier all the same. The next two save 7 MiB: the middle
  * tier with its code, and garbage that an idle peer would collect only after many minutes. With the last, no collection of young objects waits for a
  * helper thread, which has no precedence over guests (node/base/priority.ts).
- * protocols/libp2p/engine-flags.ts lifts two of them during fast transfers.
+ * protocols/engine-flags.ts lifts two of them during fast transfers.
  * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
 const LEAN = [

@@ -20,6 +20,7 @@ import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
 import { openGateway } from '../migration/gateway/gateway.ts'
 import { openChunkStore } from '../storage/files/chunk-store.ts'
+import { segmentBytesFor } from '../storage/files/segments.ts'
 import { readFrameKeys } from '../storage/files/frame-keys.ts'
 import { openManifestStore } from '../storage/files/manifest-store.ts'
 import { openJournalCopies } from '../storage/hypercore/copies.ts'
@@ -50,6 +51,8 @@ import { GuestAccess } from './drivers/guest-access/guest-access.ts'
 import { carryLogs } from './drivers/guest-access/log-carrying.ts'
 import { MovedLogs } from './drivers/guest-access/moved-logs.ts'
 import { type ContainerDriver, containerDriver } from './drivers/container/driver.ts'
+import { openPools, type Room } from './drivers/common/pools.ts'
+import { turnsByKey } from './drivers/common/waits.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
 import { snapshotFiles } from './cluster/data-folder/snapshot-files.ts'
@@ -106,7 +109,26 @@ async function openAll(
       why: `it is not the key of ${identity.peer}`,
     })
   const keys = must(await readFrameKeys(config.store.keyFiles))
-  const chunks = must(await openChunkStore(folder('chunks'), { keys }))
+  const pools = await openPools({
+    dataDir: config.dataDir,
+    paths: config.pools,
+    capacitiesGiB: config.capacity.pools,
+  })
+  closers.push(async () => pools.forEach((pool) => pool.close()))
+  const host = procFacts({ folder: config.dataDir })
+  const storePool = pools.find(({ name }) => name === config.store.pool)
+  const storeDisk = (): Room => storePool?.room() ?? host.disk()
+  const chunks = must(
+    await openChunkStore(folder('chunks'), {
+      keys,
+      segmentBytesMax: segmentBytesFor(storeDisk().totalBytes),
+      pools: {
+        folder: folder('pools'),
+        next: storePool?.name,
+        use: (name) => pools.find((pool) => pool.name === name)?.forChunks(),
+      },
+    }),
+  )
   closers.push(() => chunks.close())
   const manifests = must(await openManifestStore(folder('manifests'), folder('chunks')))
   const lists = must(await openBlockLists(folder('manifests')))
@@ -160,16 +182,18 @@ async function openAll(
   const routers = routersOnDemand({ peer: identity.peer, seed: seedOf(privateKey), underlay: tunnels })
   closers.push(() => routers.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
+  const starts = turnsByKey<string>()
   const connectQemu = await openQemu(
     {
       folder: config.dataDir,
       accelerator: config.driver,
       note,
-      stores: { ...stores, runningGuest: (vm) => container.runningGuest(vm) },
+      stores: { ...stores, pools, runningGuest: (vm) => container.runningGuest(vm) },
       taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,
       devices: config.devices,
+      starts,
     },
     closers,
   )
@@ -206,7 +230,12 @@ async function openAll(
   const blocks = { lists, work: blockWork }
   const name = `${identity.siteName}/${identity.peerName}`
   const qemu = connectQemu({ transport, clock, dice, blocks })
-  const container: ContainerDriver = containerDriver(qemu, { folder: config.dataDir, stores, taps: routers })
+  const container: ContainerDriver = containerDriver(qemu, {
+    folder: config.dataDir,
+    stores,
+    taps: routers,
+    starts,
+  })
   closers.push(() => container.close())
   const drivers = new Drivers({ qemu, container, ...programs })
   const guests = drivers.access
@@ -237,7 +266,7 @@ async function openAll(
     gateway,
     backups,
     power: hostSwitch(config.sleep),
-    host: procFacts({ folder: config.dataDir }),
+    host: { ...host, storeDisk },
     vitals: vitalsOf(),
     ...(traces && { spans: traces.spans }),
     ...(alertTargets.length > 0 && { alertTargets }),

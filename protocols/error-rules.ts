@@ -741,7 +741,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `group ${f.group} cannot use ${f.feature} yet; ` +
       (f.lacking.length === 0
         ? 'one of its members runs an older godwit or is unreachable'
-        : `members that run an older godwit or are unreachable: ${f.lacking.join(', ')}`),
+        : `members that run an older godwit, have raft.levelMax or are unreachable: ${f.lacking.join(', ')}`),
     next: (f) => `godwit raft health --group ${f.group}`,
   },
   FEATURE_UNKNOWN: {

@@ -80,6 +80,7 @@ export const RUNTIMES = 31
 export const LAST_COPIES = 32
 export const CHECKED_CHANGES = 33
 export const TRANSITIONS = 34
+export const DISKS_HELD_ONCE = 35
 
 /** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -305,6 +306,12 @@ export const FEATURES: readonly Feature[] = [
       'command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets; `vm-move` keeps a detached volume in its site; `move-cancel` and `vm-move-cancel` by the site of a lost source; `site-remove` cancels the moves from its site; `present-grant` brings the disks of a grant of the same epoch; `vm-spec` of a VM whose host was removed',
     until:
       'a restore or a failover can pass for an update, undo a `vm set`, or leave a volume blank; a new leader begins the deadline of an update again; only its source cancels a move to another site; the VM of a removed host cannot be changed',
+  },
+  {
+    level: DISKS_HELD_ONCE,
+    name: 'disks held once, and pools',
+    gates: 'patches and references in the chunk store, merged disks; key `pool` of a spec',
+    until: 'a host keeps the data of a VM two to four times, and all VMs in its data folder',
   },
 ]
 

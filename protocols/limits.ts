@@ -323,6 +323,8 @@ export const FORWARDS_MAX = 32
 export const VM_DEVICES_MAX = 8
 /** Named devices of one host. The faults of all are in each of its samples. */
 export const HOST_DEVICES_MAX = 32
+/** Pools of one host. Each is in each of its samples. */
+export const HOST_POOLS_MAX = 8
 /** Of the address of a device, or its fault. A USB serial number has up to 126 characters. */
 export const DEVICE_TEXT_MAX = 200
 /** As many as resolvers read. */

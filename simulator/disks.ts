@@ -4,11 +4,19 @@
  */
 import { hash } from 'node:crypto'
 import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
-import type { CapturedDisk, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
+import type {
+  CapturedDisk,
+  Disks,
+  KeptCopyDetails,
+  KeptCopy,
+  PoolState,
+  StoreAccess,
+  Upkeep,
+} from '../node/drivers/disks.ts'
 import type { DiskState } from '../protocols/disk-state.ts'
 import { type Failure, GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId, VmId } from '../protocols/ids.ts'
-import { type Done, must, ok, refuse } from '../protocols/outcome.ts'
+import { type Done, must, ok, refuse, refuseIf } from '../protocols/outcome.ts'
 import { contentOf, pack, unpackSync } from '../storage/images/chunk-content.ts'
 import {
   buildManifest,
@@ -45,6 +53,9 @@ export type Disk = {
   readonly standsFor?: readonly string[]
   /** The newest renewal of its VM's disks. */
   readonly renewal?: string | undefined
+  /** The image that it had at its last merge. It needs that one, and no longer `base`. */
+  merged?: ImageId
+  mergedMs?: number
 }
 
 /** What a guest has changed since a capture: chunks by slot, and the state of its firmware. */
@@ -63,14 +74,23 @@ type Folder = {
   readonly origins: Map<VmId, string | undefined>
   /** UEFI variables, compressed. */
   readonly variables: Map<VmId, Uint8Array>
+  /** VMs with their disks in the pool. */
+  readonly pooled: Set<VmId>
+  /** Their disks, while that is away. */
+  readonly hidden: Map<VmId, Disk[]>
 }
 
+const neededBy = ({ base, merged }: Disk): ImageId => merged ?? base.image
+
 const FOLDER = 'disks'
+const POOL_BYTES = 100 * 1024 ** 3
 const emptyFolder = (): Folder => ({
   vms: new Map(),
   kept: new Map(),
   origins: new Map(),
   variables: new Map(),
+  pooled: new Set(),
+  hidden: new Map(),
 })
 
 /** It shows the mounted folder only if that is the one which the host has accepted. */
@@ -85,6 +105,11 @@ type Shelf = Folder & {
   prepareMs: number
   /** While set, no disk is made, and none takes a chunk that it has not written before. */
   isFull: boolean
+  /** A disk that is written is merged this often. */
+  mergeMs: number
+  /** The name of its one pool, if it has one. */
+  pool: string | undefined
+  isPoolAway: boolean
 }
 
 export type Stores = { readonly chunks: SimChunkStore; readonly manifests: SimManifestStore }
@@ -97,6 +122,20 @@ export class SimDisks implements Disks {
   /** Lost when the peer ends. */
   readonly #staged = new Map<VmId, Disk[]>()
   #dead = false
+  #store: StoreAccess | undefined
+  /** The pool in a VM's spec. */
+  wishOf: (vm: VmId) => string | undefined = () => undefined
+  readonly upkeep: Upkeep = {
+    follow: (store) => void (this.#store = store),
+    merge: (vms, leaving, done) =>
+      this.#runner.run(this.#mergeNext(vms.filter((vm) => !leaving.includes(vm))), done),
+    changePools: (vms, done) =>
+      this.#later(CHANGE_MS, done, () => {
+        for (const vm of vms)
+          if (this.has(vm) && !this.#shelf.open.has(vm) && !this.#shelf.isPoolAway) this.#settle(vm)
+      }),
+    holdBases: (done) => this.#later(CHANGE_MS, done, () => {}),
+  }
 
   constructor(world: World, stores: Stores, found?: SimDisks) {
     this.#world = world
@@ -111,6 +150,9 @@ export class SimDisks implements Disks {
       slots: new Map(),
       prepareMs: 0,
       isFull: false,
+      mergeMs: Infinity,
+      pool: undefined,
+      isPoolAway: false,
     }
   }
 
@@ -119,7 +161,41 @@ export class SimDisks implements Disks {
     return this.#shelf
   }
 
-  unknownFolder(): string | undefined {
+  pools(): PoolState[] {
+    const { hidden, isPoolAway, pool: name, pooled } = this.#shelf
+    if (name === undefined) return []
+    const vms = [...pooled].filter((vm) => this.has(vm) || hidden.has(vm))
+    const room = { capacityBytes: POOL_BYTES, totalBytes: POOL_BYTES, freeBytes: POOL_BYTES }
+    const away = isPoolAway && { away: { why: 'is missing', link: `pools/${name}` } }
+    return [{ name, path: `/${name}`, ...room, vms, hasDisks: vms.length > 0, hasChunks: false, ...away }]
+  }
+
+  #settle(vm: VmId): void {
+    const { pool, pooled } = this.#shelf
+    if (pool !== undefined && this.wishOf(vm) === pool) pooled.add(vm)
+    else pooled.delete(vm)
+  }
+
+  /** @param isMade Also for disks that belong there. */
+  poolFailure(vm: VmId, isMade = false): Failure | undefined {
+    const { hidden, isPoolAway, pool } = this.#shelf
+    const isAway = hidden.has(vm) || (isMade && isPoolAway && this.wishOf(vm) === pool)
+    return isAway ? { code: 'IO', path: `/${pool}`, why: `pool ${pool} is missing` } : undefined
+  }
+
+  /** Of a host whose guests are off. @returns What mounts it again. */
+  unmountPool(): () => void {
+    const { hidden, pooled, vms } = this.#shelf.accepted
+    this.#shelf.isPoolAway = true
+    for (const [vm, disks] of vms) if (pooled.has(vm) && vms.delete(vm)) hidden.set(vm, disks)
+    return () => {
+      this.#shelf.isPoolAway = false
+      for (const [vm, disks] of hidden) if (hidden.delete(vm)) vms.set(vm, disks)
+    }
+  }
+
+  unknownFolder(vm = ''): string | undefined {
+    if (this.#shelf.hidden.has(vm)) return `/${this.#shelf.pool}`
     return this.#shelf.mounted === this.#shelf.accepted ? undefined : FOLDER
   }
 
@@ -176,6 +252,9 @@ export class SimDisks implements Disks {
   }
 
   prepare(vm: VmId, state: DiskState, done: Done<unknown[]>, variables?: Uint8Array, origin?: string): void {
+    const away = this.poolFailure(vm, true)
+    if (away !== undefined) return this.#fail(done, away)
+    if (!this.#shelf.open.has(vm)) this.#settle(vm)
     const adopt = (made: Disk[]): unknown[] => {
       this.#staged.delete(vm)
       // Of two concurrent calls the first one's disks stay.
@@ -204,6 +283,8 @@ export class SimDisks implements Disks {
   }
 
   stage(vm: VmId, sources: DiskState, done: Done<void>): void {
+    const away = this.poolFailure(vm, true)
+    if (away !== undefined) return this.#fail(done, away)
     this.make(sources, (made) => {
       if (!made.ok) return this.#fail(done, made.failure)
       const disks = made.value
@@ -218,7 +299,34 @@ export class SimDisks implements Disks {
   }
 
   neededImages(vm: VmId): string[] {
-    return [...(this.#shelf.vms.get(vm) ?? []), ...(this.#staged.get(vm) ?? [])].map(({ base }) => base.image)
+    return [...(this.#shelf.vms.get(vm) ?? []), ...(this.#staged.get(vm) ?? [])].map(neededBy)
+  }
+
+  outgrown(vm: VmId): string[] {
+    return (this.#shelf.vms.get(vm) ?? []).flatMap(({ base, merged }) =>
+      merged === undefined ? [] : base.image,
+    )
+  }
+
+  hasMovedOn(vm: VmId): boolean {
+    return this.outgrown(vm).length > 0
+  }
+
+  /** The chunks stay where they are. What the peer sees of a merge is that the disk needs another image. */
+  *#mergeNext(vms: readonly VmId[]): Routine<boolean> {
+    const disk = vms
+      .flatMap((vm) => this.#shelf.vms.get(vm) ?? [])
+      .find(
+        ({ mergedMs = 0, written }) =>
+          written.size > 0 && this.#world.nowMs >= mergedMs + this.#shelf.mergeMs,
+      )
+    if (disk === undefined) return false
+    const before = neededBy(disk)
+    const [captured] = yield* waitFor<CapturedDisk[]>((done) => this.captureAll([disk], done))
+    if (captured === undefined || !this.#stores.manifests.has(captured.image)) return false
+    Object.assign(disk, { merged: captured.image, mergedMs: this.#world.nowMs })
+    this.#store?.discard([before])
+    return true
   }
 
   /** Disks of no VM yet. */
@@ -265,7 +373,8 @@ export class SimDisks implements Disks {
 
   capture(vm: VmId, done: Done<CapturedDisk[]>): void {
     const disks = this.#shelf.vms.get(vm)
-    if (disks === undefined) return this.#fail(done, { code: 'NOT_FOUND', what: 'disk', name: vm })
+    if (disks === undefined)
+      return this.#fail(done, this.poolFailure(vm) ?? { code: 'NOT_FOUND', what: 'disk', name: vm })
     this.#shelf.open.get(vm)?.()
     this.captureAll(disks, done)
   }
@@ -321,6 +430,7 @@ export class SimDisks implements Disks {
 
   archive(vm: VmId, label: string, terms: KeptCopyDetails, done: Done<void>): void {
     this.#later(CHANGE_MS, done, () => {
+      refuseIf(this.poolFailure(vm))
       const { vms, kept, open } = this.#shelf
       const disks = vms.get(vm)
       if (disks === undefined) return
@@ -335,7 +445,7 @@ export class SimDisks implements Disks {
 
   keptCopies(): KeptCopy[] {
     const copies = [...this.#shelf.kept].map(([name, { disks, terms }]) => {
-      const neededImages = [...new Set(disks.map(({ base }) => base.image))]
+      const neededImages = [...new Set(disks.map(neededBy))]
       return { name, vm: name.slice(0, name.indexOf('.')), neededImages, ...terms }
     })
     return copies.toSorted((one, other) => one.atMs - other.atMs)
@@ -356,6 +466,7 @@ export class SimDisks implements Disks {
 
   remove(vm: VmId, done: Done<void>): void {
     this.#later(CHANGE_MS, done, () => {
+      refuseIf(this.poolFailure(vm))
       if (this.#shelf.open.has(vm)) throw inUse(vm, 'removed')
       this.#shelf.vms.delete(vm)
       this.#shelf.variables.delete(vm)

@@ -31,6 +31,7 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
   return {
     guests: hypervisor,
     disks,
+    follow: ({ poolOf }) => void (disks.wishOf = poolOf),
     capture: (vm, done, { meet, memory } = {}) => {
       if (memory) return done(failed({ code: 'UNSUPPORTED', what: 'the memory of a simulated guest' }))
       if (meet === undefined) return disks.capture(vm, done)

@@ -395,15 +395,20 @@ export class SimHost {
     return () => this.#reboot('with', () => mounts.forEach((mount) => mount()))
   }
 
+  /** Reboots without its pool. @returns What mounts that while the peer runs. */
+  unmountPool(): () => void {
+    return this.#reboot('without', () => this.disks.unmountPool(), 'pool')
+  }
+
   /** An operator deletes `disks.id`, and reboots. */
   acceptDisks(): void {
     this.#reboot('with', () => this.disks.acceptFolder())
   }
 
-  #reboot<T>(how: 'with' | 'without', meanwhile: () => T): T {
+  #reboot<T>(how: 'with' | 'without', meanwhile: () => T, what = 'disks'): T {
     const { running } = this
     this.cutPower()
-    this.#world.record(`host ${this.terms.name} boots ${how} its disks`)
+    this.#world.record(`host ${this.terms.name} boots ${how} its ${what}`)
     const result = meanwhile()
     if (running) this.start()
     return result

@@ -300,6 +300,8 @@ export class SimPairing {
       promote: (vm, ofPoint, done) =>
         held(vm, done, ({ id, variables = ofPoint, whole }) => {
           if (this.#host.disks.has(vm)) return failed(illegal(vm, 'taken over'))
+          const away = this.#host.disks.poolFailure(vm)
+          if (away !== undefined) return failed(away)
           this.promoted.add(id)
           this.#host.disks.adopt(vm, whole, id, variables)
           return ok(void this.#copies.delete(vm))

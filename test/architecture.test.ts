@@ -78,6 +78,7 @@ const ADAPTERS =
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
+  'protocols/engine-flags.ts': 'sets flags of V8, for adapters',
   'storage/images/answer-promise.ts': 'lets an adapter await a port',
   'storage/images/chunk-content.ts': 'zstd runs in the thread pool, for adapters',
   'migration/live/migration-stream.ts': 'a port whose calls are slowed down by their promises',

@@ -10,7 +10,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { BASES_MAX, LISTING_TIMEOUT_MS, LISTING_TIMEOUT_MS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
-import { oneByOne, orAfter } from '../../protocols/tasks.ts'
+import { all, oneByOne, orAfter } from '../../protocols/tasks.ts'
 import { type BlockLists, LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import type { BlockWork, StoredChunk } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
@@ -39,6 +39,8 @@ export type BasePorts = Blocks & {
 const CANDIDATES_MAX = 28
 /** With fewer fingerprints sketches do not tell images apart, so with few images all of them are used. */
 const SAMPLES_MIN = 4
+/** Each chunk waits for the disk, then for a thread. */
+export const READS_AT_ONCE = 4
 /** Copies come in runs, from few chunks at a time. */
 const CACHE_BYTES = 8 * 1024 ** 2
 
@@ -168,18 +170,20 @@ export class Bases {
       })
     }
     if (this.#earlier === undefined) return readCopy(0, 0)
-    const seekAt = (index: number, next: () => void): void => {
+    const printsAt = (index: number, next: (list?: Uint8Array) => void): void => {
       const id = this.idOf({ base: 0, index })
       if (id === undefined) return next()
       this.readFrame(id, (read) => {
         if (!read.ok) return next()
-        this.#ports.work.fingerprints(read.value, (list) => {
-          if (list.ok) seek(window, 0, list.value, index * this.blocksOfChunk(0))
-          next()
-        })
+        this.#ports.work.fingerprints(read.value, (list) => next(list.ok ? list.value : undefined))
       })
     }
-    oneByOne(indexes, seekAt, () => readCopy(1, 0))
+    const seekAll = (lists: readonly (Uint8Array | undefined)[]): void => {
+      for (const [at, list] of lists.entries())
+        if (list !== undefined) seek(window, 0, list, (indexes[at] as number) * this.blocksOfChunk(0))
+      readCopy(1, 0)
+    }
+    all(indexes, printsAt, seekAll, READS_AT_ONCE)
   }
 
   /**

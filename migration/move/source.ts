@@ -65,7 +65,7 @@ export type Source = Costs &
     /** Site the VM leaves. */
     readonly from: string
     readonly epoch: readonly [number, number, number, number]
-    /** Images from which the disks were made: the destination fetches them while the guest still runs. */
+    /** Images from which the disks were made, which the destination fetches first. None if a capture has to come first. */
     readonly base: DiskState
     /** Limit for the destination's downloads. */
     readonly bytesPerSecond?: number | undefined
@@ -419,7 +419,8 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
   const { phase } = source
   // An attempt that was recalled.
   if (phase === 'waiting') return []
-  const isLive = phase === 'copying' || (phase === 'updating' && source.whyCold === '')
+  const isFirst = source.seeds.length === 0 && failure.code === 'BUSY'
+  const isLive = phase === 'copying' || (phase === 'updating' && (source.whyCold === '' || isFirst))
   // What the operator wants rather than a guest that is slowed down.
   if (isLive && failure.code === 'MOVE_REFUSED') return giveUp(source, failure)
   if (isLive) {
@@ -472,6 +473,7 @@ function request(source: Source): SourceEffect[] {
     case 'marking':
       return [{ kind: 'propose', step: 'mark' }]
     case 'seeding':
+      if (seeds.length === 0) return enter(source, 'updating')
       return [
         {
           kind: 'send',
@@ -651,7 +653,7 @@ function cutOver(source: Source): SourceEffect[] {
 
 function seedAgain(source: Source, images: DiskState): SourceEffect[] {
   const discard = discardSeeds(source, images)
-  if (hasImages(source.seeds, imagesOf(images)))
+  if (source.seeds.length === images.length && hasImages(source.seeds, imagesOf(images)))
     return source.answer?.isOutdated ? enter(source, 'seeding') : cutOver(source)
   source.seeds = images
   source.round++

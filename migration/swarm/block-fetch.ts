@@ -29,6 +29,7 @@ import {
   SOURCE_SILENT_MS,
 } from '../../protocols/limits.ts'
 import type { BlockAnswer, BlockRequest } from '../../protocols/swarm/block-messages.ts'
+import type { StoredChunk } from '../../storage/images/block-work.ts'
 import { readableChunkAt, type Manifest } from '../../storage/images/manifest.ts'
 import { decodeSketch, type Sketch } from '../../storage/images/sketch.ts'
 import { blocksOf, plannedOf, printBytes, printsIn, windowFrom } from '../block-dedup/block-questions.ts'
@@ -75,6 +76,7 @@ type BlockSource = {
   assembledCount: number
   failedCount: number
   readonly hasHeartbeat: boolean
+  readonly isNear: boolean
   /** When it last sent a part of an answer, or owed none; and when it last sent anything. */
   advancedMs: number
   heardMs: number
@@ -132,8 +134,8 @@ export class BlockFetch {
     afterListing(ports, ports.clock, listed, patienceMs)
   }
 
-  /** Adds a source of another site that can send blocks. */
-  join(peer: PeerId, hasHeartbeat: boolean): void {
+  /** Adds a source that can send blocks. @param isNear In the same site, where a dictionary would cost more time than it saves. */
+  join(peer: PeerId, hasHeartbeat: boolean, isNear = false): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
     const source: BlockSource = {
       peer,
@@ -157,6 +159,7 @@ export class BlockFetch {
       assembledCount: 0,
       failedCount: 0,
       hasHeartbeat,
+      isNear,
       advancedMs: this.#nowMs(),
       heardMs: this.#nowMs(),
     }
@@ -326,7 +329,7 @@ export class BlockFetch {
     if (method.kind === 'frames') return this.#stop(source)
     const batch = batches.shift() as Batch
     source.isReadingDictionary = true
-    this.#bases.dictionary(batch, this.#manifest.chunkBytes, (dictionary) => {
+    const request = (dictionary: StoredChunk[]): void => {
       if (!this.#has(source)) return
       source.isReadingDictionary = false
       const number = source.batchCount++
@@ -339,7 +342,9 @@ export class BlockFetch {
       })
       deliveries.push({ number, delivery })
       this.#callbacks.send(source.peer, blocksOf(batch, dictionary, { number, level: method.level }))
-    })
+    }
+    if (source.isNear) request([])
+    else this.#bases.dictionary(batch, this.#manifest.chunkBytes, request)
   }
 
   #receiveDelta(source: BlockSource, message: Extract<BlockAnswer, { kind: 'delta' }>): void {

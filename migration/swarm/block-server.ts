@@ -28,12 +28,12 @@ import { type Done, ok } from '../../protocols/outcome.ts'
 import type { BlockRequest } from '../../protocols/swarm/block-messages.ts'
 import type { CostAnswer } from '../../protocols/swarm/cost-messages.ts'
 import { encode, parts } from '../../protocols/swarm/messages.ts'
-import { inOrder, oneByOne } from '../../protocols/tasks.ts'
+import { all, inOrder } from '../../protocols/tasks.ts'
 import type { StoredChunk } from '../../storage/images/block-work.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { chunkLength, HASH_BYTES, type Manifest } from '../../storage/images/manifest.ts'
 import { encodeSketch } from '../../storage/images/sketch.ts'
-import { afterListing, type BasePorts } from '../block-dedup/bases.ts'
+import { afterListing, type BasePorts, READS_AT_ONCE } from '../block-dedup/bases.ts'
 import { literalBytes, literalsOf } from '../block-dedup/delta.ts'
 import type { Outbox } from './outbox.ts'
 
@@ -192,9 +192,12 @@ export class BlockServer {
         list.ok ? keep(list.value) : printContent(),
       )
     }
-    oneByOne(wanted, print, () =>
-      client.closed ? done(false) : this.#sendPrints(client, wanted, printed, done),
-    )
+    const send = (): void => {
+      if (client.closed) return done(false)
+      const ascending = printed.toSorted((a, b) => a.index - b.index)
+      this.#sendPrints(client, wanted, ascending, done)
+    }
+    all(wanted, print, send, READS_AT_ONCE)
   }
 
   #sendPrints(
@@ -265,25 +268,30 @@ export class BlockServer {
   ): void {
     const rows = blocksOfEach(wanted, lacking)
     const literals = new Uint8Array(rows.reduce((sum, { bytes, bits }) => sum + literalBytes(bits, bytes), 0))
-    let frameBytes = 0
-    let taken = 0
+    let [frameBytes, end, isWhole] = [0, 0, true]
     const gather = (row: (typeof rows)[number], next: () => void): void => {
-      if (client.closed) return done(undefined)
+      let at = end
+      end += literalBytes(row.bits, row.bytes)
+      const fail = (): void => {
+        isWhole = false
+        next()
+      }
+      if (client.closed || !isWhole) return fail()
       this.#ports.chunks.read(row.id, (read) => {
-        if (!read.ok) return done(undefined)
-        const frame = read.value
-        frameBytes += frame.length
-        this.#ports.work.unpack({ id: row.id, frame }, (content) => {
-          if (!content.ok) return done(undefined)
+        if (!read.ok) return fail()
+        frameBytes += read.value.length
+        this.#ports.work.unpack({ id: row.id, frame: read.value }, (content) => {
+          if (!content.ok) return fail()
           for (const run of literalsOf(content.value, row.bits)) {
-            literals.set(run, taken)
-            taken += run.length
+            literals.set(run, at)
+            at += run.length
           }
           next()
         })
       })
     }
-    oneByOne(rows, gather, () => done(client.closed ? undefined : { literals, frameBytes }))
+    const gathered = (): void => done(isWhole && !client.closed ? { literals, frameBytes } : undefined)
+    all(rows, gather, gathered, READS_AT_ONCE)
   }
 
   /** Undefined when one of the chunks is missing here, or none is named. */

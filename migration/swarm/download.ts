@@ -306,8 +306,7 @@ export class Download {
     this.#state = startDownload(manifest, missing, dice, clock.nowMs(), transport.self)
     if (missing.count === 0) return this.#sync()
     this.#phase = 'fetching'
-    if (this.#like?.chunkBytes === manifest.chunkBytes && missing.count <= INDEXES_MAX)
-      this.#need = [...missing]
+    if (this.#earlier() !== undefined && missing.count <= INDEXES_MAX) this.#need = [...missing]
     this.#blocks = this.#openBlocks(manifest)
     for (const channel of this.#channels.open()) {
       if (channel.lacksManifest) this.#discovery.askAvailability(channel)
@@ -317,6 +316,11 @@ export class Download {
     for (const peer of this.#localDownloaders) this.#step({ kind: 'local-downloader', peer, isActive: true })
     for (const { channel, event } of this.#earlyEvents.splice(0)) this.#receive(channel, event)
     this.#callSources()
+  }
+
+  /** `#like`, if its chunks are at the same places. */
+  #earlier(): Manifest | undefined {
+    return this.#like?.chunkBytes === this.#manifest?.chunkBytes ? this.#like : undefined
   }
 
   #current(): { readonly manifest: Manifest; readonly download: DownloadState } | undefined {
@@ -407,8 +411,9 @@ export class Download {
     const { peer, isSameSite, sendsBlocks, helloMs } = channel
     const rttMs = Math.max(1, this.#ports.clock.nowMs() - helloMs)
     this.#step({ kind: 'source', peer, isSameSite, rttMs, isMetered: this.#ports.isMetered?.(peer) === true })
-    // Inside a site the CPU is slower than the link, so chunks are sent as they are stored.
-    if (sendsBlocks && !isSameSite) this.#blocks?.join(peer, sendsBlocks.heartbeat === true)
+    // Inside a site the CPU is slower than the link, so chunks are sent as they are stored. A later point differs in few blocks of each.
+    if (sendsBlocks && (!isSameSite || this.#earlier() !== undefined))
+      this.#blocks?.join(peer, sendsBlocks.heartbeat === true, isSameSite)
   }
 
   #lose(channel: SourceChannel): void {
@@ -432,7 +437,7 @@ export class Download {
       manifest,
       {
         patienceMs: listingTimeoutMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
-        earlier: this.#need && this.#like,
+        earlier: this.#earlier(),
       },
       { ...this.#ports, ...blocks },
       {
@@ -513,9 +518,11 @@ export class Download {
       else this.#finish(outcome)
     }
     const chunkBytes = chunkLength(manifest, index)
+    const earlier = this.#earlier()
+    const like = earlier && index < chunkCount(earlier) ? readableChunkAt(earlier, index) : undefined
     // An assembled chunk was hashed and packed by this process, so the store need not verify it again.
-    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes }], written)
-    else this.#ports.chunks.write(id, frame, chunkBytes, written)
+    if (wireBytes !== undefined) this.#ports.chunks.put([{ id, frame, chunkBytes, like }], written)
+    else this.#ports.chunks.write(id, frame, chunkBytes, written, like)
   }
 
   // The end --------------------------------------------------------------------------------------------------------

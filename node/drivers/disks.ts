@@ -6,6 +6,7 @@ import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
+import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { DiskChange } from '../vm/disk-slots.ts'
 
 export type Disks<Handle = unknown> = {
@@ -41,14 +42,33 @@ export type Disks<Handle = unknown> = {
   stage(vm: VmId, disks: DiskState, done: Done<void>, bytesMax?: number): void
   /** Deletes what `stage` has made, and ends a call in progress. */
   unstage(vm: VmId, done: Done<void>): void
-  /** The path of its folder, if that is not the one that this host had. No disks are then made there, and none that it has are used. */
-  readonly unknownFolder?: () => string | undefined
+  /**
+   * The path of its folder, if that is not the one that this host had; with `vm`, also that of a pool which has its disks and is away. No
+   * disks are then made there, and none that it has are used.
+   */
+  readonly unknownFolder?: (vm?: VmId) => string | undefined
+  /** Disks are made in the pool that their VM's spec names, and `prepare` brings them there. The data folder is not among these. */
+  readonly pools?: () => readonly PoolState[]
+  /** QUOTA when disks of these images cannot fit. `what` names them. A `pool` that is undefined is the data folder, here and below. */
+  readonly checkRoom?: (
+    pool: string | undefined,
+    what: string,
+    images: readonly ImageData[],
+    done: Done<void>,
+  ) => void
+  readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
   /** Whether the VM has disks on this host; kept copies do not count. */
   has(vm: VmId): boolean
   /** The images that the VM's disks were created from, in order; undefined when it has no disks here. */
   madeFrom(vm: VmId): readonly ImageId[] | undefined
   /** Images whose manifests the driver needs for the VM's disks, also for staged ones. They may be others than `madeFrom`. */
   neededImages(vm: VmId): readonly ImageId[]
+  /** Images that the VM's disks were made from, and that they no longer need. This host may have deleted them. */
+  readonly outgrown?: (vm: VmId) => readonly ImageId[]
+  /** Whether the guest has overwritten much of `madeFrom`, or this host may lack those images. A move then begins with a capture. */
+  readonly hasMovedOn?: (vm: VmId) => boolean
+  /** Without it the store and the disks each keep their own copy of the data. */
+  readonly upkeep?: Upkeep
   /** The UEFI variables and the TPM of a VM (node/vm/firmware-state.ts); undefined when it has none. They stay with its disks. */
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void
   /** Turns the disks of a stopped VM into a kept copy named after `label`. A later `prepare` creates new disks. */
@@ -66,6 +86,61 @@ export type Disks<Handle = unknown> = {
   dropKeptCopy(name: string, done: Done<void>): void
   /** Deletes a VM's disks. */
   remove(vm: VmId, done: Done<void>): void
+}
+
+/** Keeps the data of disks once on this host (docs/internals/decisions/0026-disks-held-once.md). Guests run on meanwhile. */
+export type Upkeep = {
+  /** Called once, before the others. */
+  follow(store: StoreAccess): void
+  /**
+   * Merges what has been written to one disk of these VMs or of a synchronous copy, if that is due. `done` with whether it has.
+   *
+   * @param leaving Those of them that are merged only if room is short.
+   */
+  merge(vms: readonly VmId[], leaving: readonly VmId[], done: Done<boolean>): void
+  /** Has the chunk store hold the chunks of bases in place, and mends bases from it. */
+  holdBases(done: Done<void>): void
+  /** Brings the disks of these VMs into the pools that their specs name; of a guest that runs, all that does not change. */
+  changePools(vms: readonly VmId[], done: Done<void>): void
+}
+
+export type ImageData = { readonly image: ImageId; readonly dataBytes: number }
+
+export type PoolState = {
+  readonly name: string
+  readonly path: string
+  /** For VMs; 0 once the configuration no longer names it. */
+  readonly capacityBytes: number
+  readonly totalBytes: number
+  readonly freeBytes: number
+  /** Those with their disks in it. */
+  readonly vms: readonly VmId[]
+  /** Also of kept copies and synchronous copies. */
+  readonly hasDisks: boolean
+  readonly hasChunks: boolean
+  /** `why` follows its name: `is missing`. `link` is what an operator deletes to give it up. */
+  readonly away?: { readonly why: string; readonly link: string }
+}
+
+export type FolderUsage = {
+  readonly totalBytes: number
+  readonly freeBytes: number
+  /** `name` begins with the id of a VM; of `bases`, which several of them share, it is that of an image. */
+  readonly items: readonly {
+    readonly kind: 'vms' | 'copies' | 'kept' | 'bases'
+    readonly name: string
+    readonly bytes: number
+  }[]
+}
+
+/** What a driver needs of node/features/images/store/. */
+export type StoreAccess = {
+  /** The chunks that images need. */
+  mark(done: Done<ChunkNames>): void
+  /** Deletes those of the images that nothing refers to. A later `mark` leaves them out. */
+  discard(images: readonly ImageId[]): void
+  /** Collects garbage at once. */
+  freeSpace(done: () => void): void
 }
 
 export type CapturedDisk = DiskImage & {

@@ -61,4 +61,6 @@ export type Granted = {
   vms(): readonly VmId[]
   /** Undefined without a grant, and for a VM that is deleted. */
   of(vm: VmId): { readonly epoch: Epoch; readonly spec: string } | undefined
+  /** The pool in the spec of a VM that is here, or on its way. */
+  readonly poolOf: (vm: VmId) => string | undefined
 }

@@ -17,6 +17,7 @@ import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 import type { Pairing } from './pairing.ts'
 import { QEMU, driverOf, isOfProgram } from '../vm/runtimes.ts'
+import { poolIn } from '../vm/pools.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 
 /** A record, a grant or an offer. */
@@ -25,6 +26,8 @@ type NameIn = (spec: VmSpec) => string | undefined
 
 /** Every sample of the host carries it. */
 const LACKS_LENGTH_MAX = 200
+/** Too little for the files of a new VM. */
+const POOL_FULL_BYTES = 16 * 1024 ** 2
 
 export class Drivers {
   readonly all: readonly Driver[]
@@ -38,6 +41,7 @@ export class Drivers {
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
   #vms: ReadonlyMap<VmId, unknown> = new Map()
+  #grantOf: Granted['of'] = () => undefined
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
 
   /** @param nameIn The driver that a spec names. */
@@ -63,8 +67,13 @@ export class Drivers {
   ): void {
     this.#vms = vms
     this.#storedOf = (vm) => (vms.has(vm) ? storedOf(vms.get(vm) as V) : undefined)
-    for (const driver of this.all) driver.follow?.({ vms: () => this.vmsOf(driver), of: grantOf })
+    this.#grantOf = grantOf
+    for (const driver of this.all)
+      driver.follow?.({ vms: () => this.vmsOf(driver), of: grantOf, poolOf: this.poolOf })
   }
+
+  /** A guest that runs has the spec of its start, and its grant the newer one. */
+  readonly poolOf: Granted['poolOf'] = (vm) => poolIn(this.#grantOf(vm) ?? this.#storedOf(vm))
 
   /** The workload of a program runs on when its runtime is taken out of the configuration. */
   whyUnknown(vm: VmId): string | undefined {
@@ -102,7 +111,17 @@ export class Drivers {
       return driver === this.main ? [] : { name, ...(lacks && { lacks }) }
     })
     const main = this.main.abilities?.()
-    return main && { ...main, ...(runtimes.length > 0 && { runtimes }) }
+    const pools = (this.main.disks.pools?.() ?? []).flatMap(
+      ({ away, capacityBytes: bytes, freeBytes, name }) =>
+        bytes === 0 && away === undefined
+          ? []
+          : {
+              name,
+              bytes,
+              ...(away ? { fault: away.why } : freeBytes < POOL_FULL_BYTES && { fault: 'is full' }),
+            },
+    )
+    return main && { ...main, ...(runtimes.length > 0 && { runtimes }), ...(pools.length > 0 && { pools }) }
   }
 
   workOn(vm: VmId): DiskWork | undefined {
@@ -160,9 +179,10 @@ function routedGuests(drivers: Drivers): Guests {
 
 function routedDisks(drivers: Drivers): Disks {
   const all = [...new Set(drivers.all.map(({ disks }) => disks))]
+  const main = drivers.main.disks
   const of = (vm: VmId): Disks => drivers.of(vm).disks
   const keeping = (name: string): Disks =>
-    all.find((each) => each.keptCopies().some((copy) => copy.name === name)) ?? drivers.main.disks
+    all.find((each) => each.keptCopies().some((copy) => copy.name === name)) ?? main
   return {
     remove: (vm, done) => inOrder(all, (each, next) => each.remove(vm, next), ended(done)),
     unstage: (vm, done) => inOrder(all, (each, next) => each.unstage(vm, next), ended(done)),
@@ -176,10 +196,16 @@ function routedDisks(drivers: Drivers): Disks {
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
     change: (vm, ...rest) => of(vm).change(vm, ...rest),
     stateOf: (vm) => of(vm).stateOf(vm),
-    unknownFolder: () => drivers.main.disks.unknownFolder?.(),
+    unknownFolder: (vm) => main.unknownFolder?.(vm),
+    pools: () => main.pools?.() ?? [],
+    ...(main.checkRoom && { checkRoom: main.checkRoom.bind(main) }),
+    ...(main.usage && { usage: main.usage.bind(main) }),
     has: (vm) => of(vm).has(vm),
     madeFrom: (vm) => of(vm).madeFrom(vm),
     neededImages: (vm) => of(vm).neededImages(vm),
+    outgrown: (vm) => of(vm).outgrown?.(vm) ?? [],
+    hasMovedOn: (vm) => of(vm).hasMovedOn?.(vm) === true,
+    ...(main.upkeep && { upkeep: main.upkeep }),
     variables: (vm, done) => of(vm).variables(vm, done),
     archive: (vm, ...rest) => of(vm).archive(vm, ...rest),
   }

@@ -14,6 +14,8 @@ export type Stage = (typeof STAGES)[number]
 export type Moment = {
   /** A move has sent an earlier capture, and needs the changes since that one. */
   readonly isBesideMove?: boolean
+  /** It takes the VM's data off this host, so it may use some of the disk's reserve. */
+  readonly isLeaving?: boolean
   /** Freezes the guest's file systems, if an agent answers. */
   readonly freeze?: boolean
   /** Stores the guest's memory too. Nothing is frozen then: the guest would be resumed so. ILLEGAL_STATE unless it runs. */

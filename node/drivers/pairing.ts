@@ -70,6 +70,8 @@ export type Copy = {
   readonly atMs: number
   /** As `Disks.neededImages`. */
   readonly neededImages: readonly ImageId[]
+  /** As `Disks.outgrown`. */
+  readonly outgrown?: readonly ImageId[]
 }
 
 /** At the standby: at most one copy of each VM. An open copy takes writes without the peer, and over its restarts. */

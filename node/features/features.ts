@@ -51,7 +51,11 @@ export const FEATURES = {
     load: () => import('./hosts/feature.ts'),
     answers: ['peer.drain', 'peer.lives', 'peer.remove', 'peer.stores', 'peer.votes', 'site.remove'],
   },
-  images: { load: () => import('./images/feature.ts'), answers: ['image', 'kept'], resumes: ['image-pull'] },
+  images: {
+    load: () => import('./images/feature.ts'),
+    answers: ['df', 'image', 'kept'],
+    resumes: ['image-pull'],
+  },
   jobs: { load: () => import('./jobs/feature.ts'), answers: ['job'] },
   mesh: {
     load: () => import('./mesh/feature.ts'),

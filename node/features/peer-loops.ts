@@ -10,6 +10,7 @@ import type { Loop } from '../toolkit/loops.ts'
 import type { Context } from './context.ts'
 import { type FeatureRow, FEATURES } from './features.ts'
 import { FEATURE_LOADING, loadFeature } from './loader.ts'
+import { DISK_MERGES, HELD_BASES, POOL_CHANGES } from './images/store/disk-upkeep.ts'
 import { STORE_MAINTENANCE } from './images/store/store-maintenance.ts'
 import { POINT_EXPIRY } from './points/host/points.ts'
 import { POINT_SCHEDULE } from './points/host/schedule.ts'
@@ -81,6 +82,9 @@ const FLEET_TRACING: Loop<Context> = {
 export const PEER_LOOPS: readonly Loop<Context>[] = [
   FEATURE_LOADING,
   STORE_MAINTENANCE,
+  DISK_MERGES,
+  HELD_BASES,
+  POOL_CHANGES,
   POINT_EXPIRY,
   POINT_SCHEDULE,
   SNAPSHOT_OFFERS,

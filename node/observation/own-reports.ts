@@ -6,10 +6,12 @@ import {
   DIGEST_VMS_MAX,
   IDLE_LINKS_SITES_MAX,
   JOB_TEXT_MAX,
+  DISK_RESERVE_SHARE,
   SAMPLE_JOBS_MAX,
   SAMPLE_VMS_MAX,
 } from '../../protocols/limits.ts'
-import type { Digest, Sample } from '../../protocols/telemetry/messages.ts'
+import type { Digest, PoolFault, Sample } from '../../protocols/telemetry/messages.ts'
+import type { PoolState } from '../drivers/disks.ts'
 import { shortened } from '../base/text.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { countBy, totalsOf } from './vm-facts.ts'
@@ -81,6 +83,7 @@ export function ownSample(
     ...withFault(routers.faults()[0]),
     ...withBug(bugs.mark()),
     ...withUnknownFolder(drivers.disks.unknownFolder?.()),
+    ...withPoolFault(poolFaultOf(drivers, vms)),
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
@@ -120,6 +123,29 @@ export const withBug = (bug: BugMark | undefined): { bug?: BugMark } => (bug ===
 
 export const withUnknownFolder = (folder: string | undefined): { unknownDisksFolder?: string } =>
   folder === undefined ? {} : { unknownDisksFolder: folder }
+
+export const withPoolFault = (poolFault: PoolFault | undefined): { poolFault?: PoolFault } =>
+  poolFault === undefined ? {} : { poolFault }
+
+export function poolFaultOf(
+  { disks, poolOf }: Pick<Drivers, 'disks' | 'poolOf'>,
+  vms: Pick<Vms, 'grants'>,
+): PoolFault | undefined {
+  const pools = disks.pools?.() ?? []
+  const isFull = ({ freeBytes, hasChunks, hasDisks, totalBytes }: PoolState): boolean =>
+    (hasChunks || hasDisks) && freeBytes < totalBytes * DISK_RESERVE_SHARE
+  const pool = pools.find(({ away }) => away !== undefined) ?? pools.find(isFull)
+  if (pool === undefined) return undefined
+  const own = vms
+    .grants()
+    .filter(({ vm }) => pool.vms.includes(vm) || (poolOf(vm) === pool.name && !disks.has(vm)))
+  const stops = [
+    ...own.map(({ name }) => name),
+    ...(pool.hasChunks ? ['images, recovery points and moves'] : []),
+  ]
+  const fault = pool.away ?? { why: 'is nearly full', link: '' }
+  return { pool: pool.name, path: pool.path, ...fault, stops: shortened(stops.join(', '), 400) }
+}
 
 function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
   if (disk === undefined) return {}
@@ -172,6 +198,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.bug?.kind,
     it.routerFault?.network,
     it.unknownDisksFolder,
+    ...(it.poolFault === undefined ? [] : [it.poolFault.pool, it.poolFault.link]),
     diskAlarms(it, site.wallMs ?? 0),
   ])
   return JSON.stringify(
@@ -325,6 +352,7 @@ export function ownDigest(
           ...withFault(sample.routerFault),
           ...withBug(sample.bug),
           ...withUnknownFolder(sample.unknownDisksFolder),
+          ...withPoolFault(sample.poolFault),
         }),
       }
     }),

@@ -163,6 +163,7 @@ export class Groups {
     const { patience, permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
       patience,
+      levelMax: this.#config.raft.levelMax,
       changed: () => this.#deps.changed(),
       agreed: (command) => this.#deps.meshChanged(command),
       isReachable: (peer) =>

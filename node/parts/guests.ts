@@ -5,7 +5,7 @@
 import { imagesOf } from '../../protocols/disk-state.ts'
 import type { Border } from '../api/signers/border.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
-import type { VmId } from '../../protocols/ids.ts'
+import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
@@ -41,7 +41,7 @@ import type { Images } from './images.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../features/points/host/points.ts'
-import { sourcesIn } from '../vm/disk-slots.ts'
+import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../features/failover/pairing/both-roles.ts'
@@ -216,16 +216,20 @@ export class Guests {
     const { disks } = this.#ports.drivers
     return [
       ...this.vms.grants().map(({ vm, name, disks: state, origin, renewal, spec }): Reference => {
-        return {
-          kind: 'vm',
-          name,
-          images: [
-            ...imagesOf(contentOf(state, origin)),
-            ...imagesOf(sourcesIn(specOf({ spec }))),
-            ...imagesOf(renewal?.disks ?? []),
-            ...disks.neededImages(vm),
-          ],
-        }
+        const outgrown = this.outgrown(vm)
+        const sources = [
+          ...contentOf(state, origin),
+          ...sourcesIn(specOf({ spec })),
+          ...(renewal?.disks ?? []),
+        ]
+        const pending = [
+          ...(outgrown.length === 0 ? [] : changesFor(disks.stateOf(vm) ?? [], specOf({ spec }))),
+          ...(renewal === undefined || renewal.id === disks.renewalOf(vm) ? [] : renewal.disks),
+        ]
+        const images = imagesOf(sources).filter(
+          (image) => !outgrown.includes(image) || pending.some((each) => each.image === image),
+        )
+        return { kind: 'vm', name, images: [...images, ...disks.neededImages(vm)] }
       }),
       // Only the disks know which images they are based on.
       ...this.vms
@@ -234,8 +238,9 @@ export class Guests {
           this.vms.lacksDisks(vm) ? [{ kind: 'vm', name, images: undefined }] : [],
         ),
       ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
-      ...this.pairs.copies.all().map(({ neededImages, point }): Reference => {
-        return { kind: 'point', name: point.name, images: [...imagesIn(point), ...neededImages] }
+      ...this.pairs.copies.all().map(({ neededImages, outgrown = [], point }): Reference => {
+        const images = imagesIn(point).filter((image) => !outgrown.includes(image))
+        return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
       }),
       ...this.volumes.references(),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
@@ -243,6 +248,12 @@ export class Guests {
         .promises()
         .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
     ]
+  }
+
+  /** Images that the VM's disks, or its copy on this host, were made from and no longer need. A newer grant may name them again. */
+  outgrown(vm: VmId): readonly ImageId[] {
+    const own = this.#ports.drivers.disks.outgrown?.(vm) ?? []
+    return own.length > 0 && this.vms.hasGrantedDisks(vm) ? own : (this.pairs.copies.of(vm)?.outgrown ?? [])
   }
 
   /** Called every few seconds. */

@@ -1,8 +1,8 @@
 /** Images on this peer: fetched from others, kept as long as something needs them, checked, and published. */
 import { type Exempt, ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
 import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
-import { POINTS } from '../../protocols/features.ts'
-import type { ImageId, PeerId } from '../../protocols/ids.ts'
+import { DISKS_HELD_ONCE, POINTS } from '../../protocols/features.ts'
+import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
@@ -34,7 +34,13 @@ type Dependencies = {
   /** The peers that can be asked, if necessary after a dial. */
   readonly reached: () => PeerId[]
   /** Made after the images, which they fetch; their references keep an image here. */
-  guests(): { readonly vms: Vms; readonly moves: Moves; readonly points: Points; references(): Reference[] }
+  guests(): {
+    readonly vms: Vms
+    readonly moves: Moves
+    readonly points: Points
+    references(): Reference[]
+    outgrown(vm: VmId): readonly ImageId[]
+  }
 }
 
 /**
@@ -78,6 +84,7 @@ export class Images {
     }
     // Until then the peer may be rolled back to a version that cannot read shared manifests.
     ports.manifests.shareWhile(() => agreement.site.level >= POINTS)
+    ports.chunks.linkWhile?.(() => agreement.site.level >= DISKS_HELD_ONCE)
     const exempt = (): Exempt => {
       const { isOlder, newest } = this.retention.pointImages()
       const unwanted = new Set([...newest, ...this.downloads.derived()])
@@ -116,7 +123,16 @@ export class Images {
       rpc,
       () => {
         const { points, vms } = deps.guests()
-        return { self, site, agreement, jobs, vms, pointUsers: (image) => points.holdings.usersOf(image) }
+        return {
+          self,
+          site,
+          agreement,
+          jobs,
+          vms,
+          pointUsers: (image) => points.holdings.usersOf(image),
+          pointsWith: (image) => points.holdings.describeUsers(image),
+          outgrown: (vm) => deps.guests().outgrown(vm),
+        }
       },
     )
     this.retention.register(() => deps.guests().references())

@@ -97,7 +97,7 @@ export class Upkeep {
         budget: this.#parts.budgets.own(),
         signers: this.#config.signers,
       })
-      publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
+      publishCapacity(groups.agreement, this.#config, drivers)
     }
     guests.extractUserData()
     this.#updateLimits()

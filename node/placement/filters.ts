@@ -11,6 +11,7 @@ import { whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
+import { whyNoPool } from './pools.ts'
 import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
@@ -45,6 +46,7 @@ export const FILTERS: readonly Filter[] = [
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
+  { name: 'pool', refuse: whyNoPool },
   {
     name: 'free space',
     refuse: ({ id, logs, published }, request) =>

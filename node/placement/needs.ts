@@ -114,7 +114,7 @@ export const needsOf = ({
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
 const GATED =
-  /^(protect|health|watchdog|placement|project|devices|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
+  /^(protect|health|watchdog|placement|project|devices|pool|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
 
 /**
  * Why a host cannot run the VM; undefined when it can.

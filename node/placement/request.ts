@@ -19,6 +19,8 @@ export type PlaceRequest = Demand & {
   readonly following?: readonly VmId[]
   /** Its source has checked `together` by site, because only that knows which members follow. */
   readonly isMove?: boolean
+  /** It is made by `vm create`, and comes from no other host and no point. */
+  readonly isNew?: boolean
   /** The command has named the host. */
   readonly isHostNamed?: boolean
   /** A failover has found no host that keeps every rule. */

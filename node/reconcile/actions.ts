@@ -22,6 +22,7 @@ import type { Operation } from './plan.ts'
 import { changeDisks, type DiskChangePorts, fetchImages, renewDisks } from './disk-changes.ts'
 import { contentOf } from '../../protocols/points.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
+import { compareDisks } from '../vm/disk-state.ts'
 import type { HostSecrets } from './host-secrets.ts'
 
 export type ActionPorts = DiskChangePorts & {
@@ -63,7 +64,9 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   *fetch(local, ports) {
     const renewal = ports.renewalOf(local)
-    const fetched = yield* attempt(fetchImages(local.vm, renewal?.disks ?? grantedImages(local), ports))
+    const fetched = yield* attempt(
+      fetchImages(local.vm, renewal?.disks ?? grantedImages(local, ports), ports),
+    )
     if (renewal === undefined) local.hasImages = fetched.ok
     else if (fetched.ok) local.fetchedRenewal = renewal.id
     local.unfetched = renewal && !fetched.ok ? { renewal: renewal.id, isStartTried: false } : undefined
@@ -171,7 +174,15 @@ export function guestBegan(
   grants.update(local)
 }
 
-const grantedImages = ({ grant }: LocalVm): DiskState => contentOf(grant?.disks ?? [], grant?.origin)
+/** Disks that only lack an added one may have outgrown their images, which no peer need have any more. */
+function grantedImages({ grant, vm }: LocalVm, { disks }: ActionPorts): DiskState {
+  const made = disks.madeFrom(vm) ?? []
+  const isIncomplete =
+    grant !== undefined &&
+    grant.origin?.id === disks.originOf(vm) &&
+    compareDisks(made, grant.disks) === 'incomplete'
+  return isIncomplete ? grant.disks.slice(made.length) : contentOf(grant?.disks ?? [], grant?.origin)
+}
 
 /** The record goes last: after a crash the rest is deleted. */
 function* clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts): Routine {
@@ -215,7 +226,7 @@ function* prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPor
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
   if (match === 'lost') refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
-  yield* fetchImages(local.vm, grantedImages(local), ports)
+  yield* fetchImages(local.vm, grantedImages(local, ports), ports)
   if (match === 'stale' || match === 'replaced') yield* archiveStaleDisks(local, ports)
   yield* prepareDisks(local, ports)
 }

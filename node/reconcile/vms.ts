@@ -329,6 +329,12 @@ export class Vms {
     this.moving.captureRunning(vm, captured, { ...moment, isBesideMove })
   }
 
+  /** Whether the VM's disks here are those that its grant names. */
+  hasGrantedDisks(vm: VmId): boolean {
+    const grant = this.grantOf(vm)
+    return grant !== undefined && this.#hasDisks(grant)
+  }
+
   /** Whether this host has given up an epoch of the VM for good. */
   hasGivenUp(vm: VmId, epoch: Epoch): boolean {
     const local = this.#vms.get(vm)
@@ -436,7 +442,7 @@ export class Vms {
       (!local.unfetched.isStartTried || local.operation === 'start')
     const open = startsFirst ? undefined : this.#openRenewal(local)
     const renewal = open && (open.id === local.fetchedRenewal ? 'ready' : 'unfetched')
-    const isFolderUnknown = this.#ports.disks.unknownFolder?.() !== undefined
+    const isFolderUnknown = this.#ports.disks.unknownFolder?.(local.vm) !== undefined
     return plan(wanted, { machine, disks: this.#compareDisks(local), isFolderUnknown, images, renewal })
   }
 

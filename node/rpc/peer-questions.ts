@@ -316,6 +316,7 @@ export const PEER_QUESTIONS = {
     params: z.strictObject({
       what: z.string().max(128),
       images: z.array(z.strictObject({ image: imageId, dataBytes: imageBytes })).max(DISKS_MAX),
+      pool: z.string().max(32).optional(),
     }),
     answer: z.unknown(),
     askers: 'site',

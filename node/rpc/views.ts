@@ -73,6 +73,10 @@ export const peerView = z.object({
     .string()
     .optional()
     .describe('the path of its folder of disks, while that is not the one that it had'),
+  poolFault: z
+    .object({ pool: z.string(), path: z.string(), why: z.string(), stops: z.string(), link: z.string() })
+    .optional()
+    .describe('a pool that is missing, hangs or is nearly full, and the VMs that it stops'),
   routerFault: z
     .object({ network: z.string(), why: z.string() })
     .optional()

@@ -1,5 +1,13 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { FLEETS, NETWORKS, PAIRS, PLACEMENT, POINTS, RUNTIMES } from '../../protocols/features.ts'
+import {
+  DISKS_HELD_ONCE,
+  FLEETS,
+  NETWORKS,
+  PAIRS,
+  PLACEMENT,
+  POINTS,
+  RUNTIMES,
+} from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
 import { hardwareKeys } from './hardware.ts'
@@ -23,6 +31,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   ],
   [RUNTIMES, (spec) => hardwareKeys(spec).length > 0],
   [RUNTIMES, ({ devices }) => devices !== undefined],
+  [DISKS_HELD_ONCE, ({ pool }) => pool !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

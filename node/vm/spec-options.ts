@@ -36,6 +36,14 @@ export const SPEC_OPTIONS = {
     pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
     lengthMax: 32,
   },
+  pool: {
+    description:
+      'the pool of its host that has its disks; default, the data folder, when absent. They change it when the guest is off',
+    summary: 'keep its disks in this pool of its host; default is the data folder',
+    word: 'name',
+    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    lengthMax: 32,
+  },
   isolation: {
     description:
       "of a container; process when absent, on the host's kernel. vm boots it as a small VM, which moves live",

@@ -8,7 +8,7 @@
 import type { PeerId } from '../ids.ts'
 import { type Bucket, quantum, readyMs, slowest, take } from '../rate/bucket.ts'
 import { type ActiveCap, type Cap, downBuckets, replaceCaps, upBuckets } from '../rate/caps.ts'
-import { noteBulk } from './engine-flags.ts'
+import { noteBulk } from '../engine-flags.ts'
 
 /** All bulk between this peer and another. */
 export type Flow = {

@@ -25,6 +25,7 @@ import {
   VOTERS_MAX,
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
+  HOST_POOLS_MAX,
 } from '../limits.ts'
 import {
   boolean,
@@ -81,6 +82,10 @@ const abilities = record({
   networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
   /** Its drivers besides QEMU. `lacks`: why one can start nothing now. */
   runtimes: optional(looseList(record({ name: text(32), lacks: optional(text(800)) }), 32)),
+  /** `bytes`: its capacity, which is a part of the host's. `fault`: why it takes no disks now. */
+  pools: optional(
+    looseList(record({ name: text(32), bytes: counter, fault: optional(clipped(200)) }), 2 * HOST_POOLS_MAX),
+  ),
 })
 
 /** The first of a host's routers that fails. */
@@ -88,6 +93,15 @@ const routerFault = record({ network: text(64), why: text(400) })
 
 /** The path of a host's folder of disks, while that is not the one that it had. */
 const unknownDisksFolder = clipped(400)
+
+/** The first of a host's pools that is away, or else full. `stops`: its VMs by name, and the store. `link` gives up one that is away. */
+const poolFault = record({
+  pool: text(32),
+  path: clipped(400),
+  why: clipped(200),
+  stops: clipped(400),
+  link: clipped(400),
+})
 
 /** A recent crash of a peer, or a bug that has repeated. */
 const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: counter })
@@ -235,6 +249,7 @@ export const sample = codec(
     lacksKvm: optional(boolean),
     routerFault: optional(routerFault),
     unknownDisksFolder: optional(unknownDisksFolder),
+    poolFault: optional(poolFault),
     bug: optional(bug),
     ...measured,
     links: optional(links),
@@ -292,6 +307,7 @@ const digestedHost = record({
   lacksKvm: optional(boolean),
   routerFault: optional(routerFault),
   unknownDisksFolder: optional(unknownDisksFolder),
+  poolFault: optional(poolFault),
   bug: optional(bug),
 })
 
@@ -344,3 +360,4 @@ export type HostSample = Of<typeof hostSample>
 export type Abilities = Of<typeof abilities>
 export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
+export type PoolFault = Of<typeof poolFault>

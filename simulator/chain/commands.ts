@@ -90,6 +90,7 @@ export const ON_A_VM: readonly Row[] = [
   [0.5, (d) => `vm pause ${d.name}`],
   [10, (d) => d.shops.guestOf(d.vm)?.isPaused === true && `vm resume ${d.name}`],
   [1, (d) => `vm set ${d.name} --cpus ${1 + d.dice.below(4)}`],
+  [1, (d) => `vm set ${d.name} --pool ${d.dice.pick(['bulk', 'default'])}`],
   [1, (d) => `vm set ${d.name} --tag ${d.fresh('t')}`],
   [0.5, (d) => `vm set ${d.name} --forward ${8_080 + d.dice.below(4)}:80`],
   [0.5, (d) => `vm set ${d.name} --require host!=${neighbour(d)}`],

@@ -85,6 +85,11 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     weight: 1,
     strike: (host) => host.unmountDisks(),
   },
+  'pool-missing': {
+    weight: 1,
+    strike: (host) =>
+      host.disks.shelf.pool === undefined || host.disks.shelf.isPoolAway ? undefined : host.unmountPool(),
+  },
   'guests-crash': {
     weight: 1,
     strike: ({ hypervisor }) => hypervisor.runningGuests().forEach(({ vm }) => hypervisor.crashGuest(vm)),

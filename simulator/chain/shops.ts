@@ -60,6 +60,9 @@ export type Guest = {
   readonly isPaused: boolean
 }
 
+/** Several times in the life of a VM, and not before some have moved. */
+const MERGE_MS = 90_000
+
 export class Shops {
   readonly world: World
   readonly cluster: Cluster
@@ -118,6 +121,8 @@ export class Shops {
       bridges,
       vlans: bridges,
     }
+    host.disks.shelf.pool = host.terms.name.endsWith('-3') ? undefined : 'bulk'
+    host.disks.shelf.mergeMs = MERGE_MS
     host.failsOnBug = false
     host.devices['printer'] = 'usb:04b8:0202'
     if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }

@@ -48,6 +48,7 @@ const OF_ALL: readonly Trait[] = [
     },
   }),
   ({ dice, name }) => (name !== 'db' && dice.chance(0.5) ? { dependsOn: ['db'] } : {}),
+  ({ dice }) => (dice.chance(0.5) ? { pool: 'bulk' } : {}),
   ({ dice }) => (dice.chance(0.1) ? { autostart: false } : {}),
 ]
 

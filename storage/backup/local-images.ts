@@ -2,7 +2,7 @@
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { toPromise } from '../images/answer-promise.ts'
-import type { ManifestDraft } from '../images/chunk-store.ts'
+import type { ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
 import { dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
@@ -14,6 +14,8 @@ export type LocalImages = {
   /** The hashes of a group's chunks; undefined for a whole group of zeros. */
   group(image: ImageId, number: number): Promise<Buffer | undefined>
   read(id: ChunkId): Promise<Uint8Array>
+  /** As of the chunk store. */
+  patches(pairs: readonly (readonly [ChunkId, ChunkId])[]): Promise<(StoredPatch | undefined)[]>
   has(ids: readonly ChunkId[]): Promise<boolean[]>
   write(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<void>
   /** Starts a manifest, and returns its number. Until it is finished or dropped, no chunk that is looked up or written is collected. */
@@ -52,6 +54,7 @@ export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal):
       return isZeroGroup(manifest.hashes.tops, number) ? undefined : groupOf(manifest, number)
     },
     read: (id) => toPromise((done) => chunks.read(id, done)),
+    patches: async (pairs) => (chunks.patches ? toPromise((done) => chunks.patches?.(pairs, done)) : []),
     has: (ids) => toPromise((done) => chunks.has(ids, done)),
     write: (id, frame, chunkBytes) => toPromise((done) => chunks.write(id, frame, chunkBytes, done)),
     async begin(size, image) {

@@ -52,8 +52,42 @@ function idAt(node: Buffer | undefined, place: number): Buffer | undefined {
   return node.subarray(at, at + HASH_BYTES)
 }
 
-/** Reads chunks from this peer's store, and makes a patch of each for which that pays. */
+/** Takes the patches that this peer's store has, and makes the other blobs. */
 export async function blobsFor(
+  reader: Reader,
+  local: LocalImages,
+  chunks: readonly NewChunk[],
+): Promise<NewBlob[]> {
+  const { index } = reader
+  const based = chunks.flatMap(({ base: row, id }) =>
+    row === undefined ? [] : { id, row, base: index.blobs.at(row).id },
+  )
+  const stored =
+    based.length === 0
+      ? []
+      : await local.patches(based.map(({ base, id }) => [id.toString('hex'), base.toString('hex')] as const))
+  const ready = new Map<Buffer, NewBlob>()
+  for (const [at, { base, id, row }] of based.entries()) {
+    const patch = stored[at]
+    if (patch && pays(reader, row, patch.frame, patch.wholeBytes))
+      ready.set(id, { id, frame: patch.frame, base })
+  }
+  const made = await makeBlobs(
+    reader,
+    local,
+    chunks.filter(({ id }) => !ready.has(id)),
+  )
+  return chunks.map(({ id }) => ready.get(id) ?? (made.shift() as NewBlob))
+}
+
+/** The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep. */
+function pays({ index }: Reader, row: number, patch: Uint8Array, wholeBytes: number): boolean {
+  const [, ...earlier] = linksOf(index, row)
+  return earlier.reduce((sum, { length }) => sum + length, patch.length) < wholeBytes
+}
+
+/** Reads chunks from this peer's store, and makes a patch of each for which that pays. */
+async function makeBlobs(
   reader: Reader,
   local: LocalImages,
   chunks: readonly NewChunk[],
@@ -73,9 +107,7 @@ export async function blobsFor(
   const patches = await inWorker('patch', chains, transfer)
   for (const [each, { at, frame, id, row }] of tried.entries()) {
     const patch = patches[each]
-    const [, ...earlier] = linksOf(index, row)
-    // The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep.
-    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length)
+    if (patch && pays(reader, row, patch, frame.length))
       blobs[at] = { id, frame: patch, base: index.blobs.at(row).id }
   }
   return blobs

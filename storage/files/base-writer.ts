@@ -3,7 +3,7 @@
  * it first. base-process.ts runs this in a process of its own.
  *
  * It depends on nobody once it knows where the frames are (frame-places.ts): it keeps the segments open, so a collection of
- * garbage may delete them. On a full disk reads go on, and the file is finished when there is room.
+ * garbage may delete them. Only a chunk in a held file can go away meanwhile; it then ends, and is started again. On a full disk reads go on, and the file is finished when there is room.
  *
  * Invariant: `path` is complete and on disk, or does not exist. No other process writes `partial`.
  */
@@ -15,18 +15,23 @@ import { DISK_RESERVE_SHARE } from '../../protocols/limits.ts'
 import { unpack } from '../images/chunk-content.ts'
 import { chunkCount, chunkLength } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
+import { rebuilt } from '../images/patch.ts'
+import { rawFrame } from '../images/raw-frame.ts'
 import { syncFolder } from './durable.ts'
 import { writeAt } from './export.ts'
 import { type FrameKeys, frameKeys } from './frame-keys.ts'
-import { type FramePlace, FramePlaces } from './frame-places.ts'
+import { type FramePlace, FramePlaces, IN_FILE, POSITION_BYTES } from './frame-places.ts'
+import { HeldFiles } from './held-files.ts'
 import { frameIn, HEADER_BYTES } from './segment-frame.ts'
-import { pathOf } from './segments.ts'
+import { pathOf } from './segment-homes.ts'
 
 export type BaseOrder = DiskSize & {
   /** Number of chunks with content. */
   readonly content: number
   /** Folder of the segments. */
   readonly segments: string
+  /** Folders of held files. */
+  readonly held: readonly string[]
   /** Keys of encrypted frames, in hexadecimal digits. */
   readonly keys: readonly { readonly id: number; readonly key: string }[]
   /** The file while it is written. */
@@ -45,6 +50,7 @@ export class BaseWriter {
   readonly #places: FramePlaces
   readonly #keys: FrameKeys
   readonly #file: FileHandle
+  readonly #held = new HeldFiles()
   /** One bit for each chunk: it is in the file. */
   readonly #written: Uint8Array
   /** Content of the chunks that are being written. */
@@ -65,13 +71,15 @@ export class BaseWriter {
   /** Opens the segments that hold frames, because they may be deleted later. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
     let learned = 0
+    for (const folder of this.#order.held) await this.#held.attach(folder)
     for await (const data of records) {
       this.#places.add(data)
       // In the same turn of the event loop, so that whoever finds a place finds its segment.
       for (; learned < this.#places.count; learned++) {
-        const { segment } = this.#places.at(learned)
-        if (!this.#segments.has(segment))
-          this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
+        const place = this.#places.at(learned)
+        for (const { segment } of [place, ...place.chain])
+          if (segment !== IN_FILE && !this.#segments.has(segment))
+            this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
       }
       await Promise.all(this.#segments.values())
       for (const resume of this.#waiting.splice(0)) resume()
@@ -101,6 +109,8 @@ export class BaseWriter {
     await rename(this.#order.partial, this.#order.path)
     await syncFolder(dirname(this.#order.path))
     this.isWhole = true
+    // They may have been deleted, and guests may stay connected for long.
+    for (const segment of this.#segments.values()) await (await segment).close()
   }
 
   async read(position: number, length: number): Promise<Buffer> {
@@ -140,12 +150,26 @@ export class BaseWriter {
     }
   }
 
-  async #writeChunk({ index, segment, offset, frameBytes, id }: FramePlace): Promise<Uint8Array> {
+  async #frameAt(
+    { segment, offset, frameBytes, id }: FramePlace,
+    chunkBytes: number,
+  ): Promise<Uint8Array | undefined> {
+    if (segment === IN_FILE)
+      return rawFrame(await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes))
     const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
     const file = await this.#segments.get(segment)
     const { bytesRead = 0 } = (await file?.read(record, 0, record.length, offset)) ?? {}
-    const frame = frameIn(record.subarray(0, bytesRead), id, this.#keys)
-    const content = frame && (await unpack(id, frame, chunkLength(this.#order, index)))
+    return frameIn(record.subarray(0, bytesRead), id, this.#keys)
+  }
+
+  async #writeChunk(place: FramePlace): Promise<Uint8Array> {
+    const { chain, id, index } = place
+    const chunkBytes = chunkLength(this.#order, index)
+    const frames = await Promise.all([...chain, place].map((each) => this.#frameAt(each, chunkBytes)))
+    const [first] = frames.every((frame) => frame !== undefined) ? frames : []
+    const content =
+      first &&
+      (chain.length === 0 ? await unpack(id, first, chunkBytes) : rebuilt(id, frames as Uint8Array[]))
     if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
     try {
       await writeAt(this.#file, content, index * this.#order.chunkBytes)

@@ -3,6 +3,7 @@
  * one part at a time: they arrive over seconds, and would block a worker meanwhile.
  */
 import { createZstdDecompress, type ZstdDecompress } from 'node:zlib'
+import { noteBulk } from '../../protocols/engine-flags.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { answer } from '../images/answer-promise.ts'
 import type { BlockWork, StoredChunk, DeltaDecoder } from '../images/block-work.ts'
@@ -10,9 +11,14 @@ import { decoding, refuseDelta } from '../images/delta.ts'
 import { inWorker } from './pack-pool.ts'
 
 export const blockWork: BlockWork = {
-  unpack: (chunk, done) =>
-    answer(done, async () => (await inWorker('unpack', [chunk]))[0] ?? new Uint8Array()),
-  fingerprints: (chunk, done) => answer(done, () => inWorker('fingerprints', chunk)),
+  unpack(chunk, done) {
+    noteBulk(chunk.frame.length)
+    answer(done, async () => (await inWorker('unpack', [chunk]))[0] ?? new Uint8Array())
+  },
+  fingerprints(chunk, done) {
+    noteBulk(chunk.frame.length)
+    answer(done, () => inWorker('fingerprints', chunk))
+  },
   seal: (id, content, done) =>
     answer(done, async () => (await inWorker('seal', { id, content }, [content.buffer as ArrayBuffer]))[0]),
   encodeDelta: (pressed, done) =>

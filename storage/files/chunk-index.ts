@@ -1,16 +1,16 @@
 /**
- * The index of the chunk store: id (32 bytes) -> u32 segment, offset, frameBytes, chunkBytes. It includes a checkpoint:
+ * The index of the chunk store: id (32 bytes) -> u32 segment, offset, frameBytes, chunkBytes, and the link of a record that has one.
+ * It includes a checkpoint:
  * every frame before that position is in the index, and was synced first; later frames are found by scanning the
  * segments. So a lost index is rebuilt from the segments.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { ok, type Outcome } from '../../protocols/outcome.ts'
-import type { Place, Position } from './segment-frame.ts'
+import { decodeLink, encodeLink, type Place, type Position } from './segment-frame.ts'
 import { openDatabase, type Change, type Database } from '../level/database.ts'
 
 export type ChunkIndex = {
   readonly checkpoint: Position
-  has(ids: readonly ChunkId[]): Promise<boolean[]>
   get(id: ChunkId): Promise<Place | undefined>
   /** The place of each chunk, in the order of `ids`. */
   places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
@@ -23,20 +23,22 @@ export type ChunkIndex = {
   /** The last chunk that was scrubbed. A power cut may reset it. */
   scrubbed(): Promise<ChunkId | ''>
   setScrubbed(upTo: ChunkId | ''): Promise<void>
-  /** Keeps versions that cannot read encrypted frames from opening the folder. */
-  markEncrypted(): Promise<void>
+  /** Whether the segments may contain such records. */
+  mayHave(records: keyof typeof VERSIONS): boolean
+  /** Keeps versions that cannot read such records from opening the folder. They would take them for damage, and forget them. */
+  allow(records: keyof typeof VERSIONS): Promise<void>
   close(): Promise<void>
 }
 
-/** Version 2: segments may contain encrypted frames. The index is the same. */
-const VERSION = 2
-const VERSION_PLAIN = 1
+/** The version of the folder from which its segments may contain each kind of record. */
+const VERSIONS = { plain: 1, encrypted: 2, linked: 3 }
 // Shorter than a chunk's key, so they never collide.
 const VERSION_KEY = Buffer.from('format')
 const CHECKPOINT_KEY = Buffer.from('checkpoint')
 const SCRUBBED_KEY = Buffer.from('scrubbed')
 const OWN_KEYS = 3
 const KEY_BYTES = 32
+const PLACE_BYTES = 16
 /** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */
 const KEYS_MAX = 4_096
 /** A scrub takes a step each minute, also on an idle host. After a crash it repeats at most this many. */
@@ -46,15 +48,17 @@ export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex
   const opened = await openDatabase<Uint8Array>(folder, {
     keyEncoding: 'view',
     versionKey: VERSION_KEY,
-    version: VERSION,
-    created: VERSION_PLAIN,
+    version: VERSIONS.linked,
+    created: VERSIONS.plain,
   })
   if (!opened.ok) return opened
-  const [found] = await opened.value.getMany([CHECKPOINT_KEY])
-  return ok(indexOn(opened.value, found === undefined ? { segment: 0, offset: 0 } : decode(found)))
+  const [found, version = []] = await opened.value.getMany([CHECKPOINT_KEY, VERSION_KEY])
+  const checkpoint = found === undefined ? { segment: 0, offset: 0 } : decode(found)
+  return ok(indexOn(opened.value, checkpoint, Number(Buffer.from(version).toString())))
 }
 
-function indexOn(database: Database<Uint8Array>, checkpoint: Position): ChunkIndex {
+function indexOn(database: Database<Uint8Array>, checkpoint: Position, openedAt: number): ChunkIndex {
+  let version = openedAt
   let scrub: { readonly upTo: ChunkId | ''; readonly steps: number } | undefined
   const writeScrubbed = async (): Promise<void> => {
     if (scrub !== undefined)
@@ -63,12 +67,6 @@ function indexOn(database: Database<Uint8Array>, checkpoint: Position): ChunkInd
   const places = combineLookups((ids: readonly ChunkId[]) => database.getMany(ids.map(keyOf)))
   return {
     checkpoint,
-    async has(ids) {
-      const held: boolean[] = []
-      for (let at = 0; at < ids.length; at += KEYS_MAX)
-        held.push(...(await database.hasMany(ids.slice(at, at + KEYS_MAX).map(keyOf))))
-      return held
-    },
     async get(id) {
       const found = await places(id)
       return found === undefined ? undefined : decode(found)
@@ -108,9 +106,12 @@ function indexOn(database: Database<Uint8Array>, checkpoint: Position): ChunkInd
       scrub = { upTo, steps: (scrub?.steps ?? 0) + 1 }
       if (scrub.steps % SCRUB_STEPS_PER_WRITE === 0) await writeScrubbed()
     },
-    async markEncrypted() {
-      const value = Buffer.from(String(VERSION))
+    mayHave: (records) => version >= VERSIONS[records],
+    async allow(records) {
+      if (version >= VERSIONS[records]) return
+      const value = Buffer.from(String(VERSIONS[records]))
       await database.batch([{ type: 'put', key: VERSION_KEY, value }], true)
+      version = VERSIONS[records]
     },
     async close() {
       await writeScrubbed().catch(() => {})
@@ -152,11 +153,11 @@ function combineLookups<K, V>(lookUp: (keys: readonly K[]) => Promise<V[]>): (ke
 const keyOf = (id: ChunkId): Buffer => Buffer.from(id, 'hex')
 const idOf = (key: Uint8Array): ChunkId => Buffer.from(key).toString('hex')
 
-function encode({ segment, offset, frameBytes, chunkBytes }: Place): Buffer {
-  const value = Buffer.alloc(16)
+function encode({ segment, offset, frameBytes, chunkBytes, link }: Place): Buffer {
+  const value = Buffer.alloc(PLACE_BYTES)
   for (const [i, number] of [segment, offset, frameBytes, chunkBytes].entries())
     value.writeUInt32BE(number, i * 4)
-  return value
+  return link === undefined ? value : Buffer.concat([value, encodeLink(link)])
 }
 
 function decode(value: Uint8Array): Place {
@@ -164,5 +165,6 @@ function decode(value: Uint8Array): Place {
   const [segment = 0, offset = 0, frameBytes = 0, chunkBytes = 0] = [0, 4, 8, 12].map((at) =>
     view.readUInt32BE(at),
   )
-  return { segment, offset, frameBytes, chunkBytes }
+  const place = { segment, offset, frameBytes, chunkBytes }
+  return view.length > PLACE_BYTES ? { ...place, link: decodeLink(view.subarray(PLACE_BYTES)) } : place
 }

@@ -5,10 +5,11 @@
 import type { ChunkId } from '../../protocols/ids.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import { LEVEL } from '../images/chunk-content.ts'
-import type { ChunkStore, ManifestDraft, ManifestStore } from '../images/chunk-store.ts'
+import type { ChunkStore, ManifestDraft, ManifestStore, NewBase } from '../images/chunk-store.ts'
 import type { Read } from '../images/image-reader.ts'
 import { chunkLength, HASH_BYTES } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
+import type { Located } from './in-place.ts'
 import { withWorker } from './pack-pool.ts'
 
 export type Stores = {
@@ -22,6 +23,8 @@ export type Stores = {
 export const JOB_BYTES = 2 * 1024 * 1024
 
 export type JobOptions = {
+  /** Takes the new chunks in place of the store's `put`: they stay where they were read. */
+  readonly inPlace?: (chunks: readonly Located[]) => Promise<void>
   /**
    * Called in any order for each chunk that is read and not zeros, with the fingerprints of its blocks
    * (images/fingerprint.ts).
@@ -43,6 +46,8 @@ type JobOf = {
   readonly from: Read | number
   readonly options: JobOptions
   readonly buffer: FrameBuffer
+  /** The chunk that an earlier image of the disk has at an index. */
+  readonly likeAt?: (index: number) => ChunkId | undefined
 }
 
 /** Each loop has one buffer. It is transferred to the worker with a job, filled with frames there, and transferred back. */
@@ -53,11 +58,11 @@ type FrameBuffer = { room: ArrayBuffer }
  * is storing, do not count as new.
  */
 export async function runJob(
-  { disk, job, from, options, buffer }: JobOf,
+  { disk, job, from, options, buffer, likeAt }: JobOf,
   { chunks: store, level = LEVEL }: Stores,
   inProgress: Set<ChunkId>,
 ): Promise<number> {
-  const { onFingerprints, pieces } = options
+  const { inPlace, onFingerprints, pieces } = options
   const chunks = job.map((index) => ({ position: index * disk.chunkBytes, length: chunkLength(disk, index) }))
   const content = typeof from === 'number' ? from : await readAll(chunks, from)
   const scan = {
@@ -67,6 +72,7 @@ export async function runJob(
     ...(pieces !== undefined && { pieces: { bytes: pieces.bytes, diskBytes: disk.bytes } }),
   }
   let newChunks: NewChunk[] = []
+  let links: (NewBase['link'] | undefined)[] = []
   const frames = await withWorker(async (ask) => {
     const scanned = await ask('scan', scan, typeof content === 'number' ? [] : [content.buffer])
     for (const [i, index] of job.entries()) {
@@ -76,20 +82,40 @@ export async function runJob(
     for (const [index, sha1] of scanned.pieces ?? []) pieces?.onPiece(index, sha1)
     newChunks = await newChunksOf({ disk, job }, scanned.hashes, store, inProgress)
     if (newChunks.length === 0) return []
-    const wanted = newChunks.map(({ at }) => at)
-    const packed = await ask('pack', { wanted, level, room: buffer.room }, [buffer.room])
+    // In place only the first is packed, to estimate the frames of all.
+    const wanted = newChunks.slice(0, inPlace && 1).map(({ at }) => at)
+    const bases = await Promise.all(
+      wanted.map((at) => baseIn(store, inPlace ? undefined : likeAt?.(job[at] as number))),
+    )
+    const chains = bases.flatMap((base) => base?.chain.map((frame) => frame.buffer as ArrayBuffer) ?? [])
+    const packed = await ask('pack', { wanted, level, bases, room: buffer.room }, [buffer.room, ...chains])
+    links = bases.map((base, at) => (packed.arePatches[at] === true ? base?.link : undefined))
     buffer.room = packed.room
     return packed.frames
   })
-  const packed = newChunks.map(({ id, length }, i) => ({
-    id,
-    frame: frames[i] as Uint8Array,
-    chunkBytes: length,
-  }))
-  await toPromise<void>((done) => store.put(packed, done))
+  const placed = newChunks.map(({ at, id, length }) => ({ id, chunkBytes: length, index: job[at] as number }))
+  if (inPlace === undefined) {
+    const packed = placed.map(({ chunkBytes, id }, i) => ({
+      id,
+      chunkBytes,
+      frame: frames[i] as Uint8Array,
+      link: links[i],
+    }))
+    await toPromise<void>((done) => store.put(packed, done))
+  } else {
+    const wholeBytes = frames[0]?.length ?? 0
+    await inPlace(
+      placed.map(({ index, ...chunk }) => ({ ...chunk, position: index * disk.chunkBytes, wholeBytes })),
+    )
+  }
   for (const { id } of newChunks) inProgress.delete(id)
   return newChunks.reduce((sum, { length }) => sum + length, 0)
 }
+
+const baseIn = async (store: ChunkStore, like: ChunkId | undefined): Promise<NewBase | undefined> =>
+  like === undefined || store.baseOf === undefined
+    ? undefined
+    : toPromise((done) => store.baseOf?.(like, done))
 
 /** Adds the hashes of a job to the manifest. Returns the new chunks, and adds them to `inProgress`. */
 async function newChunksOf(

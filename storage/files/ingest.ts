@@ -24,6 +24,7 @@ import {
   HASH_BYTES,
   type Manifest,
   nextContent,
+  readableChunkAt,
 } from '../images/manifest.ts'
 import { type DiskSize, GROUP_CHUNKS } from '../images/merkle.ts'
 import { fileFailure } from './durable.ts'
@@ -167,7 +168,7 @@ type Task = {
   /** Runs of chunks that are zeros, whatever the base has. */
   readonly zeros?: readonly Extent[]
 }
-type Disk = DiskSize & { readonly draft: ManifestDraft }
+type Disk = DiskSize & { readonly draft: ManifestDraft; readonly base: Manifest | undefined }
 
 async function ingest(
   { disk, toRead, source, base, zeros = [] }: Task,
@@ -185,7 +186,7 @@ async function ingest(
     )
     try {
       for (const run of zeros) await clearHashes(run, draft)
-      const ingested = await ingestChunks({ ...disk, draft }, toRead, source, stores, options, hold)
+      const ingested = await ingestChunks({ ...disk, draft, base }, toRead, source, stores, options, hold)
       if (base !== undefined && !manifests.has(base.image))
         await confirmChunks(ingested.manifest, stores.chunks)
       return ingested
@@ -234,12 +235,15 @@ async function ingestChunks(
   let doneBytes = 0
   let newBytes = 0
   const inProgress = new Set<ChunkId>()
+  const { base } = disk
+  const likeAt = (index: number): ChunkId | undefined =>
+    base !== undefined && index < chunkCount(base) ? readableChunkAt(base, index) : undefined
 
   const work = async (from: Read | number): Promise<void> => {
     const buffer = { room: new ArrayBuffer(0) }
     for (const job of jobs) {
       signal?.throwIfAborted()
-      const jobNewBytes = await runJob({ disk, job, from, options, buffer }, stores, inProgress)
+      const jobNewBytes = await runJob({ disk, job, from, options, buffer, likeAt }, stores, inProgress)
       newBytes += jobNewBytes
       doneBytes += job.reduce((sum, index) => sum + chunkLength(disk, index), 0)
       onProgress?.(doneBytes, total)

@@ -13,8 +13,17 @@ import { encodeDelta } from '../images/delta.ts'
 import { fingerprintsOf } from '../images/fingerprint.ts'
 import { free } from '../../protocols/buffers.ts'
 import { CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
+import type { ChangedExtent } from '../images/image-reader.ts'
 import { HASH_BYTES } from '../images/manifest.ts'
-import { type Chain, patchBetween, rebuilt } from '../images/patch.ts'
+import {
+  type Chain,
+  differingRuns,
+  joinedPatches,
+  type PatchBase,
+  patchBetween,
+  patchTo,
+  rebuilt,
+} from '../images/patch.ts'
 import { serve } from './thread.ts'
 
 type Scan = {
@@ -36,7 +45,20 @@ type Scanned = {
   readonly pieces?: readonly (readonly [index: number, sha1: Uint8Array])[]
 }
 
-type Packed = { readonly frames: readonly Uint8Array[]; readonly room: ArrayBuffer }
+type Packed = {
+  readonly frames: readonly Uint8Array[]
+  readonly arePatches: readonly boolean[]
+  readonly room: ArrayBuffer
+}
+
+/** A chunk before and after its overlay. Both are handed back. */
+type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
+
+type Compared = Contents & {
+  /** Of both; undefined for zeros. */
+  readonly ids: readonly (ChunkId | undefined)[]
+  readonly runs: readonly ChangedExtent[]
+}
 
 type Tasks = {
   readonly scan: (scan: Scan) => Scanned
@@ -48,7 +70,10 @@ type Tasks = {
     readonly wanted: readonly number[]
     readonly level: number
     readonly room: ArrayBuffer
+    /** In the order of `wanted`. A chunk becomes a patch on its base, if that has at most `bytesMax`. */
+    readonly bases?: readonly ((PatchBase & { readonly bytesMax: number }) | undefined)[]
   }) => Packed
+  readonly compare: (contents: Contents) => Compared
   /** Makes one zstd frame. */
   readonly compress: (job: {
     readonly content: Uint8Array
@@ -60,8 +85,13 @@ type Tasks = {
   readonly fingerprints: (chunk: StoredChunk) => Uint8Array
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
   readonly press: (pressed: DeltaInput) => Uint8Array
-  /** Tasks for backups (images/patch.ts). The last frame of each of these chains is the whole chunk to make a patch of. */
+  /** Tasks for patches (images/patch.ts). The last frame of each of these chains is the whole chunk to make a patch of. */
   readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
+  /** Empty if too much changes, like the next. */
+  readonly patchOn: (job: { readonly base: PatchBase; readonly frame: Uint8Array }) => Uint8Array
+  readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
+  /** Empty if the chain does not lead to `id`. */
+  readonly content: (chunk: { readonly id: ChunkId; readonly chain: Chain }) => Uint8Array
   /** The chunk as one frame, which is empty without `packs`; no frame if the chain does not lead to `id`. */
   readonly rebuild: (chunk: {
     readonly id: ChunkId
@@ -93,20 +123,29 @@ const TASKS: Tasks = {
       ...(scan.pieces !== undefined && { pieces: piecesOf(scan, scan.pieces) }),
     }
   },
-  pack({ wanted, level, room }) {
+  pack({ bases = [], wanted, level, room }) {
     const chunks = wanted.map((i) => contents[i] as Uint8Array)
     const most = chunks.reduce((sum, { length }) => sum + length + CHUNK_FRAME_SLACK, 0)
     const into = room.byteLength < most ? new ArrayBuffer(most) : room
     let at = 0
-    const frames = chunks.map((chunk) => {
-      const frame = pack(chunk, level)
+    const arePatches: boolean[] = []
+    const frames = chunks.map((chunk, each) => {
+      const base = bases[each]
+      const patch = base && patchTo(base, chunk)
+      const isPatch = patch !== undefined && patch.length <= (base?.bytesMax ?? 0)
+      const frame = isPatch ? patch : pack(chunk, level)
+      arePatches.push(isPatch)
       const copy = new Uint8Array(into, at, frame.length)
       copy.set(frame)
       at += frame.length
       free(frame)
       return copy
     })
-    return { frames, room: into }
+    return { frames, arePatches, room: into }
+  },
+  compare({ before, after }) {
+    const ids = [before, after].map((content) => (isZeros(content) ? undefined : chunkIdOf(content)))
+    return { before, after, ids, runs: differingRuns(Buffer.from(before.buffer), Buffer.from(after.buffer)) }
   },
   compress({ content, level, dictionary }) {
     const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
@@ -120,12 +159,22 @@ const TASKS: Tasks = {
   press: ({ literals, level, dictionary }) =>
     new Uint8Array(encodeDelta([literals], level, dictionary.map(contentOf))),
   patch(chains) {
-    const patches = chains.map((chain) => patchBetween(chain.slice(0, -1), chain.at(-1) as Uint8Array))
+    const patches = chains.map((chain) =>
+      patchBetween({ chain: chain.slice(0, -1) }, chain.at(-1) as Uint8Array),
+    )
     return patches.map((patch) => patch && new Uint8Array(patch))
   },
+  patchOn: ({ base, frame }) => new Uint8Array(patchBetween(base, frame) ?? []),
+  join: ({ chunkBytes, patches }) => new Uint8Array(joinedPatches(patches, chunkBytes) ?? []),
+  content: ({ id, chain }) => new Uint8Array(rebuilt(id, chain) ?? []),
   rebuild({ id, chain, packs }) {
     const content = rebuilt(id, chain)
-    return content === undefined ? [] : [new Uint8Array(packs ? pack(content) : [])]
+    for (const frame of chain) free(frame)
+    if (content === undefined) return []
+    const frame = packs ? pack(content) : new Uint8Array()
+    const copy = new Uint8Array(frame)
+    for (const each of [content, frame]) free(each)
+    return [copy]
   },
 }
 
@@ -196,6 +245,7 @@ function piecesOf(
 /** Large buffers are handed back without a copy. */
 function transferOf(value: Output<Task>): ArrayBuffer[] {
   if ('room' in value) return [value.room]
+  if ('after' in value) return [value.before.buffer, value.after.buffer] as ArrayBuffer[]
   return value instanceof Uint8Array ? [value.buffer as ArrayBuffer] : []
 }
 

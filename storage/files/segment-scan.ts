@@ -2,7 +2,15 @@
 import { type FileHandle, open } from 'node:fs/promises'
 import type { ChunkId } from '../../protocols/ids.ts'
 import type { FrameKeys } from './frame-keys.ts'
-import { checksum, decodeHeader, HEAD_BYTES, HEADER_BYTES, keyIn, type Place } from './segment-frame.ts'
+import {
+  checksum,
+  decodeHeader,
+  decodeLink,
+  HEAD_BYTES,
+  HEADER_BYTES,
+  keyIn,
+  type Place,
+} from './segment-frame.ts'
 
 /**
  * Calls `found` for every sound frame after `from`. Returns the end of the last one; what follows is a torn tail, to be
@@ -22,12 +30,18 @@ export async function scanSegment(
     await file.read(head, 0, HEADER_BYTES, offset)
     const header = decodeHeader(head)
     if (header === undefined || offset + HEADER_BYTES + header.frameBytes > size) break
-    const { id, frameBytes, chunkBytes, crc } = header
+    const { id, frameBytes, chunkBytes, crc, linkBytes } = header
     const frame = Buffer.allocUnsafe(frameBytes)
     await file.read(frame, 0, frameBytes, offset + HEADER_BYTES)
     const next = offset + HEADER_BYTES + frameBytes
     if (checksum(head, frame) === crc) {
-      found(id, { segment, offset, frameBytes, chunkBytes })
+      found(id, {
+        segment,
+        offset,
+        frameBytes,
+        chunkBytes,
+        ...(linkBytes > 0 && { link: decodeLink(frame) }),
+      })
       end = next
     }
     offset = next

@@ -8,32 +8,38 @@
  *
  *   ... synced | written ──sync fails──▶ ... synced ▌ (cut)    next segment: all later frames
  */
-import { mkdir, open, readdir, stat, unlink, type FileHandle } from 'node:fs/promises'
-import { join } from 'node:path'
+import { open, stat, statfs, type FileHandle } from 'node:fs/promises'
 import { giveBack, lend } from '../../protocols/buffers.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
-import { SEGMENT_BYTES_MAX } from '../../protocols/limits.ts'
-import { syncFolder } from './durable.ts'
+import { DISK_RESERVE_SHARE, SEGMENT_BYTES_MAX } from '../../protocols/limits.ts'
 import { openFiles, type OpenFiles } from './open-files.ts'
 import { type FrameKeys, mustHave, NO_KEYS, SEALED_BYTES } from './frame-keys.ts'
-import { encodeRecord, frameIn, HEADER_BYTES, type Place, type Position } from './segment-frame.ts'
+import { encodeRecord, frameIn, HEADER_BYTES, type Link, type Place, type Position } from './segment-frame.ts'
+import { pathOf, type SegmentHomes } from './segment-homes.ts'
 import { keyOfSegment, scanSegment } from './segment-scan.ts'
 
 export type Segments = {
   /** Resolves when the kernel has the frame. Rejects when the disk is full; then nothing of the frame remains. */
-  append(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<Place>
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place>
   /** Undefined when the frame is missing or changed on disk. */
   read(id: ChunkId, place: Place): Promise<Uint8Array | undefined>
   /** Resolves with the end of what is on disk, when all earlier appends are. Rejects when some of them were lost. */
   sync(): Promise<Position>
   /** Size of every segment. */
   sizes(): ReadonlyMap<number, number>
-  /** Size of the frame at a place, as `read` returns it. */
+  /** Size of the whole frame of the chunk at a place. */
   frameBytes(place: Place): number
   /** Size that a new frame takes on disk. */
   recordBytes(frame: Uint8Array): number
   /** Whether the segment is encrypted with another key than new frames, or with none. */
   isOutdated(segment: number): boolean
+  /** Whether it is in another pool than new ones. */
+  isMisplaced(segment: number): boolean
+  /** Undefined in the data folder. */
+  poolOf(segment: number): string | undefined
+  /** Whether more than the reserve is free where new segments go. */
+  hasRoom(): Promise<boolean>
   /** Starts a new segment and resolves with its number; earlier ones do not change any more. */
   seal(): Promise<number>
   /** Unlinks a sealed segment. Later reads from it find nothing. */
@@ -51,6 +57,7 @@ type QueuedFrame = {
   readonly buffers: readonly Uint8Array[]
   readonly bytes: number
   readonly chunkBytes: number
+  readonly link: Link | undefined
   readonly resolve: (place: Place) => void
   readonly reject: (error: unknown) => void
 }
@@ -71,14 +78,41 @@ export type SegmentsOptions = {
 
 type Datasync = (file: FileHandle) => Promise<void>
 
+/** While a pool is away its segments are opened at the first call that finds it present. @throws GodwitError as `openSegments`. */
+export async function segmentsIn(
+  homes: SegmentHomes,
+  opening: SegmentsOptions,
+): Promise<Segments & { ready(): Promise<unknown> }> {
+  let opened = homes.mount.isAway ? undefined : await openSegments(homes, opening)
+  let pending = opened && Promise.resolve(opened)
+  const ready = (): Promise<Segments> =>
+    (pending ??= openSegments(homes, opening).then(
+      (segments) => (opened = segments),
+      (error: unknown) => ((pending = undefined), Promise.reject(error)),
+    ))
+  const now = (): Segments => opened as Segments
+  return {
+    ready,
+    append: (...record) => now().append(...record),
+    read: (id, place) => homes.mount.read(() => now().read(id, place)),
+    sync: () => now().sync(),
+    sizes: () => opened?.sizes() ?? new Map(),
+    frameBytes: (place) => now().frameBytes(place),
+    recordBytes: (frame) => now().recordBytes(frame),
+    isOutdated: (segment) => now().isOutdated(segment),
+    isMisplaced: (segment) => homes.isMisplaced(segment),
+    poolOf: (segment) => homes.poolOf(segment),
+    hasRoom: () => now().hasRoom(),
+    seal: () => now().seal(),
+    remove: (segment) => now().remove(segment),
+    close: async () => opened?.close(),
+  }
+}
+
 /** @throws GodwitError STORE_KEY when a segment needs a key that is not among those given. */
-export async function openSegments(folder: string, opening: SegmentsOptions): Promise<Segments> {
-  await mkdir(folder, { recursive: true })
-  const numbers = (await readdir(folder))
-    .map((name) => /^(\d{8})\.segment$/.exec(name)?.[1])
-    .filter((digits) => digits !== undefined)
-    .map(Number)
-    .sort((a, b) => a - b)
+async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Promise<Segments> {
+  await homes.tidy()
+  const { folder, numbers } = homes
   const last = numbers.at(-1)
   let end: Position = { segment: last ?? 1, offset: 0 }
   const { datasync = (file: FileHandle): Promise<void> => file.datasync() } = opening
@@ -122,18 +156,20 @@ export async function openSegments(folder: string, opening: SegmentsOptions): Pr
     }
   }
   // A segment has one key, so with another key the next frame starts a new one.
-  if (end.offset > 0 && keyed.get(end.segment) !== (frameKeys.writing?.id ?? 0))
+  const hasOtherKey = keyed.get(end.segment) !== (frameKeys.writing?.id ?? 0)
+  if (end.offset > 0 && (hasOtherKey || homes.isMisplaced(end.segment)))
     end = { segment: end.segment + 1, offset: 0 }
   const { segmentBytesMax = SEGMENT_BYTES_MAX } = opening
   const { lost } = opening
-  return new SegmentFiles(folder, end, { sizes, keyed, keys: frameKeys, segmentBytesMax, lost, datasync })
+  return new SegmentFiles(homes, end, { sizes, keyed, keys: frameKeys, segmentBytesMax, lost, datasync })
 }
 
-export const pathOf = (folder: string, segment: number): string =>
-  join(folder, `${String(segment).padStart(8, '0')}.segment`)
+/** Room comes back a segment at a time, so on a small file system one takes no more than a half of the reserve. */
+export const segmentBytesFor = (totalBytes: number): number =>
+  Math.max(1024 ** 2, Math.min(SEGMENT_BYTES_MAX, ((totalBytes || Infinity) * DISK_RESERVE_SHARE) / 2))
 
 class SegmentFiles implements Segments {
-  readonly #folder: string
+  readonly #homes: SegmentHomes
   readonly #segmentBytesMax: number
   readonly #keys: FrameKeys
   /** Key of each segment's records; 0 for none. Missing for a segment with a damaged header. */
@@ -163,7 +199,7 @@ class SegmentFiles implements Segments {
   #mustStartNext = false
 
   constructor(
-    folder: string,
+    homes: SegmentHomes,
     end: Position,
     found: {
       readonly sizes: Map<number, number>
@@ -174,7 +210,7 @@ class SegmentFiles implements Segments {
       readonly datasync: Datasync
     },
   ) {
-    this.#folder = folder
+    this.#homes = homes
     this.#end = end
     this.#synced = end.offset
     this.#highest = end.segment
@@ -184,14 +220,14 @@ class SegmentFiles implements Segments {
     this.#keyed = found.keyed
     this.#keys = found.keys
     this.#segmentBytesMax = found.segmentBytesMax
-    this.#files = openFiles((segment) => pathOf(folder, segment))
+    this.#files = openFiles((segment) => pathOf(homes.folder, segment))
   }
 
-  append(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<Place> {
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place> {
     return new Promise((resolve, reject) => {
-      const buffers = encodeRecord(id, frame, chunkBytes, this.#keys.writing)
+      const buffers = encodeRecord(id, frame, chunkBytes, this.#keys.writing, link)
       const bytes = buffers.reduce((sum, { length }) => sum + length, 0)
-      this.#waiting.push({ buffers, bytes, chunkBytes, resolve, reject })
+      this.#waiting.push({ buffers, bytes, chunkBytes, link, resolve, reject })
       this.#writing ??= this.#drain()
     })
   }
@@ -200,6 +236,13 @@ class SegmentFiles implements Segments {
     const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
     const record = Buffer.from(buffer, 0, byteLength)
     const read = await this.#files.read(segment, record, offset)
+    // It takes some seconds until a pool counts as away.
+    if (read === 0 && this.#homes.isInPool(segment))
+      throw new GodwitError({
+        code: 'IO',
+        path: pathOf(this.#homes.folder, segment),
+        why: 'it is missing in its pool',
+      })
     const frame = read === record.length ? frameIn(record, id, this.#keys) : undefined
     // A decrypted frame is in a buffer of its own.
     if (frame?.buffer !== buffer) giveBack(record)
@@ -217,8 +260,8 @@ class SegmentFiles implements Segments {
     return this.#sizes
   }
 
-  frameBytes({ segment, frameBytes }: Place): number {
-    return frameBytes - ((this.#keyed.get(segment) ?? 0) === 0 ? 0 : SEALED_BYTES)
+  frameBytes({ segment, frameBytes, link }: Place): number {
+    return link?.wholeBytes ?? frameBytes - ((this.#keyed.get(segment) ?? 0) === 0 ? 0 : SEALED_BYTES)
   }
 
   recordBytes({ length }: Uint8Array): number {
@@ -229,6 +272,14 @@ class SegmentFiles implements Segments {
     return this.#keyed.get(segment) !== (this.#keys.writing?.id ?? 0)
   }
 
+  isMisplaced(segment: number): boolean {
+    return this.#homes.isMisplaced(segment)
+  }
+
+  poolOf(segment: number): string | undefined {
+    return this.#homes.poolOf(segment)
+  }
+
   seal(): Promise<number> {
     return new Promise((resolve, reject) => {
       this.#sealCalls.push({ resolve, reject })
@@ -236,12 +287,16 @@ class SegmentFiles implements Segments {
     })
   }
 
+  async hasRoom(): Promise<boolean> {
+    const { bavail, blocks } = await statfs(this.#homes.home)
+    return bavail > blocks * DISK_RESERVE_SHARE
+  }
+
   async remove(segment: number): Promise<void> {
-    await unlink(pathOf(this.#folder, segment))
+    await this.#homes.remove(segment)
     this.#sizes.delete(segment)
     this.#keyed.delete(segment)
     await this.#files.forget(segment)
-    await syncFolder(this.#folder)
   }
 
   async close(): Promise<void> {
@@ -302,8 +357,8 @@ class SegmentFiles implements Segments {
       if (losses === this.#losses) break
     }
     let { segment, offset } = this.#end
-    const places = group.map(({ bytes, chunkBytes }) => {
-      const place = { segment, offset, frameBytes: bytes - HEADER_BYTES, chunkBytes }
+    const places = group.map(({ bytes, chunkBytes, link }) => {
+      const place = { segment, offset, frameBytes: bytes - HEADER_BYTES, chunkBytes, ...(link && { link }) }
       offset += bytes
       return place
     })
@@ -322,13 +377,10 @@ class SegmentFiles implements Segments {
     const left = this.#writer
     // A number is used once, even if its file name could not be synced.
     const end = isLeft ? { segment: ++this.#highest, offset: 0 } : this.#end
-    const file = await open(pathOf(this.#folder, end.segment), end.offset === 0 ? 'w' : 'r+')
-    try {
-      await syncFolder(this.#folder)
-    } catch (error) {
-      await file.close()
-      throw error
-    }
+    const file =
+      end.offset === 0
+        ? await this.#homes.create(end.segment)
+        : await open(pathOf(this.#homes.folder, end.segment), 'r+')
     this.#writer = file
     this.#end = end
     this.#synced = end.offset

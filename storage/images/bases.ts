@@ -60,7 +60,7 @@ const methodsOf = (chunks: ChunkStore): ChunkStore => ({
   has: (ids, done) => chunks.has(ids, done),
   sizes: (ids, done) => chunks.sizes(ids, done),
   read: (id, done) => chunks.read(id, done),
-  write: (id, frame, chunkBytes, done) => chunks.write(id, frame, chunkBytes, done),
+  write: (...chunk) => chunks.write(...chunk),
   put: (packed, done) => chunks.put(packed, done),
   sync: (done, hold) => chunks.sync(done, hold),
   hold: () => chunks.hold(),

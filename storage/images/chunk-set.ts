@@ -22,6 +22,10 @@ export class ChunkSet {
     return this.#bytes
   }
 
+  has(index: number): boolean {
+    return ((this.#bits[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
+  }
+
   /** Adds the chunks in which the extent lies, up to the disk's end. */
   add({ start, length }: Extent): void {
     const end = Math.min(start + length, this.#disk.bytes)

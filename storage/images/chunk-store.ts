@@ -10,13 +10,17 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { ChunkNames } from './chunk-names.ts'
 import type { Hold } from './chunks-in-use.ts'
 import type { Manifest, Seen } from './manifest.ts'
+import type { PatchBase } from './patch.ts'
 import type { DiskSize, Tree } from './merkle.ts'
 
 export type ChunkStore = {
   /** Whether the store has each chunk, in the order of `ids`. */
   has(ids: readonly ChunkId[], done: Done<boolean[]>): void
-  /** Size of each chunk's frame as `read` returns it, in the order of `ids`; 0 for a missing chunk. */
-  sizes(ids: readonly ChunkId[], done: Done<number[]>): void
+  /**
+   * Size of each chunk's frame as `read` returns it, in the order of `ids`; 0 for a missing chunk. An estimate unless the chunk is stored
+   * whole. With `records` a patch counts with its own size.
+   */
+  sizes(ids: readonly ChunkId[], done: Done<number[]>, of?: 'frames' | 'records'): void
   /** Disk space that the store takes, including garbage but not the index. */
   bytes(): number
   /** The stored frame. Fails with CHUNK_MISSING, or with CHUNK_CORRUPT when it changed on disk. */
@@ -24,9 +28,9 @@ export type ChunkStore = {
   /**
    * Stores a frame whose content has `chunkBytes` bytes. A borrowed buffer (protocols/buffers.ts) is free again when
    * done. Done when a crash of this process cannot lose the chunk any more; a power cut still can until `sync`.
-   * CHUNK_CORRUPT when the content does not match `id`: nothing is stored then.
+   * CHUNK_CORRUPT when the content does not match `id`: nothing is stored then. `like`: as in `Packed`.
    */
-  write(id: ChunkId, frame: Uint8Array, chunkBytes: number, done: Done<void>): void
+  write(id: ChunkId, frame: Uint8Array, chunkBytes: number, done: Done<void>, like?: ChunkId): void
   /**
    * Stores frames that this process packed from content that it hashed. They are not verified again, which would take
    * half the time of an import. Frames from anywhere else go through `write`.
@@ -50,9 +54,32 @@ export type ChunkStore = {
    * chunk. Removes chunks that changed on disk. One call at a time.
    */
   scrub(scrub: Scrub, done: Done<Scrubbed>): void
+  /** What a new chunk may be a patch on, instead of `like` in its `Packed`: it then need not be compressed whole. Call it under a hold. */
+  baseOf?(like: ChunkId, done: Done<NewBase | undefined>): void
+  /** For each pair, a patch from its second chunk to its first, if the store has that without reading either. */
+  patches?(pairs: readonly (readonly [ChunkId, ChunkId])[], done: Done<(StoredPatch | undefined)[]>): void
+  /** Until this is first true the store writes only whole frames, which earlier versions read. */
+  linkWhile?(isAllowed: () => boolean): void
 }
 
-export type Packed = { readonly id: ChunkId; readonly frame: Uint8Array; readonly chunkBytes: number }
+export type Packed = {
+  readonly id: ChunkId
+  readonly frame: Uint8Array
+  readonly chunkBytes: number
+  /** The chunk that its disk had at the same place before. The store may keep only the blocks that differ. */
+  readonly like?: ChunkId | undefined
+  /** From `baseOf`: the frame is a patch. */
+  readonly link?: NewBase['link'] | undefined
+}
+
+export type NewBase = PatchBase & {
+  /** Of a patch on it. */
+  readonly bytesMax: number
+  readonly link: { readonly base: ChunkId; readonly wholeBytes: number }
+}
+
+/** `wholeBytes`: about the size of the whole chunk's frame. */
+export type StoredPatch = { readonly frame: Uint8Array; readonly wholeBytes: number }
 
 export type Collection = {
   /**
@@ -67,7 +94,7 @@ export type Collection = {
   readonly liveMax: number
   /** Limit for copying. */
   readonly bytesPerSecondMax: number
-  /** Also copies chunks that are not encrypted with the current key, however many are in use. */
+  /** Also copies chunks that are not encrypted with the current key, however many are in use, and those in files of deleted disks. */
   readonly renew?: boolean
   /** Once true the collection soon ends with CANCELLED; what it has removed stays removed. */
   readonly isCancelled?: () => boolean
@@ -79,7 +106,11 @@ export type Collected = {
   readonly chunks: number
   /** Freed disk space; with `dryRun` the size of the unused chunks, which a `liveMax` of 1 would free. */
   readonly bytes: number
+  /** With `dryRun`: what the store takes in each pool. */
+  readonly pools?: Readonly<Record<string, PoolShare>>
 }
+
+export type PoolShare = { readonly bytes: number; readonly unusedBytes: number }
 
 export type Scrub = { readonly bytesMax: number; readonly bytesPerSecondMax: number }
 

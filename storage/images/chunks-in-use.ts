@@ -20,7 +20,8 @@ type Loss = { readonly why: unknown }
 
 export class ChunksInUse {
   #epoch = 0
-  #isCollecting = false
+  /** A merge of an overlay counts as one (storage/files/in-place.ts). */
+  #collections = 0
   /** Number of open holds by the epoch in which they started; oldest first. */
   readonly #openHolds = new Map<number, number>()
   readonly #used = new Map<number, ChunkNames>()
@@ -58,7 +59,7 @@ export class ChunksInUse {
    * A chunk is about to be looked up or written. Called before the look-up, so that no collection can run in between.
    */
   markUsed(id: ChunkId): void {
-    if (this.#openHolds.size === 0 && !this.#isCollecting) return
+    if (this.#openHolds.size === 0 && this.#collections === 0) return
     const seen = this.#used.get(this.#epoch) ?? new ChunkNames()
     seen.add(id)
     this.#used.set(this.#epoch, seen)
@@ -69,20 +70,20 @@ export class ChunksInUse {
     return false
   }
 
-  /** A collection starts; called before it marks anything. One at a time. */
+  /** A collection starts; called before it marks anything. */
   startCollection(): void {
     this.#epoch++
-    this.#isCollecting = true
+    this.#collections++
   }
 
   endCollection(): void {
-    this.#isCollecting = false
+    this.#collections--
     this.#deleteOldSets()
   }
 
   #deleteOldSets(): void {
     // A manifest that was added after the collection marked may name these chunks.
-    if (this.#isCollecting) return
+    if (this.#collections > 0) return
     const [oldest = Infinity] = this.#openHolds.keys()
     for (const epoch of this.#used.keys()) if (epoch < oldest) this.#used.delete(epoch)
   }

@@ -7,34 +7,80 @@ import { free } from '../../protocols/buffers.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
 import { chunkIdOf, pack } from './chunk-content.ts'
+import type { ChangedExtent } from './image-reader.ts'
 
 export type Chain = readonly Uint8Array[]
 
 const BLOCK_BYTES = 4_096
+const ZEROS = Buffer.alloc(BLOCK_BYTES)
 
 const bitsBytes = ({ length }: Buffer): number => Math.ceil(length / BLOCK_BYTES / 8)
 
 /**
  * The patch from the end of `base` to `frame`; undefined if more than half of the blocks differ, or the lengths.
- * Neither is hashed, which would take half as long again: the caller has them from a store that checks what it reads.
+ * Frames are not hashed, which would take half as long again: the caller has them from a store that checks what it reads.
  */
-export function patchBetween(base: Chain, frame: Uint8Array): Uint8Array | undefined {
-  const [before, after] = [applied(base), applied([frame])]
+export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | undefined {
+  const after = applied([frame])
   try {
-    if (before === undefined || before.length !== after?.length) return undefined
-    const bits = Buffer.alloc(bitsBytes(after))
-    const blocks: Buffer[] = []
-    for (let [block, at] = [0, 0]; at < after.length; block++, at += BLOCK_BYTES) {
-      const end = Math.min(at + BLOCK_BYTES, after.length)
-      if (after.compare(before, at, end, at, end) === 0) continue
-      bits[block >> 3] = (bits[block >> 3] as number) | (1 << (block & 7))
-      blocks.push(after.subarray(at, end))
-    }
-    if (blocks.length * BLOCK_BYTES > after.length / 2) return undefined
-    return pack(Buffer.concat([bits, ...blocks]))
+    return after && patchTo(base, after)
   } finally {
-    for (const content of [before, after]) if (content !== undefined) free(content)
+    if (after !== undefined) free(after)
   }
+}
+
+/** `id`: given if the chain has no checksums. Nothing is patched on content that does not match it. */
+export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefined }
+
+/** The same to content. */
+export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Array | undefined {
+  const [before, after] = [applied(chain), Buffer.from(content.buffer, content.byteOffset, content.length)]
+  try {
+    if (before?.length !== after.length) return undefined
+    const differs = (at: number, end: number): boolean => after.compare(before, at, end, at, end) !== 0
+    const patch = patchOf(after, differs, after.length / 2)
+    return patch && (id === undefined || chunkIdOf(before) === id) ? patch : undefined
+  } finally {
+    if (before !== undefined) free(before)
+  }
+}
+
+/** One patch that does what these do one after the other; undefined if more than half of the blocks change. */
+export function joinedPatches(patches: readonly Uint8Array[], chunkBytes: number): Uint8Array | undefined {
+  const [content, changed] = [Buffer.alloc(chunkBytes), new Set<number>()]
+  if (!patches.every((frame) => apply(frame, content, (at) => changed.add(at)))) return undefined
+  return patchOf(content, (at) => changed.has(at), chunkBytes / 2)
+}
+
+function patchOf(
+  content: Buffer,
+  has: (at: number, end: number) => boolean,
+  bytesMax: number,
+): Uint8Array | undefined {
+  const bits = Buffer.alloc(bitsBytes(content))
+  const blocks: Buffer[] = []
+  for (let [block, at] = [0, 0]; at < content.length; block++, at += BLOCK_BYTES) {
+    const end = Math.min(at + BLOCK_BYTES, content.length)
+    if (!has(at, end)) continue
+    bits[block >> 3] = (bits[block >> 3] as number) | (1 << (block & 7))
+    blocks.push(content.subarray(at, end))
+  }
+  return blocks.length * BLOCK_BYTES > bytesMax ? undefined : pack(Buffer.concat([bits, ...blocks]))
+}
+
+/** The runs of blocks in which two contents of one length differ. `isZeros`: in `after`. */
+export function differingRuns(before: Buffer, after: Buffer): ChangedExtent[] {
+  const runs: ChangedExtent[] = []
+  for (let start = 0; start < after.length; start += BLOCK_BYTES) {
+    const end = Math.min(start + BLOCK_BYTES, after.length)
+    if (after.compare(before, start, end, start, end) === 0) continue
+    const isZeros = after.compare(ZEROS, 0, end - start, start, end) === 0 || undefined
+    const last = runs.at(-1)
+    if (last !== undefined && last.isZeros === isZeros && last.start + last.length === start)
+      runs[runs.length - 1] = { ...last, length: end - last.start }
+    else runs.push({ start, length: end - start, ...(isZeros && { isZeros }) })
+  }
+  return runs
 }
 
 /** The content at the end of a chain; undefined unless it matches `id`. */
@@ -45,16 +91,20 @@ export function rebuilt(id: ChunkId, chain: Chain): Uint8Array | undefined {
 
 function applied([whole, ...patches]: Chain): Buffer | undefined {
   const content = whole && unpacked(whole, CHUNK_BYTES + 64)
-  if (content === undefined) return undefined
-  for (const frame of patches) {
-    const patch = unpacked(frame, 4 * BLOCK_BYTES)
-    if (patch === undefined) return undefined
-    let from = bitsBytes(content)
-    for (let [block, at] = [0, 0]; at < content.length && from < patch.length; block++, at += BLOCK_BYTES)
-      if (((patch[block >> 3] as number) >> (block & 7)) & 1)
-        from += patch.copy(content, at, from, from + BLOCK_BYTES)
+  return content && patches.every((frame) => apply(frame, content)) ? content : undefined
+}
+
+/** @returns Whether it is a patch. */
+function apply(frame: Uint8Array, content: Buffer, onBlock?: (at: number) => void): boolean {
+  const patch = unpacked(frame, 4 * BLOCK_BYTES)
+  if (patch === undefined) return false
+  let from = bitsBytes(content)
+  for (let [block, at] = [0, 0]; at < content.length && from < patch.length; block++, at += BLOCK_BYTES) {
+    if ((((patch[block >> 3] as number) >> (block & 7)) & 1) === 0) continue
+    from += patch.copy(content, at, from, from + BLOCK_BYTES)
+    onBlock?.(at)
   }
-  return content
+  return true
 }
 
 function unpacked(frame: Uint8Array, chunkSize: number): Buffer | undefined {

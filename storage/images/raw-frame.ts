@@ -1,5 +1,5 @@
 /**
- * Reads frames of incompressible content without zstd: such bytes stand in raw blocks (RFC 8878, 3.1.1), so they need
+ * Reads and makes frames of incompressible content without zstd: such bytes stand in raw blocks (RFC 8878, 3.1.1), so they need
  * no decoder, no second buffer and no thread.
  */
 const MAGIC = 0x28b52ffd
@@ -33,6 +33,21 @@ export function rawBlocks(frame: Uint8Array, chunkBytes: number): Uint8Array[] |
     if (isLast) return at === bytes.length && content === chunkBytes ? blocks : undefined
   }
   return undefined
+}
+
+/** A frame of content that is not compressed, in a buffer of its own. */
+export function rawFrame(content: Uint8Array): Uint8Array {
+  const frame = Buffer.allocUnsafeSlow(9 + content.length + 3 * Math.ceil(content.length / BLOCK_BYTES_MAX))
+  let at = frame.writeUInt32BE(MAGIC)
+  at = frame.writeUInt8((2 << SIZE_FORM_SHIFT) | SINGLE_SEGMENT, at)
+  at = frame.writeUInt32LE(content.length, at)
+  for (let from = 0; from < content.length; from += BLOCK_BYTES_MAX) {
+    const block = content.subarray(from, from + BLOCK_BYTES_MAX)
+    at = frame.writeUIntLE((block.length << 3) | Number(from + block.length === content.length), at, 3)
+    frame.set(block, at)
+    at += block.length
+  }
+  return frame
 }
 
 type Head = { readonly length: number; readonly windowBytes: number; readonly contentBytes: number }

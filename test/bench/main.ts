@@ -34,6 +34,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'proposals through a Raft group of 3 and 5 voters, compared with etcd',
     load: async () => (await import('./raft.ts')).raft,
   },
+  room: {
+    what: 'what the data of a VM take on its hosts, how full it may make them, what points and a power cut cost; the speed of its disk',
+    load: async () => (await import('./room.ts')).room,
+  },
   scale: {
     what: 'a peer with 10 TiB of backups, 290,000 points, 100 guests, 10,000 VMs in its mesh, and for an hour: longest turn, memory',
     load: async () => (await import('./scale.ts')).scale,

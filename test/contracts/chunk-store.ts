@@ -157,7 +157,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     )
     t.is(opened.chunks.bytes(), before)
     const collected = await collect(opened, mark)
-    t.deepEqual(collected, counted, 'a dry run says what would go')
+    t.like(counted, collected, 'a dry run says what would go')
     t.is(opened.chunks.bytes(), before - (counted.ok ? counted.value.bytes : 0))
     t.true(collected.ok && collected.value.chunks === 26 && collected.value.bytes > 0)
     const held = range(40).map((n) => n % 3 === 0)

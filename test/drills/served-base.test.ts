@@ -38,8 +38,8 @@ for (const peer of ['down', 'stopped by a signal', 'up'] as const)
         const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
         await mesh.form(crane)
         const path = join(mesh.folder, 'busy.raw')
-        // Its writes of 4 KiB make QEMU read the rest of each cluster from the base.
-        await buildGuestImage(path, { bytes: 512 * MIB, randomBytes: 400 * MIB, seed: 1, busy: 'disk' })
+        // Its writes of one sector make QEMU read the rest of each block from the base.
+        await buildGuestImage(path, { bytes: 512 * MIB, randomBytes: 400 * MIB, seed: 1, busy: 'sectors' })
         await finished(
           mesh,
           crane,

@@ -4,7 +4,16 @@
  * keepers and guests that outlive them, and the folder.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
-import { closeSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { createServer, isIP } from 'node:net'
 import { availableParallelism, loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -56,6 +65,8 @@ export type Peer = {
 }
 
 export type PeerOptions = {
+  /** Their folders are made in `<data folder>-pools`. */
+  readonly pools?: readonly string[]
   readonly cpus?: number
   readonly memoryMiB?: number
   readonly diskGiB?: number
@@ -103,6 +114,8 @@ export class Mesh {
     const { address = '127.0.0.1', cpus = 8, driver = 'none', memoryMiB = 512, diskGiB = 64 } = options
     const { launcher = LAUNCHER, prefix = [] } = options
     const folder = options.folder ?? join(this.folder, name)
+    const { pools = [] } = options
+    for (const pool of pools) mkdirSync(`${folder}-pools/${pool}`, { recursive: true })
     const config = join(this.folder, `${name}.yaml`)
     const [listen, joinListener, http, operators] = await freePorts(4)
     const ports = { listen: options.listen ?? listen ?? 0, join: joinListener ?? 0, http: http ?? 0 }
@@ -123,6 +136,9 @@ export class Mesh {
         // Two ports higher may be another's.
         `bulkListen: ${on()}`,
         ...(options.operators ? [`operatorListen: ${on(operators)}`] : []),
+        ...(pools.length > 0
+          ? [`pools: { ${pools.map((pool) => `${pool}: ${folder}-pools/${pool}`).join(', ')} }`]
+          : []),
         'mdns: false',
         `driver: ${driver}`,
         `capacity: { cpus: ${cpus}, memoryMiB: ${memoryMiB}, diskGiB: ${diskGiB} }`,

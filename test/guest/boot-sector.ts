@@ -11,8 +11,8 @@
  * A guest that obeys reads its serial port, and suspends itself or shuts down at a byte of ORDERS. It boots when it is woken.
  *
  * A busy guest counts every 10 ms, and stores its count only when it is shut down. With each step it writes to the next 2 pages of its
- * memory, or with each 16th to the next 4 KiB of its disk. Both begin again after 16 MiB. One that commits writes the next 4 KiB of
- * its disk as fast as it can; QEMU flushes each write, because the BIOS knows no write cache.
+ * memory, or with each 16th to the next 4 KiB of its disk, or to their first sector. All begin again after 16 MiB. One that commits writes
+ * the next 4 KiB of its disk as fast as it can; QEMU flushes each write, because the BIOS knows no write cache.
  */
 import assert from 'node:assert/strict'
 
@@ -41,7 +41,7 @@ const WRITTEN_LBA = 2 << 16
 /** Selector of the segment that ends only at 4 GiB. */
 const WHOLE_MEMORY = 8
 
-export type Busy = 'memory' | 'disk' | 'commits'
+export type Busy = 'memory' | 'disk' | 'sectors' | 'commits'
 /** Writes of each step of a guest that commits, and the steps after which it begins again. */
 export const [COMMITS_PER_STEP, COMMITS_STEPS] = [256, 32]
 
@@ -79,6 +79,17 @@ const OBEY: Part[][] = [
   [label('obeyed')],
 ]
 
+// prettier-ignore
+const WRITE: Part[][] = [
+  [0xa1, ...word(COUNT)],                         // mov ax, [COUNT]
+  [0xa8, 15, 0x75, short('written-it')],          // test al, 15; jnz written-it
+  [0xd1, 0xe8],                                   // shr ax, 1: 8 sectors for each 16 counts
+  [0xa3, address('written-lba')],                 // mov [written-lba], ax
+  [0xb8, ...word(0x4300)],                        // mov ax, 0x4300
+  [0xbe, address('written'), 0xe8, near('access')], // mov si, written; call access
+  [label('written-it')],
+]
+
 /** What a busy guest does with each step. */
 // prettier-ignore
 const WORK: Readonly<Record<Busy, Part[][]>> = {
@@ -96,15 +107,8 @@ const WORK: Readonly<Record<Busy, Part[][]>> = {
     [0x64, 0x67, 0x66, 0xff, 0x87, 0, 0x10, 0, 1],  // inc dword fs:[edi + 16 MiB + 4096]
     [0xfb],                                         // sti
   ],
-  disk: [
-    [0xa1, ...word(COUNT)],                         // mov ax, [COUNT]
-    [0xa8, 15, 0x75, short('written-it')],          // test al, 15; jnz written-it
-    [0xd1, 0xe8],                                   // shr ax, 1: 8 sectors for each 16 counts
-    [0xa3, address('written-lba')],                 // mov [written-lba], ax
-    [0xb8, ...word(0x4300)],                        // mov ax, 0x4300
-    [0xbe, address('written'), 0xe8, near('access')], // mov si, written; call access
-    [label('written-it')],
-  ],
+  disk: WRITE,
+  sectors: WRITE,
   commits: [
     [0xb9, ...word(COMMITS_PER_STEP)],              // mov cx, COMMITS_PER_STEP
     [label('commit'), 0x51],                        // push cx
@@ -116,8 +120,8 @@ const WORK: Readonly<Record<Busy, Part[][]>> = {
 }
 
 // prettier-ignore
-const WRITTEN: Part[][] = [
-  [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
+const written = (sectors: number): Part[][] => [
+  [label('written'), ...word(16), ...word(sectors), ...word(BUFFER), ...word(0)],
   [label('written-lba'), ...word(0), ...word(WRITTEN_LBA >> 16), 0, 0, 0, 0],
 ]
 
@@ -128,8 +132,9 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
     [label('segments'), ...word(15), address('segments'), 0, 0, 0, 0],
     [0xff, 0xff, 0, 0, 0, 0x92, 0xcf, 0],           // data, from 0 to 4 GiB
   ],
-  disk: WRITTEN,
-  commits: WRITTEN,
+  disk: written(8),
+  sectors: written(1),
+  commits: written(8),
 }
 
 // prettier-ignore

@@ -8,7 +8,7 @@ import { onExit } from './lab.ts'
 import { run } from './namespaces.ts'
 
 /** EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. */
-const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioctl($d, 0x8004587d, $f) or die $!`
+export const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioctl($d, 0x8004587d, $f) or die $!`
 /** To copy some gigabytes. */
 const COPY_MS = 300_000
 
@@ -27,7 +27,7 @@ export class VolatileDisk {
   async make(gib: number): Promise<void> {
     mkdirSync(this.folder)
     await run([
-      `truncate -s ${gib}G ${this.#image}`,
+      `truncate -s ${Math.round(gib * 1024)}M ${this.#image}`,
       `mkfs.ext4 -q -m 0 -E lazy_itable_init=1 ${this.#image}`,
     ])
     await this.#mount()

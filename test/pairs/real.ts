@@ -31,6 +31,7 @@ import {
   IMAGES,
   type Order,
   peersOf,
+  POOL,
   type Ran,
   SITES,
   siteOf,
@@ -107,7 +108,14 @@ class RealStage implements Stage {
         prefix: [...machine.prefix, 'unshare', '--mount', ...equipped],
         address: lab.address(site, name),
       }
-      await mesh.peer(name, site, { driver: 'tcg', cpus: 64, memoryMiB: 8_192, listen: PORT, ...place })
+      await mesh.peer(name, site, {
+        driver: 'tcg',
+        cpus: 64,
+        memoryMiB: 8_192,
+        listen: PORT,
+        pools: [POOL],
+        ...place,
+      })
     }
     await mesh.form(...mesh.peers)
     const first = this.#peer(`${HOME}-1`)
@@ -254,7 +262,11 @@ function equipment({ folder }: Mesh): string[] {
   return ['sh', '-c', lines.join(' && '), 'sh']
 }
 
-const disksAt = ({ folder }: Peer, vm: string): string => join(folder, 'disks', 'vms', vm)
+function disksAt({ folder }: Peer, vm: string): string {
+  const pooled = join(folder, 'pools', POOL, 'disks', 'vms', vm)
+  return existsSync(pooled) ? pooled : join(folder, 'disks', 'vms', vm)
+}
+
 const folderAt = ({ folder }: Peer, vm: string) => machineFolder(join(folder, 'machines'), vm)
 
 async function pidAt(peer: Peer, vm: string): Promise<number | undefined> {
@@ -283,6 +295,7 @@ async function machineAt(
     devices: own.map((option) =>
       option
         .join(' ')
+        .replaceAll(/-pools\/\w+\/godwit-\w+/g, '')
         .replaceAll(peer.folder, '')
         .replaceAll(/\bfd=\d+/g, 'fd'),
     ),

@@ -18,6 +18,7 @@ import {
   IMAGES,
   LAYOUTS,
   type Order,
+  POOL,
   type Ran,
   SITES,
   type Stage,
@@ -80,7 +81,10 @@ class SimStage implements Stage {
       memoryMiB: 16_384,
       images: new Map(images),
     })
-    for (const host of this.cluster.hosts) host.abilities = ABILITIES
+    for (const host of this.cluster.hosts) {
+      host.abilities = ABILITIES
+      host.disks.shelf.pool = POOL
+    }
     this.#guests = new Guests(this.cluster)
   }
 

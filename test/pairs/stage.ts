@@ -18,6 +18,7 @@ export const siteOf = (peer: string): string => peer.replace(/-\d+$/, '')
 export const IMAGES = ['guest', 'data', 'disc'] as const
 /** Every host has these. */
 export const BRIDGE = 'br-pairs'
+export const POOL = 'bulk'
 export const LAYOUTS = [...storedSpec.shape.machine.unwrap().values]
 
 /** Where a command is typed: on the host of `peer`, or on a laptop with `--peer`. */

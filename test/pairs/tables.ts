@@ -2,7 +2,7 @@
  * What a VM can have, what can be done to it, and where the command is typed. Every row of one table meets every row of the others
  * (cases.ts). A new feature adds its row here.
  */
-import { AWAY, BRIDGE, HOME, LAYOUTS, peersOf, type Terminal } from './stage.ts'
+import { AWAY, BRIDGE, HOME, LAYOUTS, peersOf, POOL, type Terminal } from './stage.ts'
 import * as step from './steps.ts'
 
 export type Trait = {
@@ -50,6 +50,7 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
       },
     }),
   },
+  'a pool': { spec: () => ({ pool: POOL }) },
   'a project': { spec: () => ({ project: 'retail' }) },
   'no autostart': { spec: () => ({ autostart: false }) },
   'a dependency': {

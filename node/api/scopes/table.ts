@@ -207,7 +207,7 @@ export const RULES: readonly Rule[] = [
   // No quota refuses these.
   wholeMesh(['vm.failover.plan', 'vm.failover', 'site.recover.plan', 'site.recover'], [mesh.wholeMesh]),
   // A host keeps data of VMs of any site and project.
-  wholeMesh(['replica.list', 'replica.delete', 'image.kept', 'image.kept.delete'], [mesh.wholeMesh]),
+  wholeMesh(['replica.list', 'replica.delete', 'image.kept', 'image.kept.delete', 'df'], [mesh.wholeMesh]),
   wholeMesh(
     ['image.export', 'image.publish', 'image.unpublish', 'image.pin', 'image.prune'],
     [mesh.wholeMesh],

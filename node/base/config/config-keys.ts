@@ -182,11 +182,30 @@ const ROWS = [
     otherwise: 'the size of the file system of dataDir',
   },
   {
+    key: 'capacity.pools',
+    kind: 'labels',
+    summary: 'disk space for VMs in pools, as name=size; a number alone is GiB',
+    otherwise: 'the size of the file system of each',
+  },
+  {
+    key: 'pools',
+    flag: 'pool',
+    kind: 'labels',
+    summary: 'folders on other disks that a VM or the store may name, as name=path',
+    otherwise: 'none: all is in dataDir',
+  },
+  {
+    key: 'store.pool',
+    kind: 'text',
+    summary: 'the pool for the data of images, recovery points and replicas',
+    otherwise: 'default, which is dataDir',
+  },
+  {
     key: 'store.quota',
     kind: 'text',
     summary:
       'disk space for images and kept copies of moved VMs: 200GiB, 80% of the disk, or off; a number alone is a percentage; 2 % of the disk stay free in any case',
-    otherwise: '80%',
+    otherwise: '90%',
   },
   {
     key: 'store.keyFiles',
@@ -220,6 +239,13 @@ const ROWS = [
     kind: 'text',
     summary: 'name of the uplink of this host; the voters behind one uplink never form a majority',
     otherwise: 'the uplink of its site',
+  },
+  {
+    key: 'raft.levelMax',
+    kind: 'number',
+    summary:
+      'highest feature level that the groups of this peer turn on; it keeps the way back to a version of that level',
+    otherwise: 'that of this version',
   },
   {
     key: 'torrent.listen',

@@ -2,8 +2,11 @@
 import { isIP } from 'node:net'
 import { z } from 'zod'
 import { parseListen } from '../../../migration/torrent/gateway.ts'
+import { DEFAULT_POOL, POOL_NAME } from '../../../protocols/pools.ts'
+import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
 import {
   HOST_BRIDGES_MAX,
+  HOST_POOLS_MAX,
   LABELS_MAX,
   NAME_LENGTH_MAX,
   SIGNERS_MAX,
@@ -52,6 +55,30 @@ const devices = z
         refuse('the name of a device has only a-z, 0-9 and -')
       const [other] = all.slice(0, at).find(([, earlier]) => overlap(earlier, address)) ?? []
       if (other !== undefined) refuse(`${name} and ${other} may be the same device`)
+    }
+  })
+
+const poolName = z.string().regex(POOL_NAME, 'the name of a pool has at most 32 of a-z, 0-9 and -')
+const pools = z
+  .record(
+    z.string(),
+    z
+      .string('must be name=path')
+      .max(1_024)
+      .regex(/^\/[^\n]*$/, 'must be an absolute path'),
+  )
+  .refine((all) => Object.keys(all).length <= HOST_POOLS_MAX, `at most ${HOST_POOLS_MAX} pools`)
+  .refine(
+    (all) => new Set(Object.values(all)).size === Object.keys(all).length,
+    'two pools have the same path',
+  )
+  .superRefine((named, context) => {
+    for (const name of Object.keys(named)) {
+      const message =
+        name === DEFAULT_POOL
+          ? `${name} is the name of dataDir`
+          : poolName.safeParse(name).error?.issues[0]?.message
+      if (message !== undefined) context.addIssue({ code: 'custom', path: [name], message })
     }
   })
 
@@ -186,6 +213,15 @@ export const SCHEMAS = {
   'capacity.cpus': z.int().min(0).max(4_096),
   'capacity.memoryMiB': sizeIn(1024 ** 2, 64 * 1024 ** 2),
   'capacity.diskGiB': sizeIn(1024 ** 3, 1024 ** 2),
+  'capacity.pools': z.record(
+    z.string(),
+    z.preprocess(
+      (value) => (typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value),
+      sizeIn(1024 ** 3, 1024 ** 2),
+    ),
+  ),
+  pools,
+  'store.pool': poolName,
   'store.quota': orOff(
     z
       .string()
@@ -205,6 +241,7 @@ export const SCHEMAS = {
     .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`),
   'raft.vote': boolean,
   'raft.uplink': label,
+  'raft.levelMax': z.int().min(FIRST_RELEASE_LEVEL),
   'torrent.listen': orOff(
     z
       .string()

@@ -9,6 +9,7 @@ import type { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { DEFAULT_POOL } from '../../../protocols/pools.ts'
 import { LEVEL } from '../../../storage/images/chunk-content.ts'
 import {
   CONFIG_KEYS,
@@ -25,6 +26,7 @@ import {
   VIEWER_SOCKET,
   withHome,
 } from './config-keys.ts'
+import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
 import { lowerFirst } from '../text.ts'
 
@@ -103,6 +105,18 @@ export async function readConfig(
   if (bytes > SOCKET_PATH_BYTES_MAX) {
     const why = `the path of socket ${longest} has ${bytes} bytes; up to ${SOCKET_PATH_BYTES_MAX} are possible`
     return failed({ code: 'USAGE', why, next: 'a shorter path: --socket PATH' })
+  }
+  const named = { 'store.pool': [config.store.pool], 'capacity.pools': Object.keys(config.capacity.pools) }
+  for (const [key, names] of Object.entries(named)) {
+    const unknown = names.find(
+      (name) => !Object.hasOwn(config.pools, name) && (name !== DEFAULT_POOL || key !== 'store.pool'),
+    )
+    if (unknown !== undefined)
+      return failed({
+        code: 'USAGE',
+        why: `${key}: the key pools has no ${unknown}`,
+        next: 'godwit config show --origin',
+      })
   }
   return ok({ config, origins, file, typed: asTyped })
 }
@@ -259,12 +273,16 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'capacity.cpus': machine.cpus,
     'capacity.memoryMiB': machine.memoryMiB,
     'capacity.diskGiB': given['capacity.diskGiB'] ?? machine.diskGiB(dataDir),
-    'store.quota': '80%',
+    'capacity.pools': {},
+    pools: {},
+    'store.pool': DEFAULT_POOL,
+    'store.quota': '90%',
     'store.keyFiles': [],
     'store.level': LEVEL,
     labels: {},
     'raft.vote': true,
     'raft.uplink': '',
+    'raft.levelMax': FEATURE_LEVEL,
     'torrent.listen': 'off',
     'transfer.limits': [],
     'transfer.timeZone': '',

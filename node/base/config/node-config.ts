@@ -13,8 +13,10 @@ export type NodeConfig = {
   readonly capacity: { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }
   /** For images; undefined: the disk alone bounds them. */
   readonly quota?: Quota | undefined
+  /** `store.pool` */
+  readonly storePool?: string
   /** `uplink`: peers that share one fail together; empty: the site's. */
-  readonly raft: { readonly noVote: boolean; readonly uplink: string }
+  readonly raft: { readonly noVote: boolean; readonly uplink: string; readonly levelMax?: number | undefined }
   /** Default address for published images; empty: none. */
   readonly torrentListen: string
   /** Undefined when the configuration names no target. */

@@ -153,6 +153,7 @@ export const GROUPS: Views = {
     { key: 'group', wide: true, value: (v) => v.group },
     yesNo('reachable', (v) => v.reachable, WIDE),
     { key: 'member', wide: true, value: (v) => v.member },
+    { key: 'level', wide: true, right: true, value: (v) => v.level ?? null },
   ]),
   'raft-transfer': view<TransferView>('to', ['group', 'from', 'to', 'term']),
   'raft-snapshot': view<SnapshotView>('path', [

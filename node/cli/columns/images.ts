@@ -116,6 +116,17 @@ export const IMAGES: Views = {
     },
     'name',
   ]),
+  room: view<Answer<'df'>[number]>(
+    ({ kind, name }) => name || kind,
+    [
+      'pool',
+      'kind',
+      'name',
+      bytes('bytes', (v) => v.bytes),
+      share('share', (v) => v.share),
+      { key: 'to-free', value: (v) => v.next },
+    ],
+  ),
   'prune-item': view<PruneItem>(
     ({ name, id }) => name || id,
     [

@@ -1,8 +1,8 @@
-/** Commands that keep images on a peer, or delete unused ones. */
+/** Commands that keep images on a peer, delete unused ones, or show what takes its room. */
 import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { PARTIAL, usage } from '../failures.ts'
 import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
@@ -84,6 +84,23 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
     ],
     timeout: '2h',
     run: prune,
+  },
+  {
+    name: 'df',
+    summary: "Show what takes the room of a host's disks, and what would free it",
+    about:
+      'The rows of a pool add up to the size of its file system. Data that a disk shares with recovery points and images counts ' +
+      'for the disk. `points` are snapshots, recovery points and replicas; `other` is what does not belong to VMs or images.',
+    options: [PEER],
+    examples: [
+      ['df', 'of this host'],
+      ['df --peer heron', 'of heron'],
+    ],
+    timeout: '10m',
+    async run(session) {
+      const rows = await session.print('room', 'df', { peer: session.text('peer') })
+      return rows.some(({ kind }) => kind === 'away') ? PARTIAL : 0
+    },
   },
 ]
 

@@ -97,8 +97,20 @@ export const TOOL_COMMANDS: readonly Command[] = [
   },
 ]
 
+/** On a host with pools. A call on one that hangs keeps its thread, and the logs must still get one. */
+const POOL_THREADS = 128
+
 async function runPeer(session: Session): Promise<number> {
   const { config } = await session.readConfig()
+  // libuv has read it long before the configuration is known.
+  if (Object.keys(config.pools).length > 0 && !('UV_THREADPOOL_SIZE' in process.env)) {
+    const env = { MALLOC_ARENA_MAX: '2', ...process.env, UV_THREADPOOL_SIZE: String(POOL_THREADS) }
+    process.execve?.(
+      process.execPath,
+      [process.execPath, ...process.execArgv, '--', ...process.argv.slice(1)],
+      env,
+    )
+  }
   // They hold secrets, and QEMU and every other program of the peer would inherit them.
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])

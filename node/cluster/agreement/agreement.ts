@@ -45,6 +45,8 @@ export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' |
 
 type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
   readonly patience: Patience
+  /** `raft.levelMax` of the configuration. */
+  readonly levelMax?: number | undefined
   /** The state, the role or the leader of the mesh's or the own site's group has changed. */
   changed(): void
   /** The mesh's state did, by this command; undefined: by any. */
@@ -123,7 +125,13 @@ export class Agreement {
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }
-    const group = new ManagedGroup({ name, cluster, peer, ...terms }, machine, this.#ports, deps, changed)
+    const group = new ManagedGroup(
+      { name, cluster, peer, levelMax: this.#events.levelMax, ...terms },
+      machine,
+      this.#ports,
+      deps,
+      changed,
+    )
     this.#groups.set(name, group)
     return group
   }

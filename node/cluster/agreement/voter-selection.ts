@@ -28,7 +28,7 @@ import { type CandidateAnswer, CandidateSurvey, type Knowledge, uplinkOf } from 
 
 type Selectable = Pick<
   Group<unknown, never>,
-  'name' | 'member' | 'role' | 'leader' | 'level' | 'known' | 'status' | 'change' | 'transfer'
+  'name' | 'member' | 'role' | 'leader' | 'level' | 'known' | 'offered' | 'status' | 'change' | 'transfer'
 >
 
 /** What this peer reports about itself as a candidate. */
@@ -233,7 +233,7 @@ class GroupSelection {
       power: this.#own.power(),
       noVote: this.#own.noVote,
       leaving: this.#leavesMs !== undefined,
-      level: this.group.known,
+      level: this.group.offered,
       rttMs,
     }
   }

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { QUIET, FLEETS, RUNTIMES } from '../../../protocols/features.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
+import type { Drivers } from '../../drivers/drivers.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
 import { PROBING } from '../../drivers/guests.ts'
 import type { BudgetReport } from '../../state/budgets.ts'
@@ -50,7 +51,13 @@ export function publishPeer(
   )
 }
 
-export function publishCapacity(agreement: Agreement, config: NodeConfig, accelerator: string): void {
+export function publishCapacity(
+  agreement: Agreement,
+  config: NodeConfig,
+  { disks, guests }: Pick<Drivers, 'disks' | 'guests'>,
+): void {
+  const { accelerator } = guests
+  const poolBytes = (disks.pools?.() ?? []).reduce((sum, { capacityBytes }) => sum + capacityBytes, 0)
   const { capacity, devices = {}, identity, labels } = config
   const record = agreement.site.state.hosts[identity.peer]
   // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
@@ -62,6 +69,7 @@ export function publishCapacity(agreement: Agreement, config: NodeConfig, accele
     id: identity.peer,
     name: identity.peerName,
     ...capacity,
+    diskBytes: capacity.diskBytes + (isWitness(capacity) ? 0 : poolBytes),
     driver,
     labels: { ...labels },
     ...named,

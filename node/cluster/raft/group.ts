@@ -47,6 +47,8 @@ export type GroupTerms<State> = {
   readonly mend?: Mend<State>
   /** Feature level of this version; tests of upgrades set others. */
   readonly known?: number
+  /** It reports no higher level, so that the group stays where an earlier version can follow. */
+  readonly levelMax?: number | undefined
   /** Whether a log of one generation replaces a log of another; without it the higher number does. */
   readonly outranks?: (heard: number, own: number) => boolean
 }
@@ -71,6 +73,8 @@ export class Group<State, Command> {
   readonly name: string
   /** Feature level of this version. */
   readonly known: number
+  /** The level that this member reports. */
+  readonly offered: number
   /** How the log was found at start, and why the newest quarantined log was quarantined. */
   opened: Pick<Opened, 'how' | 'why'> & { readonly reason: Reason | undefined }
   /** As heard by this peer, or reported by the peer whose log it follows; empty when unknown. */
@@ -98,6 +102,7 @@ export class Group<State, Command> {
       peer,
       mend = () => undefined,
       known = FEATURE_LEVEL,
+      levelMax = known,
       outranks = (heard, own) => heard > own,
     }: GroupTerms<State>,
     machine: Machine<State, Command>,
@@ -107,6 +112,7 @@ export class Group<State, Command> {
     this.name = name
     this.#cluster = cluster
     this.known = known
+    this.offered = Math.min(known, levelMax)
     this.#machine = machine
     this.#outranks = outranks
     this.#ports = ports
@@ -444,7 +450,7 @@ export class Group<State, Command> {
 
   #drive(found: Opened): CoreDriver {
     const { timing = DEFAULT_TIMING } = this
-    const terms = { group: this.name, cluster: this.#cluster, timing, level: this.known }
+    const terms = { group: this.name, cluster: this.#cluster, timing, level: this.offered }
     return new CoreDriver(terms, found, this.#ports, {
       perform: (effect) => this.#perform(effect),
       settled: () => this.#settled(),

@@ -125,7 +125,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
     this.#rest = new GroupRest(this, clock)
-    this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
+    this.#featureLevel = new GroupFeatureLevel(this, this.offered, () => deps.knownOutside(this.name))
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
     )

@@ -1,7 +1,9 @@
 /** What a driver reads of files and stores of its host. */
 import { open, readFile, stat, statfs } from 'node:fs/promises'
 import type { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
+import { DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
@@ -18,6 +20,15 @@ export const allocatedBytes = (path: string): Promise<number> =>
 
 export const freeBytes = (folder: string): Promise<number> =>
   statfs(folder).then(({ bavail, bsize }) => bavail * bsize)
+
+/** What is free beyond the reserve, which is for guests and logs; negative within it. */
+export const spareBytes = (folder: string, reserveShare = DISK_RESERVE_SHARE): Promise<number> =>
+  statfs(folder).then(({ bavail, blocks, bsize }) => (bavail - reserveShare * blocks) * bsize)
+
+/** @throws GodwitError DISK_FULL when no more than the reserve is free. */
+export async function keepReserve(folder: string, reserveShare?: number): Promise<void> {
+  if ((await spareBytes(folder, reserveShare)) < 0) throw new GodwitError({ code: 'DISK_FULL', path: folder })
+}
 
 /** At most `length` bytes from `position`, or else from the end. `size`: of the file; undefined when there is none. */
 export async function readPart(

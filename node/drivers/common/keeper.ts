@@ -3,6 +3,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -17,6 +18,14 @@ const KEEPER_MS = 15_000
 
 /** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
 const SECRET = /^GODWIT_|_proxy$/i
+
+/** Every child inherits LevelDB's files, open for writing, and a guest must not. sh cannot close a descriptor above 9. */
+const CLOSING = [
+  '/bin/bash',
+  '-pc',
+  'for fd in /proc/self/fd/*; do fd=${fd##*/}; ((fd > 2)) && exec {fd}>&-; done; exec /bin/sh "$@"',
+  'keeper',
+] as const
 
 /** In place of the exit status of a keeper whose shell cannot be started. */
 const NOT_STARTED = 71
@@ -50,7 +59,8 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   const { folder, name, token, cgroup, program, args } = options
   await using log = await open(folder.keeperLog, 'a', 0o600)
   await log.write(`${START}${new Date().toISOString()}\n`)
-  const keeper = spawn('/bin/sh', [KEEPER, folder.path, token, cgroup, program, ...args], {
+  const [shell, ...before] = existsSync(CLOSING[0]) ? CLOSING : (['/bin/sh'] as const)
+  const keeper = spawn(shell, [...before, KEEPER, folder.path, token, cgroup, program, ...args], {
     detached: true,
     stdio: ['ignore', log.fd, log.fd],
     cwd: '/',

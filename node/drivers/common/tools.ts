@@ -11,6 +11,7 @@ const PACKAGES = {
   'qemu-system-aarch64': 'qemu-system-arm',
   swtpm: 'swtpm',
   'qemu-img': 'qemu-utils',
+  'qemu-io': 'qemu-utils',
   'qemu-nbd': 'qemu-utils',
   'qemu-storage-daemon': 'qemu-system-common',
   skopeo: 'skopeo',

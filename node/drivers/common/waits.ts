@@ -70,6 +70,9 @@ export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   }
 }
 
+/** By VM. A merge changes the files of its disks in the same turns (qemu/merging/). */
+export type Starts = <T>(vm: string, work: () => Promise<T>) => Promise<T>
+
 /** As `turns`, with a queue for each key that has work. */
 export function turnsByKey<K>(): <T>(key: K, work: () => Promise<T>) => Promise<T> {
   const lasts = new Map<K, Promise<unknown>>()

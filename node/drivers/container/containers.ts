@@ -29,7 +29,7 @@ import { clearAway, FAILED, type Host, startContainer } from './start.ts'
 
 type Terms = Host & {
   readonly folder: string
-  readonly disksFolder: string
+  readonly disksFolderOf: (vm: VmId) => string
   readonly send: (event: MachineEvent) => void
 }
 
@@ -93,13 +93,13 @@ export class Containers {
   }
 
   #watch(record: MachineRecord, processes: Processes): Container {
-    const { disksFolder, send } = this.#terms
+    const { disksFolderOf, send } = this.#terms
     const onChange = (machine: Machine): void => send({ kind: 'changed', machine })
     const container = new Container({
       folder: this.folderOf(record.vm),
       record,
       processes,
-      disksFolder,
+      disksFolder: disksFolderOf(record.vm),
       onChange,
     })
     const reported = container.process.ended.then(async () => {

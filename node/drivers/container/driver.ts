@@ -10,7 +10,7 @@ import type { VmId } from '../../../protocols/ids.ts'
 import type { Taps } from '../network/taps.ts'
 import { wrongState } from '../common/failures.ts'
 import { machineFolder } from '../common/machine-folder.ts'
-import { answer, withDone } from '../common/waits.ts'
+import { answer, type Starts, withDone } from '../common/waits.ts'
 import { WorkInProgress } from '../common/work.ts'
 import type { Driver } from '../driver.ts'
 import type { GuestPath, GuestPort, GuestVm } from '../guest-port.ts'
@@ -23,7 +23,12 @@ import type { Containers } from './containers.ts'
 import { whyNoContainers } from './needs.ts'
 import type { SettingsStores } from './settings.ts'
 
-type Options = { readonly folder: string; readonly stores: SettingsStores; readonly taps?: Taps }
+type Options = {
+  readonly folder: string
+  readonly stores: SettingsStores
+  readonly taps?: Taps
+  readonly starts?: Starts
+}
 
 export type ContainerDriver = Driver<DiskFile> & {
   /** For the captures of the shared disks. */
@@ -33,7 +38,7 @@ export type ContainerDriver = Driver<DiskFile> & {
 
 export function containerDriver(
   { capture, disks, files, workOn }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files' | 'workOn'>,
-  { folder: dataDir, stores, taps }: Options,
+  { folder: dataDir, starts = (_, work) => work(), stores, taps }: Options,
 ): ContainerDriver {
   const folder = join(dataDir, 'containers')
   const work = new WorkInProgress()
@@ -44,7 +49,8 @@ export function containerDriver(
       folder,
       work,
       ...(taps && { taps }),
-      disksFolder: join(dataDir, 'disks'),
+      disksFolderOf: (vm) =>
+        disks.pools?.().find(({ vms }) => vms.includes(vm))?.path ?? join(dataDir, 'disks'),
       settingsOf: (machine) => settingsOf(machine, disks, stores),
       send: (event) => handlers.forEach((handler) => handler(event)),
     })
@@ -60,7 +66,8 @@ export function containerDriver(
     usage: withDone(async () => (await loaded)?.usage() ?? []),
     start: withDone(async (machine: QemuMachine) => {
       await mkdir(folder, { recursive: true, mode: 0o700 })
-      return (await (loaded ??= open())).start(machine)
+      const containers = await (loaded ??= open())
+      return starts(machine.vm, () => containers.start(machine))
     }),
     powerOff: withDone(async (vm: VmId, graceMs: number) => (await loaded)?.end(vm, graceMs)),
     kill: withDone(async (vm: VmId) => (await loaded)?.end(vm)),

@@ -10,6 +10,9 @@
  * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them, their
  * reads wait. If the process ends after the file is complete, this peer serves those that have not switched (base-server.ts).
  *
+ * Where there is no room for the file beside the image's chunks, this peer writes it out of their room, and the guest waits for that
+ * (merging/held-bases.ts).
+ *
  * Invariants:
  * - Every disk has its base, or a process that writes it, soon after this peer has started.
  * - Each process writes a file of its own, so that none ever reads what another one has not written yet. A process whose file
@@ -17,7 +20,7 @@
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { mkdir, readdir, rm } from 'node:fs/promises'
+import { link, mkdir, readdir, rm, stat } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -27,17 +30,16 @@ import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.
 import type { ImageId } from '../../../protocols/ids.ts'
 import { compiledCode } from '../../../storage/files/compiled-code.ts'
 import type { Order } from '../../../storage/files/base-process.ts'
-import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
-import { exists } from '../../../storage/files/durable.ts'
+import { exists, syncFolder } from '../../../storage/files/durable.ts'
 import { materialise } from '../../../storage/files/export.ts'
 import { placesOf } from '../../../storage/files/frame-places.ts'
-import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
-import { allocatedBytes, freeBytes, manifestOf } from '../common/host-files.ts'
+import { allocatedBytes, manifestOf, spareBytes } from '../common/host-files.ts'
 import { baseSocket } from '../common/machine-folder.ts'
 import { isListening } from '../common/sockets.ts'
 import { idle, poll } from '../common/waits.ts'
 import type { OnProgress } from '../common/work.ts'
+import type { HeldBases } from './merging/held-bases.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2
@@ -52,29 +54,32 @@ const COMPLETE_CHECK_MS = 100
 /** The last step is the fsync of all that the host has cached. */
 const STALL_MS = 600_000
 
+/** Of an image's data: so much must be spare besides, for what guests write until its frames are deleted. */
+const BESIDE_SHARE = 0.25
+
 const PARTIAL = '.writing'
 const PROGRAM = join(
   import.meta.dirname,
   `../../../storage/files/base-process${extname(import.meta.filename)}`,
 )
 
-type Stores = { readonly chunks: FileChunkStore; readonly manifests: ManifestStore }
-
 export class BaseFiles {
   readonly #folder: string
-  readonly #stores: Stores
+  readonly #stores: HeldBases['stores']
+  readonly #held: HeldBases
   readonly #isUsed: (image: ImageId) => boolean
   readonly #opening = new Map<ImageId, Promise<string | undefined>>()
   /** Images that are written by processes. */
   readonly #watched = new Set<ImageId>()
 
-  constructor(folder: string, stores: Stores, isUsed: (image: ImageId) => boolean) {
+  constructor(folder: string, held: HeldBases, isUsed: (image: ImageId) => boolean) {
     this.#folder = folder
-    this.#stores = stores
+    this.#stores = held.stores
+    this.#held = held
     this.#isUsed = isUsed
   }
 
-  /** Continues what an earlier peer has begun. @param used Images under the disks of this host. */
+  /** Continues what an earlier peer has begun. @param used Images whose files the disks of this host need. */
   async load(used: ReadonlySet<ImageId>): Promise<void> {
     const missing = new Set<ImageId>()
     for (const image of used) if (!(await exists(this.path(image)))) missing.add(image)
@@ -96,14 +101,15 @@ export class BaseFiles {
    *
    * @throws GodwitError CHUNK_MISSING; DISK_FULL when there is no room for the file.
    */
-  open(image: ImageId, needsRoom = true): Promise<string | undefined> {
+  open(image: ImageId, needsRoom = true, onProgress: OnProgress = () => {}): Promise<string | undefined> {
     const opening =
-      this.#opening.get(image) ?? this.#open(image, needsRoom).finally(() => this.#opening.delete(image))
+      this.#opening.get(image) ??
+      this.#open(image, needsRoom, onProgress).finally(() => this.#opening.delete(image))
     this.#opening.set(image, opening)
     return opening
   }
 
-  async #open(image: ImageId, needsRoom: boolean): Promise<string | undefined> {
+  async #open(image: ImageId, needsRoom: boolean, onProgress: OnProgress): Promise<string | undefined> {
     if (await exists(this.path(image))) return undefined
     if (!(await this.#isServed(image))) {
       // Its process may just have finished it.
@@ -115,8 +121,12 @@ export class BaseFiles {
         return undefined
       }
       for (const partial of await this.#partials(image)) await rm(partial, { force: true })
-      if (needsRoom && (await freeBytes(this.#folder)) < dataBytesOf(manifest))
-        throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
+      const spare = needsRoom ? (await spareBytes(this.#folder)) / dataBytesOf(manifest) : Infinity
+      if (spare < 1 + BESIDE_SHARE && this.#held.isInPlace) {
+        await this.#held.convert(manifest, this.#newPartial(image), this.path(image), onProgress)
+        return undefined
+      }
+      if (spare < 1) throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
       await this.#start(manifest)
     }
     this.#watch(image)
@@ -126,7 +136,7 @@ export class BaseFiles {
   /** Resolves when the file is complete. @throws GodwitError as `open`; TIMEOUT when it has not grown for STALL_MS. */
   async complete(image: ImageId, onProgress: OnProgress): Promise<void> {
     let last = { bytes: 0, atMs: performance.now() }
-    while ((await this.open(image)) !== undefined) {
+    while ((await this.open(image, true, onProgress)) !== undefined) {
       const bytes = await this.bytes(image)
       if (bytes !== last.bytes) last = { bytes, atMs: performance.now() }
       if (performance.now() - last.atMs > STALL_MS)
@@ -138,6 +148,31 @@ export class BaseFiles {
       onProgress(bytes, Math.max(bytes, dataBytesOf(await manifestOf(image, this.#stores))))
       await sleep(COMPLETE_CHECK_MS)
     }
+  }
+
+  /** Whether a process writes one, from chunks whose places it was told at its start. */
+  get isWriting(): boolean {
+    return this.#watched.size > 0
+  }
+
+  /** Gives the base of a merged disk the name of its image. No other disk may use that image. */
+  async publish(image: ImageId, path: string): Promise<void> {
+    await this.delete(image)
+    await link(path, this.path(image))
+    await syncFolder(this.#folder)
+  }
+
+  /** Synced, so that no crash brings the name back for a file that has changed since. */
+  async withdraw(image: ImageId): Promise<void> {
+    await this.delete(image)
+    await syncFolder(this.#folder)
+  }
+
+  /** Whether disks on this image get that file. */
+  async isFile(image: ImageId, path: string): Promise<boolean> {
+    const inodeOf = async (file: string): Promise<bigint | undefined> =>
+      (await stat(file, { bigint: true }).catch(() => undefined))?.ino
+    return (await inodeOf(path)) === (await inodeOf(this.path(image)))
   }
 
   async delete(image: ImageId): Promise<void> {
@@ -159,6 +194,10 @@ export class BaseFiles {
     return names
       .filter((name) => name.startsWith(`${image}.`) && name.endsWith(PARTIAL))
       .map((name) => join(this.#folder, name))
+  }
+
+  #newPartial(image: ImageId): string {
+    return join(this.#folder, `${image}.${randomUUID()}${PARTIAL}`)
   }
 
   #socket(image: ImageId): string {
@@ -203,7 +242,8 @@ export class BaseFiles {
       content: hashes.runs.content,
       segments,
       keys: [...keys.byId.values()].map(({ id, key }) => ({ id, key: Buffer.from(key).toString('hex') })),
-      partial: join(this.#folder, `${image}.${randomUUID()}${PARTIAL}`),
+      held: chunks.files.folders(),
+      partial: this.#newPartial(image),
       path: this.path(image),
       socket: this.#socket(image),
     }

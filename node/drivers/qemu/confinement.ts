@@ -26,11 +26,11 @@ import {
   stat,
   symlink,
 } from 'node:fs/promises'
-import { basename, dirname, join, resolve } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { type Confinement, type MachineFolder, socketFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
-import { backingOf } from './overlay-header.ts'
+import { chainUnder } from './overlay-header.ts'
 import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
 import { lastErrorLine, programsOf, runTool } from '../common/tools.ts'
 
@@ -137,26 +137,37 @@ const userOf = (home: string): number =>
 /**
  * As `confine`, for a program that only serves disks, and gets its sockets as descriptors. No path has a symbolic link.
  *
+ * @param lent The folder through which it gets further files (`serverConfinement`).
  * @returns What runs the program that follows it; nothing where a guest would stay root too.
  */
 export async function confineServer(
   folder: MachineFolder,
   program: string,
   { own, bases }: Readonly<Record<'own' | 'bases', readonly string[]>>,
+  lent: string,
 ): Promise<string[]> {
+  await rm(lent, { recursive: true, force: true })
   if (process.getuid?.() !== 0 || (await whyUnconfined(folder, program)) !== undefined) return []
   const user = userOf(await realpath(folder.path))
   try {
     for (const path of own) await giveTo(path, user, user, 0o600)
     for (const path of bases) await giveTo(path, 0, IDS.first, 0o640)
+    await emptyFolder(lent, user, 0o750)
   } catch (error) {
     whyNotGiven(error)
     return []
   }
-  const views = [...own, ...bases].map((path) => shown('file', path))
+  const views = [...[...own, ...bases].map((path) => shown('file', path)), shown('folder', lent)]
   const steps = await viewSteps([...(await programViews(programsOf(program), views)), ...views])
   return launcherOf(folder, { user, groups: [], capabilities: [] }, steps)
 }
+
+/** Of a program that `confineServer` was asked for; undefined if it has stayed root. */
+export const serverConfinement = (lent: string): Promise<Omit<Confinement, 'sockets'> | undefined> =>
+  stat(lent).then(
+    ({ gid }) => (gid > IDS.first ? { user: gid, lent } : undefined),
+    () => undefined,
+  )
 
 /** Gives the guest's files to its user. @returns The start with the paths that QEMU is to get. */
 async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
@@ -278,8 +289,7 @@ async function baseViews(confinement: Confinement, { disks }: QemuMachine): Prom
       views.push(shown('folder', confinement.lent, dirname(served.base)))
       continue
     }
-    const backing = format === 'qcow2' ? await backingOf(path) : undefined
-    if (backing !== undefined) bases.push(resolve(dirname(path), backing))
+    if (format === 'qcow2') bases.push(...(await chainUnder(path)))
   }
   for (const base of present(bases)) {
     await giveTo(base, 0, IDS.first, 0o640)
@@ -315,20 +325,25 @@ export async function lendBase(confinement: Confinement, disk: ServedDisk): Prom
   }
 }
 
-/** Lets QEMU open a file for writing, under the path that `open` gets. */
+/** `to keep`: for writing, and QEMU may open it again. */
+export type Lending = 'to read' | 'to keep'
+
+/** Lets QEMU open a file, by default for writing, under the path that `open` gets. */
 export async function lendFile(
-  confinement: Confinement | undefined,
+  confinement: Omit<Confinement, 'sockets'> | undefined,
   path: string,
   open: (path: string) => Promise<unknown>,
+  how?: Lending,
 ): Promise<void> {
   if (confinement === undefined) return void (await open(path))
   const at = join(confinement.lent, basename(path))
-  await giveTo(path, confinement.user, confinement.user, 0o600)
+  if (how === 'to read') await giveTo(path, 0, IDS.first, 0o640)
+  else await giveTo(path, confinement.user, confinement.user, 0o600)
   await linkTo(path, at)
   try {
     await open(at)
   } finally {
-    await rm(at, { force: true })
+    if (how !== 'to keep') await rm(at, { force: true })
   }
 }
 

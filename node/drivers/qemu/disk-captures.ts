@@ -4,14 +4,14 @@
  *
  * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
  */
-import { open, rm, stat, statfs } from 'node:fs/promises'
+import { open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { type ImportOptions, ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
 import { wrongState } from '../common/failures.ts'
-import { manifestOf } from '../common/host-files.ts'
+import { keepReserve, manifestOf } from '../common/host-files.ts'
 import { within } from '../common/waits.ts'
 import type { OnProgress } from '../common/work.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
@@ -36,8 +36,8 @@ import type { Read } from '../../../storage/images/image-reader.ts'
 /** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
 const STALL_MS = 300_000
 
-/** `image`: the image under the overlay. */
-type DiskToCapture = Overlay & { readonly image: ImageId }
+/** `image`: the image under its overlays, which are one unless `overlays` says otherwise. */
+type DiskToCapture = Overlay & { readonly image: ImageId; readonly overlays?: number }
 
 type Place = {
   readonly vm: VmId
@@ -46,8 +46,8 @@ type Place = {
   readonly stores: Stores
   /** Of a recovery point. */
   readonly turn?: Turn | undefined
-  /** The capture ends with DISK_FULL when no more than this share of the file system is free: guests write there too. */
-  readonly reserveShare?: number
+  /** The capture ends with DISK_FULL when no more than this share of the file system at `path` is free: guests may write there too. */
+  readonly reserve?: { readonly path: string; readonly share: number }
   readonly onProgress?: OnProgress
   /** STALL_MS by default. */
   readonly stallMs?: number
@@ -170,12 +170,11 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 function ingestDisk(
   disk: DiskToCapture,
   frozen: FrozenDisk,
-  { folder, onProgress: report, reserveShare = 0, stores, stallMs = STALL_MS, turn }: Place,
+  { onProgress: report, reserve, stores, stallMs = STALL_MS, turn }: Place,
 ): Promise<CapturedDisk> {
   const what = `storing the next part of ${disk.path}`
   const read: Read = async (at, into) => {
-    const { bavail, blocks } = await statfs(folder)
-    if (bavail < reserveShare * blocks) throw new GodwitError({ code: 'DISK_FULL', path: folder })
+    if (reserve !== undefined) await keepReserve(reserve.path, reserve.share)
     return frozen.content.read(at, into)
   }
   return within(what, stallMs, (progressed) => {
@@ -189,7 +188,7 @@ function ingestDisk(
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
 async function ingestChanges(
-  { image, path }: DiskToCapture,
+  { image, overlays = 1, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
   read: Read,
   stores: Stores,
@@ -201,7 +200,7 @@ async function ingestChanges(
   const isKnown = changes !== undefined && last !== undefined
   const part = isKnown
     ? { base: last, changed: markZeros(content, changes.extents) }
-    : { base: await manifestOf(image, stores), changed: markZeros(content, written) }
+    : { base: await manifestOf(image, stores), changed: markZeros(content, written(overlays)) }
   const ingested = await ingestRanges({ bytes, ...part }, read, stores, options)
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value

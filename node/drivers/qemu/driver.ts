@@ -4,7 +4,8 @@ import { openMigrationStreams } from '../../../migration/live/migration-streams.
 import { openBases } from '../../../storage/files/bases.ts'
 import type { Driver } from '../driver.ts'
 import { hostAbilities } from './abilities.ts'
-import { type DisksOptions, openDisks } from './disks.ts'
+import type { FoldersOptions } from './disk-folder/folders.ts'
+import { openDisks } from './disks.ts'
 import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
@@ -21,7 +22,7 @@ import { plug } from './hot-plug.ts'
 
 type Options = HypervisorOptions & {
   /** `runningGuest`: of another driver that shares the disks. */
-  readonly stores: Omit<DisksOptions, 'folder'>
+  readonly stores: Omit<FoldersOptions, 'folder'>
   /** Both as in the configuration. */
   readonly listen: readonly string[]
   readonly copyPorts: string
@@ -44,6 +45,7 @@ export async function openQemu(
   const disks = await openDisks({
     ...stores,
     work: guests.work,
+    ...(options.starts && { starts: options.starts }),
     folder: join(folder, 'disks'),
     runningGuest: async (vm) => (await guests.runningGuest(vm)) ?? stores.runningGuest?.(vm),
   })
@@ -56,7 +58,7 @@ export async function openQemu(
       ...network,
       chunks,
       manifests,
-      basesOf: (vm) => disks.neededImages(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) })),
+      basesOf: (vm) => disks.basesOf(vm),
     })
     closers.push(async () => migrationStreams.stop())
     const access = openGuestAccess(guests)
@@ -71,6 +73,7 @@ export async function openQemu(
       guests,
       disks,
       capture: disks.capture,
+      follow: ({ poolOf }) => disks.followPools(poolOf),
       workOn: (vm) => guests.work.of(vm),
       plug: (vm, plugs, done) =>
         answer(

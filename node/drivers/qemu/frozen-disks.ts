@@ -18,7 +18,6 @@
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import { startNbdServer } from './nbd-server.ts'
@@ -34,7 +33,9 @@ import {
   extentsOf,
   mergeAction,
   nodesOf,
+  topOf,
 } from './dirty-bitmaps.ts'
+import type { Lending } from './confinement.ts'
 import type { Taken } from '../moment.ts'
 import type { Preempt, Turn } from './capture-turns.ts'
 import type { Engine } from '../../../protocols/move/messages.ts'
@@ -42,7 +43,7 @@ import type { Qmp } from './qmp.ts'
 
 export const SINCE = 'godwit-since-'
 export const SENT = 'godwit-sent-'
-const NEXT = 'godwit-next'
+export const NEXT = 'godwit-next'
 /** NBD context that tells which file holds an extent: 0 none, 1 the topmost one. */
 export const DEPTH = 'qemu:allocation-depth'
 /** A job ends once the writes that it copies are done. */
@@ -55,8 +56,10 @@ export type RunningGuest = {
   readonly socket: string
   /** QEMU has one NBD server, so one operation at a time reads the disks. Returns what ends it. @throws GodwitError BUSY */
   readonly use: (by: string) => () => void
-  /** Lets QEMU open a file for writing, under the path that `open` gets. */
-  readonly lend: (path: string, open: (path: string) => Promise<unknown>) => Promise<void>
+  /** Lets QEMU open a file, by default for writing, under the path that `open` gets. */
+  readonly lend: (path: string, open: (path: string) => Promise<unknown>, how?: Lending) => Promise<void>
+  /** Runs a change of the files under its disks. Without it nothing else changes its nodes. @throws GodwitError BUSY */
+  readonly whileSteady?: (work: () => Promise<void>) => Promise<void>
   /** Where QEMU may connect to this process. */
   readonly memorySocket: string
   readonly name: string
@@ -71,8 +74,8 @@ export type FrozenDisk = {
   readonly content: NbdExport
   /** Blocks that have changed since an earlier image; undefined when there is none. */
   readonly changes: { readonly since: ImageId; readonly extents: Extents } | undefined
-  /** Blocks that are not in the disk's base. */
-  readonly written: Extents
+  /** Blocks that are in so many of the disk's topmost files. */
+  readonly written: (files: number) => Extents
 }
 
 export type FrozenDisks = {
@@ -86,6 +89,8 @@ export type FrozenDisks = {
 const jobsSchema = z.array(z.object({ id: z.string() }))
 
 type Disk = {
+  /** From which the names of other nodes are made. */
+  readonly name: string
   readonly node: string
   readonly bytes: number
   readonly since: ImageId | undefined
@@ -136,10 +141,10 @@ export async function freezeDisks(
       await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
     await around(async () => void (await qmp.execute('transaction', { actions: freezing(disks) })))
     const open = await startNbdServer(qmp, socket)
-    for (const { node, since } of disks) {
+    for (const { name, since } of disks) {
       const bitmaps = since === undefined ? [] : [SINCE + since]
       const contexts = [ALLOCATION, DEPTH, ...bitmaps.map(contextOf)]
-      opened.push(await open(copyOf(node), node, contexts, { bitmaps, 'allocation-depth': true }))
+      opened.push(await open(copyOf(name), name, contexts, { bitmaps, 'allocation-depth': true }))
     }
   } catch (error) {
     await close().catch(() => {})
@@ -150,7 +155,8 @@ export async function freezeDisks(
     disks: disks.map(({ since }, index) => {
       const content = opened[index] as NbdExport
       // 1 is the copy, 2 the overlay under it.
-      const written = extentsOf(content, DEPTH, (depth) => depth === 1 || depth === 2)
+      const written = (files: number): Extents =>
+        extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= 1 + files)
       return { content, written, changes: since === undefined ? undefined : changesOf(content, since) }
     }),
     async keep(images) {
@@ -167,20 +173,20 @@ export async function freezeDisks(
   }
 }
 
-const copyOf = (node: string): string => `${node}-frozen`
+const copyOf = (disk: string): string => `${disk}-frozen`
 /** The node above a disk that copies its blocks. The guest writes through it. */
-export const filterOf = (node: string): string => `${node}-filter`
+export const filterOf = (disk: string): string => `${disk}-filter`
 const IS_COPY = /^disk\d+-frozen$/
 
 /** The file that gets the old content of blocks that the guest overwrites. What it does not have is read from the disk. */
 async function addCopy(
   { qmp, lend }: Pick<RunningGuest, 'qmp' | 'lend'>,
-  { node, bytes }: Disk,
+  { name, node, bytes }: Disk,
   path: string,
 ): Promise<void> {
   await createScratch(path, bytes)
   // It is useless after a crash, and a guest's write would wait for each flush.
-  const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node, cache: { 'no-flush': true } }
+  const copy = { driver: 'qcow2', 'node-name': copyOf(name), backing: node, cache: { 'no-flush': true } }
   await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
 }
 
@@ -190,14 +196,14 @@ const freezing = (disks: readonly Disk[]): Action[] => [
     bitmapAction('add', node, NEXT, { persistent: true }),
     ...(since === undefined ? [] : [bitmapAction('disable', node, SINCE + since)]),
   ]),
-  ...disks.map(({ node }) => ({
+  ...disks.map(({ name, node }) => ({
     type: 'blockdev-backup',
     data: {
-      'job-id': copyOf(node),
+      'job-id': copyOf(name),
       device: node,
-      target: copyOf(node),
+      target: copyOf(name),
       sync: 'none',
-      'filter-node-name': filterOf(node),
+      'filter-node-name': filterOf(name),
     },
   })),
 ]
@@ -248,9 +254,8 @@ async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
   const disks: Disk[] = []
   const actions: Action[] = []
   for (let index = 0; index < count; index++) {
-    const node = `disk${index}`
-    const found = nodes.find((each) => each['node-name'] === node)
-    if (found === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: node })
+    const found = topOf(nodes, index)
+    const node = found['node-name']
     const own = found['dirty-bitmaps'].filter(({ name }) => name === NEXT || name.startsWith(SINCE))
     const usable = own.every(({ inconsistent }) => !inconsistent) ? own.map(({ name }) => name) : []
     const [since, ...others] = usable.filter((name) => name !== NEXT)
@@ -261,7 +266,13 @@ async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
       if (!isKnown || name === NEXT) actions.push(bitmapAction('remove', node, name))
     const bytes = found.image['virtual-size']
     const sent = found['dirty-bitmaps'].map(({ name }) => name).filter((name) => name.startsWith(SENT))
-    disks.push({ node, bytes, sent, since: isKnown ? since.slice(SINCE.length) : undefined })
+    disks.push({
+      name: `disk${index}`,
+      node,
+      bytes,
+      sent,
+      since: isKnown ? since.slice(SINCE.length) : undefined,
+    })
   }
   if (actions.length > 0) await qmp.execute('transaction', { actions })
   return disks
@@ -287,6 +298,6 @@ export function storedBitmap(info: string): string | undefined {
 /** The disk of a guest that is off, as a server of its qcow2 file shows it. */
 export const storedDisk = (content: NbdExport, bitmap: string | undefined): FrozenDisk => ({
   content,
-  written: extentsOf(content, DEPTH, (depth) => depth === 1),
+  written: (files) => extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= files),
   changes: bitmap === undefined ? undefined : changesOf(content, bitmap.slice(SINCE.length)),
 })

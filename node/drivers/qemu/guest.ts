@@ -156,7 +156,12 @@ export class Guest {
         qmp: this.#qmp,
         socket: this.folder.socket('nbd'),
         use: this.#use,
-        lend: (path, open) => lendFile(this.record.confinement, path, open),
+        lend: (...terms) => lendFile(this.record.confinement, ...terms),
+        whileSteady: async (work) => {
+          if (!this.#hasDisks() || this.#isLeaving)
+            throw new GodwitError({ code: 'BUSY', vm: this.record.name, by: MOVE })
+          return this.link.whileSteady(work)
+        },
         memorySocket: this.folder.socket('memory'),
         name: this.record.name,
         engine: this.process.engine,

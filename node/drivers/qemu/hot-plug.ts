@@ -16,8 +16,9 @@ import { writeSpec } from '../../vm/stored-spec.ts'
 import type { Machine } from '../guests.ts'
 import { macOf } from '../network/mac.ts'
 import { lendBase } from './confinement.ts'
-import { nodesOf } from './dirty-bitmaps.ts'
-import type { OpenDisks, QemuDisks } from './disks.ts'
+import { nodesOf, topOf } from './dirty-bitmaps.ts'
+import type { OpenDisks } from './disk-folder/vm-disks.ts'
+import type { QemuDisks } from './disks.ts'
 import { wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import type { Guest } from './guest.ts'
@@ -65,9 +66,9 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
   const { confinement, name } = record
   return {
     async grow(slot, bytes) {
-      const node = (await nodesOf(qmp)).find((each) => each['node-name'] === `disk${slot}`)
-      const present = node?.image['virtual-size'] ?? 0
-      if (present < bytes) await qmp.execute('block_resize', { 'node-name': `disk${slot}`, size: bytes })
+      const { 'node-name': node, image } = topOf(await nodesOf(qmp), slot)
+      const present = image['virtual-size']
+      if (present < bytes) await qmp.execute('block_resize', { 'node-name': node, size: bytes })
       return Math.max(present, bytes)
     },
 

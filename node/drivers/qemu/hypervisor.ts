@@ -57,7 +57,7 @@ import { WorkInProgress } from '../common/work.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
-import { answer, pacedTurns, POLL_MS, waitFor, withDone } from '../common/waits.ts'
+import { answer, pacedTurns, POLL_MS, type Starts, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
@@ -84,6 +84,7 @@ export type HypervisorOptions = {
   /** Without them no guest has a card on a network. */
   readonly taps?: Taps
   readonly devices?: NamedDevices
+  readonly starts?: Starts
 }
 
 type WaitingGuest = {
@@ -109,6 +110,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly devices: Devices
   readonly work = new WorkInProgress()
   readonly #root: string
+  readonly #starts: Starts
   readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
   readonly #note: (text: string) => void
@@ -126,9 +128,15 @@ export class QemuHypervisor implements Guests<DiskFile> {
     root: string,
     host: HostQemu,
     note: (text: string) => void,
-    { devices = {}, stores, taps }: Pick<HypervisorOptions, 'devices' | 'stores' | 'taps'> = {},
+    {
+      devices = {},
+      starts = (_, work) => work(),
+      stores,
+      taps,
+    }: Pick<HypervisorOptions, 'devices' | 'starts' | 'stores' | 'taps'> = {},
   ) {
     this.taps = taps
+    this.#starts = starts
     this.devices = devicesOnDemand({ named: devices, root, note })
     this.#stores = stores
     this.#root = root
@@ -212,7 +220,9 @@ export class QemuHypervisor implements Guests<DiskFile> {
     this.#watch(guest)
   }
 
-  readonly start = withDone(async (machine: QemuMachine): Promise<Machine> => {
+  readonly start = withDone((machine: QemuMachine) => this.#starts(machine.vm, () => this.#startNow(machine)))
+
+  async #startNow(machine: QemuMachine): Promise<Machine> {
     const { vm, name } = machine
     if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
     return this.#exclusively(vm, 'start', async () => {
@@ -220,7 +230,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       this.#watch(guest)
       return guest.describe()
     })
-  })
+  }
 
   /** Undefined if the guest is to boot. */
   async #resume(machine: QemuMachine): Promise<Guest | undefined> {

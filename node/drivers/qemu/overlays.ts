@@ -19,16 +19,31 @@ export const overlayBytes = (wanted: number, imageBytes: number): number =>
 /** How an overlay names its base: by a relative path, so that the data folder can be moved. */
 export const backingName = (base: ImageId): string => `../../bases/${base}.raw`
 
+export const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
+
+/** A first write of 4 KiB takes 4 KiB, and reads nothing from the base. */
+const SUBCLUSTERS = ['-o', 'extended_l2=on,cluster_size=128k']
+
 /** An empty overlay, two folders below that of the bases. The base file may not exist yet. */
-export async function createOverlay(path: string, base: ImageId, bytes: number): Promise<void> {
-  await createQcow2(path, bytes, backingName(base))
+export const createOverlay = (path: string, base: ImageId, bytes: number): Promise<void> =>
+  createLayer(path, backingName(base), bytes)
+
+/** The same on any file of a disk (merging/layers.ts). */
+export async function createLayer(path: string, backing: string, bytes: number): Promise<void> {
+  await createQcow2(path, bytes, backing, SUBCLUSTERS)
   await syncFile(path)
 }
 
-async function createQcow2(path: string, bytes: number, base?: string): Promise<void> {
+async function createQcow2(
+  path: string,
+  bytes: number,
+  base?: string,
+  options: readonly string[] = [],
+): Promise<void> {
   // The base may not exist yet (-u).
-  const backing = base === undefined ? [] : ['-u', '-b', base, '-F', 'raw']
-  const result = await qemuImg('create', '-q', '-f', 'qcow2', ...backing, path, String(bytes))
+  const backing =
+    base === undefined ? [] : ['-u', '-b', base, '-F', base.endsWith('.qcow2') ? 'qcow2' : 'raw']
+  const result = await qemuImg('create', '-q', '-f', 'qcow2', ...options, ...backing, path, String(bytes))
   if (/No space left/.test(result.stderr)) throw new GodwitError({ code: 'DISK_FULL', path })
   if (result.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
 }

@@ -5,7 +5,7 @@
 import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
-import { nodesOf } from './dirty-bitmaps.ts'
+import { nodesOf, topOf } from './dirty-bitmaps.ts'
 import { freeBytes } from '../common/host-files.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
@@ -74,16 +74,16 @@ export async function hasRoom(qmp: Qmp): Promise<boolean> {
 }
 
 /** The guest may write through a filter or a pair (pairing/link-nodes.ts). */
-const fileNodeOf = (node: string): string => `disk${/\d+/.exec(node)?.[0]}-file`
+const slotOf = (node: string): number => Number(/\d+/.exec(node)?.[0])
 
 /** Their files. `query-block` describes a disk with a base in JSON, so the file's own node is asked (layouts/parts.ts). */
 async function fullDisks(qmp: Qmp): Promise<string[]> {
   const blocks = blocksSchema.parse(await qmp.execute('query-block', {}, STATUS_MS))
   const full = blocks.flatMap(({ inserted, 'io-status': status }) =>
-    status === 'nospace' && inserted !== undefined ? [fileNodeOf(inserted['node-name'])] : [],
+    status === 'nospace' && inserted !== undefined ? [slotOf(inserted['node-name'])] : [],
   )
   if (full.length === 0) return []
-  return (await nodesOf(qmp, STATUS_MS)).flatMap((node) =>
-    full.includes(node['node-name']) ? [node.file] : [],
-  )
+  const nodes = await nodesOf(qmp, STATUS_MS)
+  const files = full.map((slot) => `${topOf(nodes, slot)['node-name']}-file`)
+  return nodes.flatMap((node) => (files.includes(node['node-name']) ? [node.file] : []))
 }

@@ -21,7 +21,8 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { differenceOf } from '../../../storage/files/image-difference.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
 import { writeChunks } from './chunk-writes.ts'
-import { freeBytes, manifestOf } from '../common/host-files.ts'
+import { manifestOf, spareBytes } from '../common/host-files.ts'
+import type { Layers } from './merging/layers.ts'
 import { createOverlay, overlayBytes } from './overlays.ts'
 import { turns } from '../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../common/work.ts'
@@ -47,6 +48,8 @@ export type Disk = {
   readonly later?: 'added' | 'replaced' | undefined
   /** The newest renewal of its VM's disks. */
   readonly renewal?: string | undefined
+  /** Once its overlay has been frozen. `image` is then no longer what lies under it. */
+  readonly layers?: Layers | undefined
 }
 
 type StagedDisk = {
@@ -75,7 +78,7 @@ type Ports = {
   /** Images that disks of this host are based on. */
   readonly bases: () => readonly ImageId[]
   /** Resolves when the base can be read, with the socket that serves it until its file is complete. */
-  readonly openBase: (image: ImageId) => Promise<string | undefined>
+  readonly openBase: (image: ImageId, vm: VmId) => Promise<string | undefined>
   readonly deleteUnusedBase: (image: ImageId) => Promise<void>
   /** No base is deleted meanwhile. */
   readonly inTurn: <T>(change: () => Promise<T>) => Promise<T>
@@ -164,15 +167,16 @@ export class StagedDisks {
           const isThere = near !== undefined && this.#ports.bases().includes(near.base)
           const base = isThere ? near.base : manifest.image
           staged.disks[index] = { path, base, bytes: size, content: undefined }
-          await this.#ports.openBase(base)
           await createOverlay(path, base, size)
           if (old !== undefined && old.base !== base) await this.#ports.deleteUnusedBase(old.base)
           return isThere ? near.changed : []
         })
+        // On a host that is nearly full this takes minutes, for which other disks do not wait.
+        await this.#ports.openBase((staged.disks[index] as StagedDisk).base, vm)
       }
       const { signal } = staged.ended
       await this.#ports.work.track(vm, 'writing', (onProgress) =>
-        this.#write(staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal }),
+        this.#write(vm, staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal }),
       )
     }
   }
@@ -181,7 +185,12 @@ export class StagedDisks {
   async #nearest(manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
     const candidates = [...new Set(this.#ports.bases())]
     if (candidates.includes(manifest.image)) return { base: manifest.image, changed: [] }
-    const most = Math.min(bytesMax, DIFFERENCE_SHARE_MAX * dataBytesOf(manifest))
+    const spare = await spareBytes(this.#ports.folder)
+    // Without room for another base, any difference that fits is better.
+    const most =
+      dataBytesOf(manifest) > spare
+        ? spare / 2
+        : Math.min(bytesMax, DIFFERENCE_SHARE_MAX * dataBytesOf(manifest))
     let best: Difference | undefined
     for (const base of candidates.slice(0, CANDIDATES_MAX)) {
       const limit = best === undefined ? chunksIn(most, manifest) : best.changed.length - 1
@@ -195,6 +204,7 @@ export class StagedDisks {
   }
 
   async #write(
+    vm: VmId,
     disk: StagedDisk,
     manifest: Manifest,
     changed: readonly number[],
@@ -204,9 +214,9 @@ export class StagedDisks {
     task.signal.throwIfAborted()
     if (changed.length > 0) {
       disk.content = undefined
-      if ((await freeBytes(folder)) < changed.length * manifest.chunkBytes)
+      if ((await spareBytes(folder)) < changed.length * manifest.chunkBytes)
         throw new GodwitError({ code: 'DISK_FULL', path: disk.path })
-      const socket = await openBase(disk.base)
+      const socket = await openBase(disk.base, vm)
       await writeChunks({ ...disk, socket, place: folder }, manifest, changed, stores.chunks, task)
     }
     disk.content = manifest

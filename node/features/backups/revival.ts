@@ -11,7 +11,7 @@ import { askSite, type Site } from '../../toolkit/ask-site.ts'
 import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { claimMachine } from '../../toolkit/resolver.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
@@ -46,7 +46,7 @@ export const BACKUP_REVIVAL = {
     const started = yield* startJob(context, { kind: 'backup-restore', subject: name }, function* (job) {
       yield* pullPoint(context, job, point, [holder])
       // Another command may have brought the VM back during the download.
-      yield* checkNoTwinRuns(context, { id, name })
+      yield* claimMachine(context, job, { id, name })
       return yield* reviveHere(context, job, point, start)
     })
     return { ...started, peer: context.config.identity.peer }

@@ -21,7 +21,7 @@ import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { claimMachine } from '../../toolkit/resolver.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { cancelForLostSource } from '../vms/lost-source.ts'
 import { findPoint } from '../points/catalog.ts'
@@ -57,7 +57,7 @@ export const FAILOVER = {
     return yield* startJob(context, { kind: 'failover', subject: found.name }, function* (job) {
       const point = yield* fetchPoint(context, job, found)
       // Another command may have brought the VM back during the download.
-      yield* checkNoTwinRuns(context, { id, name: point.name, epoch: point.epoch })
+      yield* claimMachine(context, job, { id, name: point.name, epoch: point.epoch })
       if (fork === undefined) return yield* takeOver(context, job, point)
       return yield* makeFork(context, job, point, fork, start)
     })

@@ -3,17 +3,17 @@ import { imagesOf } from '../../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import { PAIRS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { type Grant, replacedIn } from '../../../storage/records.ts'
-import { attempt, type Routine, Runner, waitFor } from '../../base/routine.ts'
+import { attempt, cancellable, type Routine, Runner, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { majorityOf } from '../../cluster/agreement/site-majority.ts'
 import { WitnessContact } from '../../cluster/agreement/witness-contact.ts'
 import type { Observation } from '../../observation/observation.ts'
 import { PairHost } from './pairing/host.ts'
+import { storeCopy } from '../moves/host/standby-chunks.ts'
 import { keepCopy } from '../points/host/orphaned-copies.ts'
 import type { Pairs } from './pairing/both-roles.ts'
 import type { HostPorts, StandbyPorts, Wish } from './pairing/ports.ts'
@@ -246,19 +246,34 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
   return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
 }
 
+/** A copy that is here already has nearly all of it, as after a power cut of the VM's host. So only what differs from that is sent. */
+function* fetchPoint(
+  ports: Ports,
+  { pull, retention }: Dependencies['images'],
+  point: Point,
+  from: PeerId,
+  signal: AbortSignal,
+): Routine {
+  const use = retention.use(...imagesOf(contentOf(point.disks, point)))
+  signal.addEventListener('abort', () => use.release())
+  const copied = yield* storeCopy(ports.drivers, point.vm)
+  try {
+    using _copied = retention.use(...copied)
+    const disks = point.disks.map((disk, at) => ({ ...disk, like: copied[at] }))
+    yield* cancellable(signal, (done) =>
+      pull({ images: contentOf(disks, point), holders: [from] }, () => {}, done),
+    )
+  } finally {
+    retention.discard(copied)
+  }
+}
+
 function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependencies) {
   return {
     fetch(point, from, done) {
-      const content = contentOf(point.disks, point)
-      const use = images.retention.use(...imagesOf(content))
-      const pulled: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
-      const download = images.pull({ images: content, holders: [from] }, () => {}, pulled)
-      return {
-        release() {
-          download.cancel()
-          use.release()
-        },
-      }
+      const fetching = new AbortController()
+      new Runner(ports.clock).run(fetchPoint(ports, images, point, from, fetching.signal), done)
+      return { release: () => fetching.abort() }
     },
     // After a restore of the data folder, its guest may be the only trace of a take.
     highestEpoch: (vm) =>

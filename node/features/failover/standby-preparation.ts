@@ -23,6 +23,9 @@ import type { Context, Handlers } from './context.ts'
 
 /** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
 const ANSWER_MS = 1_000
+/** User data that is left after this is deleted at the peer's next start. */
+const FIRST_COPY_MS = 24 * 3_600_000
+const LOOK_MS = 250
 
 /** `of` names what is fetched. `outcome` is that of the last attempt. */
 type Supply = {
@@ -101,5 +104,17 @@ function* fetchUserData(context: Context, vm: SiteVm): Routine {
   const { userData } = yield* ask(context, vm.host, 'vm.user-data', { name: vm.id })
   if (!isStandby(context, vm.id)) return
   yield* waitFor((done) => ports.userData.put(vm.id, userData, done))
+  context.bugs.runner('pair.prepare').run(deleteUnlessCopied(context, vm.id))
   yield* waitFor((done) => secrets.fill(vm.id, specOf(vm), userData, done))
+}
+
+/** The user data goes with the copy, but this host may cease to be the standby before it has one. */
+function* deleteUnlessCopied(context: Context, id: VmId): Routine {
+  const { agreement, config, pairs, ports, vms } = context
+  const hasCopy = (): boolean => pairs.copies.of(id) !== undefined
+  yield* poll(FIRST_COPY_MS, () => hasCopy() || !isStandby(context, id), LOOK_MS)
+  const vm = agreement.site.state.vms[id]
+  const isComing = [vm?.host, vm?.move?.host].includes(config.identity.peer)
+  if (!hasCopy() && !isStandby(context, id) && !isComing && vms.grantOf(id) === undefined)
+    yield* waitFor((done) => ports.userData.remove(id, done))
 }

@@ -14,6 +14,7 @@ import { IMAGE_PRUNING } from './prune.ts'
 import { IMAGE_PUBLISHING } from './publish.ts'
 import { PULL_PLAN } from './pull-plan.ts'
 import { IMAGE_PULL, resumePull } from './pull.ts'
+import { ROOM_REPORT } from './room-report.ts'
 import type { Context } from './context.ts'
 
 export const FEATURE = {
@@ -29,6 +30,7 @@ export const FEATURE = {
     ...IMAGE_PUBLISHING,
     ...PULL_PLAN,
     ...IMAGE_PULL,
+    ...ROOM_REPORT,
   },
   interruptedJobs: { 'image-pull': resumePull },
 } satisfies Feature<Context>

@@ -12,7 +12,13 @@ import { rivalsOf } from '../../cluster/agreement/rival-generations.ts'
 import type { Group } from '../../cluster/raft/group.ts'
 import { describeHalt } from '../../cluster/raft/open-log.ts'
 import { answerWith } from '../../observation/missed-digests.ts'
-import { withBug, withFault, withUnknownFolder } from '../../observation/own-reports.ts'
+import {
+  withBug,
+  withFault,
+  poolFaultOf,
+  withPoolFault,
+  withUnknownFolder,
+} from '../../observation/own-reports.ts'
 import { countBy, totalsOf } from '../../observation/vm-facts.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
 import type { GroupName } from '../../state/genesis.ts'
@@ -103,6 +109,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       ...withUnknownFolder(
         self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
       ),
+      ...withPoolFault(self ? poolFaultOf(ports.drivers, context.vms) : (sample ?? told)?.poolFault),
       ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,

@@ -23,6 +23,10 @@ export function whyNoStartHere(
   const [missing] = ports.drivers.missingFor(vm)
   if (missing !== undefined) return { say: 'no-key', key: missing }
   if (ports.drivers.disks.unknownFolder?.() !== undefined) return LACKS_FOLDER
+  const pool = ports.drivers.disks
+    .pools?.()
+    .find(({ away, name, vms }) => away && (name === spec.pool || vms.includes(vm.id)))
+  if (pool !== undefined) return `its pool ${pool.name} ${pool.away?.why}`
   return (
     whyUnableHere(vm.spec, abilities, agreement.mesh.state) ??
     whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch)) ??

@@ -36,8 +36,8 @@ export function* placeWithinQuota(
 }
 
 export const PLACEMENT_QUOTA = {
-  /** Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough. */
-  *'image.room'({ retention, ports }, { params: { what, images } }) {
+  /** Answers on the chosen host: QUOTA when it has no space for the missing parts of the images or for their disks, and cannot free enough. */
+  *'image.room'({ retention, ports }, { params: { what, images, pool } }) {
     let bytes = 0
     for (const { image, dataBytes } of images) {
       const missing = yield* attempt(missingBytes(ports, image))
@@ -45,6 +45,8 @@ export const PLACEMENT_QUOTA = {
       bytes += missing.ok ? missing.value : dataBytes
     }
     yield* retention.quota.canReserve(what, bytes * FRAME_SHARE)
+    const { checkRoom } = ports.drivers.disks
+    if (checkRoom !== undefined) yield* waitFor((done) => checkRoom(pool, what, images, done))
     return { room: true }
   },
 } satisfies Handlers

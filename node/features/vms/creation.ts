@@ -26,6 +26,7 @@ import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-sl
 import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
 import { whyMisread } from '../../vm/protection.ts'
+import { poolIn } from '../../vm/pools.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
@@ -207,12 +208,18 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
     id: replaces ?? id,
     following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
     isHostNamed: order.required !== undefined,
+    isNew: order.origin === undefined,
   }
   const given = { preferred: preferred === undefined ? [] : [preferred], isFailover }
   const images = order.disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
+  const pool = poolIn(vm)
   const terms = yield* termsFor(context, request, hosts, !isFailover)
   const place = (among: readonly Host[]) => choose(context, request, among, { ...terms, ...given })
-  const placed = yield* placeWithinQuota(context, place, hosts, { what: `vm ${vm.name}`, images })
+  const placed = yield* placeWithinQuota(context, place, hosts, {
+    what: `vm ${vm.name}`,
+    images,
+    ...(pool !== undefined && { pool }),
+  })
   if (placed.ok) return { host: placed.host, isAsleep: false }
   const host = findSleeper(context, request, hosts, given)
   if (host === undefined) refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64) })

@@ -15,6 +15,8 @@ export type HostFacts = {
   resolve?(name: string, done: (address: string | undefined) => void): void
   /** Of the data folder's file system; zeros when unknown. */
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
+  /** The same of the file system that gets new chunks, which may be a pool's. */
+  readonly storeDisk?: HostFacts['disk']
   /** `mains` for a host without a battery. */
   power(): 'mains' | 'battery'
   /** What VMs may use unless the configuration says otherwise. Read once, at start. */

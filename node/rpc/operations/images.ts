@@ -9,6 +9,19 @@ import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob,
 
 const secret = z.string().max(REGISTRY_SECRET_MAX)
 
+const ROOM_KINDS = [
+  'vm',
+  'standby',
+  'kept',
+  'shared-base',
+  'points',
+  'images',
+  'unused',
+  'other',
+  'free',
+  'away',
+] as const
+
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
   'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
@@ -142,6 +155,22 @@ export const IMAGES = {
     answer: keptView,
     kind: 'kept-copy',
     changes: true,
+  },
+  df: {
+    params: z.strictObject({ peer: typedName.optional() }),
+    answer: z.array(
+      z.object({
+        pool: z.string(),
+        kind: z.enum(ROOM_KINDS),
+        name: z.string().describe('of the VM or the image; of a pool that is away, why'),
+        bytes: z.number().nullable().describe('null: unknown'),
+        share: z.number().nullable().describe('of the size of its file system, 0..1'),
+        next: z.string().describe('the command that would free it, typed at that peer'),
+      }),
+    ),
+    kind: 'room',
+    changes: false,
+    askers: 'mesh',
   },
   'image.prune': {
     params: z.strictObject({ dryRun: flag, force: flag }),

@@ -9,6 +9,7 @@ import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
   closeSync,
+  copyFileSync,
   lstatSync,
   mkdtempSync,
   openSync,
@@ -23,6 +24,7 @@ import { enableCompileCache } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { HeldBases } from '../../../node/drivers/qemu/merging/held-bases.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -67,6 +69,7 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
   const disk = new Disk(join(folder, 'disk.raw'), bytes)
   try {
     const stores = { chunks, manifests: must(await openManifestStore(join(folder, 'manifests'))) }
+    chunks.linkWhile?.(() => true)
     const backups = openBackups(folder, 'peer', stores)
     const place = join(folder, 'godwit')
     await toPromise((done) => backups.open(place, { plain: false, writes: true, isNew: true }, done))
@@ -82,6 +85,11 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
       })
     const rivals = await rivalsIn(folder)
     const first = await godwit([{ start: 0, length: bytes }])
+    // As on a VM's host, the chunks of its base are held in place.
+    copyFileSync(join(folder, 'disk.raw'), join(folder, 'base.raw'))
+    const held = new HeldBases(join(folder, 'held'), stores)
+    held.follow({ mark: () => {}, discard: () => {}, freeSpace: (done) => done() })
+    await held.hold(base.image, join(folder, 'base.raw'), () => true)
     for (const backUp of rivals.values()) await backUp('one')
     const own = await godwit(disk.change(change))
     const others: Record<string, Cost> = {}

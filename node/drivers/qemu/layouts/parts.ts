@@ -27,14 +27,7 @@ export function firmwareBlocks({ firmware }: MachinePaths): string[] {
 }
 
 export function diskBlock({ path, format, served, isDirect }: DiskFile, index: number): string[] {
-  const cache = isDirect === true && { cache: { direct: true } }
-  const file = {
-    driver: 'file',
-    'node-name': `disk${index}-file`,
-    filename: path,
-    discard: 'unmap',
-    ...cache,
-  }
+  const file = fileNode(`disk${index}`, path, isDirect === true)
   const own = ['-blockdev', JSON.stringify(diskNode(format, index, file, served && `disk${index}-served`))]
   if (served === undefined) return own
   const server = { type: 'unix', path: served.socket }
@@ -42,18 +35,39 @@ export function diskBlock({ path, format, served, isDirect }: DiskFile, index: n
   return ['-blockdev', JSON.stringify({ ...base, ...SERVED_SECONDS }), ...own]
 }
 
+/** The file under the node of this name. */
+export const fileNode = (name: string, filename: string, isDirect: boolean): object => ({
+  driver: 'file',
+  'node-name': `${name}-file`,
+  filename,
+  discard: 'unmap',
+  ...(isDirect && { cache: { direct: true } }),
+})
+
+/** For the tables of 2 TiB. QEMU takes only what a disk needs; by default it stops at 256 GiB, and then reads a table for most requests. */
+const L2_CACHE = { 'l2-cache-size': 256 * 1024 ** 2 }
+
 /** The guest's TRIM and blocks of zeros punch holes into the file, so that it takes only the space of its data. */
+export const overlayNode = (
+  name: string,
+  file: string | object,
+  format: DiskFile['format'] = 'qcow2',
+): object => ({
+  driver: format,
+  'node-name': name,
+  discard: 'unmap',
+  'detect-zeroes': 'unmap',
+  ...(format === 'qcow2' && L2_CACHE),
+  file,
+})
+
 export const diskNode = (
   format: DiskFile['format'],
   index: number,
   file: string | object,
   backing?: string,
 ): object => ({
-  driver: format,
-  'node-name': `disk${index}`,
-  discard: 'unmap',
-  'detect-zeroes': 'unmap',
-  file,
+  ...overlayNode(`disk${index}`, file, format),
   ...(backing !== undefined && { backing }),
 })
 

@@ -10,6 +10,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { GodwitError } from '../../../../protocols/errors.ts'
@@ -18,14 +19,20 @@ import { point as pointShape, type Point } from '../../../../protocols/points.ts
 import { jsonWithSum, readJsonWithSum } from '../../../../storage/checksums.ts'
 import { writeWhole } from '../../../../storage/files/durable.ts'
 import { diskIn, isGap } from '../../../vm/disk-slots.ts'
+import { poolIn } from '../../../vm/pools.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import type { Copies, Copy, CopyAddress } from '../../pairing.ts'
-import { diskPath, type QemuDisks } from '../disks.ts'
+import type { WithWriter } from '../disk-folder/inventory.ts'
+import { neededBy } from '../disk-folder/records.ts'
+import type { QemuDisks } from '../disks.ts'
+import type { Writer } from '../merging/graph.ts'
+import { outgrownBy } from '../merging/layers.ts'
+import { diskPath } from '../overlays.ts'
 import { wrongState } from '../../common/failures.ts'
 import { readJson } from '../../common/host-files.ts'
 import { type MachineFolder, machineFolder } from '../../common/machine-folder.ts'
-import { turnsByKey, withDone } from '../../common/waits.ts'
-import { endDaemon, type Exported, isServing, startDaemon, withDaemon } from './copy-daemon.ts'
+import { turns, turnsByKey, withDone } from '../../common/waits.ts'
+import { endDaemon, type Exported, isServing, startDaemon, withDaemon, writerOf } from './copy-daemon.ts'
 import { applySnapshots, deleteServedSnapshots, deleteSnapshots, takeSnapshots } from './copy-snapshots.ts'
 import { unpackState } from '../../../vm/firmware-state.ts'
 
@@ -63,8 +70,13 @@ type AddressFor = (peer: PeerId) => Promise<string>
 /** In two steps, because the network is opened later. */
 export async function openCopies(options: Options): Promise<(addressFor: AddressFor) => Copies> {
   const files = new CopyFiles(options)
-  await files.load()
-  const [inTurn, inTurnToMake] = [turnsByKey<VmId>(), turnsByKey<VmId>()]
+  const [inTurn, inTurnToMake, inTurnToLoad] = [turnsByKey<VmId>(), turnsByKey<VmId>(), turns()]
+  const withWriter: WithWriter = (name, work) => {
+    const vm = name.slice(0, name.indexOf('.'))
+    return inTurn(vm, () => files.withWriter(vm, name, work))
+  }
+  options.disks.copies.follow(withWriter, () => inTurnToLoad(() => files.load()))
+  await inTurnToLoad(() => files.load())
   return (addressFor) => ({
     of: (vm) => files.describe(vm),
     all: () => [...files.held.keys()].flatMap((vm) => files.describe(vm) ?? []),
@@ -93,6 +105,8 @@ class CopyFiles {
   readonly held = new Map<VmId, Held>()
   readonly #options: Options
   readonly #disks: QemuDisks['copies']
+  /** Of copies in pools, by name: the time of the last write, as of the last `describe`. A pool is never read synchronously. */
+  readonly #written = new Map<string, { atMs: number; asking: Promise<void> | undefined }>()
   #lastNumber = 0
 
   constructor(options: Options) {
@@ -100,18 +114,20 @@ class CopyFiles {
     this.#disks = options.disks.copies
   }
 
-  /** A folder with a damaged record is no copy. It stays until the VM gets another. */
+  /** A folder with a damaged record is no copy. It stays until the VM gets another. Called again when a pool returns. */
   async load(): Promise<void> {
-    for (const name of [...this.#disks.all.keys()].toSorted((a, b) => numberOf(a) - numberOf(b))) {
-      this.#lastNumber = numberOf(name)
+    for (const name of this.#disks.names().toSorted((a, b) => numberOf(a) - numberOf(b))) {
+      const earlier = this.held.get(name.slice(0, name.indexOf('.')))
+      if (earlier !== undefined && numberOf(earlier.name) >= numberOf(name)) continue
+      this.#lastNumber = Math.max(this.#lastNumber, numberOf(name))
       const record = await readJson(join(this.#disks.folder(name), RECORD), recordSchema, (text) =>
         readJsonWithSum(text, []),
       )
       if (record === undefined) continue
       // A crash came before the earlier one was deleted. If that fails again, no guest is kept from starting.
-      const earlier = this.held.get(record.point.vm)
       if (earlier !== undefined) await this.#delete(record.point.vm, [earlier.name]).catch(() => {})
       this.held.set(record.point.vm, { name, record })
+      if (this.#disks.isPooled(name)) await this.#askWritten({ name, record })
     }
   }
 
@@ -119,14 +135,16 @@ class CopyFiles {
     const held = this.held.get(vm)
     if (held === undefined) return undefined
     const { id, point } = held.record
-    const neededImages = (this.#disks.all.get(held.name) ?? []).map(({ image }) => image)
+    const disks = this.#disks.disksOf(held.name) ?? []
     const momentOf = (): number => this.#momentOf(held)
+    if (this.#disks.isPooled(held.name)) void this.#askWritten(held)
     // Copies are listed several times a second, and their times are seldom read.
     return {
       vm,
       id,
       point,
-      neededImages,
+      neededImages: neededBy(disks),
+      outgrown: disks.flatMap(outgrownBy),
       get atMs() {
         return momentOf()
       },
@@ -136,10 +154,21 @@ class CopyFiles {
   #momentOf(held: Held): number {
     const { atMs, whole } = held.record
     if (whole !== 'files') return atMs
+    if (this.#disks.isPooled(held.name))
+      return Math.floor(Math.max(atMs, this.#written.get(held.name)?.atMs ?? 0))
     const times = this.#exported(held).map(
       ({ path }) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0,
     )
     return Math.floor(Math.max(atMs, ...times))
+  }
+
+  #askWritten(held: Held): Promise<void> {
+    const written = this.#written.get(held.name) ?? { atMs: 0, asking: undefined }
+    this.#written.set(held.name, written)
+    return (written.asking ??= Promise.all(this.#exported(held).map(({ path }) => stat(path)))
+      .then((files) => void (written.atMs = Math.max(0, ...files.map(({ mtimeMs }) => mtimeMs))))
+      .catch(() => {})
+      .finally(() => (written.asking = undefined)))
   }
 
   needed(vm: VmId): Held {
@@ -151,18 +180,17 @@ class CopyFiles {
   async make(id: string, point: Point): Promise<Held> {
     const name = `${point.vm}.${++this.#lastNumber}`
     const record = { version: 1, id, point, whole: 'point', atMs: point.atMs } as const
-    await this.#disks.make(name, point.disks, id, (folder) => writeRecord(folder, record))
+    const fill = (folder: string): Promise<void> => writeRecord(folder, record)
+    await this.#disks.make(name, { state: point.disks, origin: id, pool: poolIn(point), fill })
     return { name, record }
   }
 
   /** Deletes the earlier folders of the VM; without `next`, all of them. */
   async replace(vm: VmId, next: Held | undefined): Promise<void> {
     const below = next === undefined ? Infinity : numberOf(next.name)
-    const earlier = [...this.#disks.all.keys()].filter(
-      (name) => name.startsWith(`${vm}.`) && numberOf(name) < below,
-    )
+    const earlier = this.#disks.names().filter((name) => name.startsWith(`${vm}.`) && numberOf(name) < below)
     // Its folder has its name, so it is the copy also after a crash. A `remove` may have come in between.
-    if (next !== undefined && this.#disks.all.has(next.name)) this.held.set(vm, next)
+    if (next !== undefined && this.#disks.disksOf(next.name) !== undefined) this.held.set(vm, next)
     await this.#delete(vm, earlier)
   }
 
@@ -172,7 +200,9 @@ class CopyFiles {
   }
 
   #forgetIfGone(vm: VmId): void {
-    if (!this.#disks.all.has(this.held.get(vm)?.name ?? '')) this.held.delete(vm)
+    const names = this.#disks.names()
+    if (!names.includes(this.held.get(vm)?.name ?? '')) this.held.delete(vm)
+    for (const name of this.#written.keys()) if (!names.includes(name)) this.#written.delete(name)
   }
 
   async open(vm: VmId, host: string): Promise<CopyAddress> {
@@ -200,6 +230,18 @@ class CopyFiles {
     await withDaemon(daemon, vm, (qmp) => deleteServedSnapshots(qmp, this.#exported(held))).catch(() => {})
   }
 
+  /** As in merging/upkeep.ts. */
+  async withWriter(
+    vm: VmId,
+    name: string,
+    work: (writer: Writer | undefined) => Promise<void>,
+  ): Promise<void> {
+    const [held, daemon] = [this.held.get(vm), this.#daemonOf(vm)]
+    if (held?.name !== name) throw new GodwitError({ code: 'BUSY', vm, by: 'a new synchronous copy' })
+    if (!(await isServing(daemon))) return work(undefined)
+    await withDaemon(daemon, vm, async (qmp) => work(await writerOf(qmp, this.#exported(held))))
+  }
+
   async keepVariables(vm: VmId, id: string, variables: Uint8Array): Promise<void> {
     if (this.needed(vm).record.id !== id)
       throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name: id })
@@ -208,8 +250,10 @@ class CopyFiles {
     await this.#change(vm, { variables: Buffer.from(variables).toString('base64') })
   }
 
-  close(vm: VmId): Promise<void> {
-    return endDaemon(this.#daemonOf(vm), this.held.get(vm)?.record.point.name ?? vm)
+  async close(vm: VmId): Promise<void> {
+    const held = this.held.get(vm)
+    await endDaemon(this.#daemonOf(vm), held?.record.point.name ?? vm)
+    if (held !== undefined && this.#disks.isPooled(held.name)) await this.#askWritten(held)
   }
 
   async promote(vm: VmId, ofPoint: Uint8Array | undefined): Promise<void> {

@@ -7,19 +7,20 @@
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { dirname, join } from 'node:path'
 import { exists } from '../../../../storage/files/durable.ts'
 import { isAlive, signalProcess } from '../../../base/processes.ts'
 import type { CopyAddress } from '../../pairing.ts'
-import { confineServer } from '../confinement.ts'
+import { confineServer, lendFile, serverConfinement } from '../confinement.ts'
 import { makeGroup, removeGroup } from '../../common/control-group.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import { LOCK_SECONDS, READY_MS } from '../guest-start.ts'
 import { startFailure, startKeeper } from '../../common/keeper.ts'
 import { hasDirectIo } from '../launch.ts'
-import { diskNode } from '../layouts/parts.ts'
+import type { Writer } from '../merging/graph.ts'
+import { diskNode, fileNode } from '../layouts/parts.ts'
 import { type MachineFolder, readProcesses, revokePermit } from '../../common/machine-folder.ts'
-import { backingOf } from '../overlay-header.ts'
+import { chainUnder } from '../overlay-header.ts'
 import { connectQmp, type Qmp } from '../qmp.ts'
 import { COPY_TOOLS, missingTools, toolMissing } from '../../common/tools.ts'
 import { poll } from '../../common/waits.ts'
@@ -56,14 +57,9 @@ export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<
       terms.disks.map(async ({ slot, path }) => ({ slot, path: await realpath(path) })),
     )
     const paths = disks.map(({ path }) => path)
-    const bases = await Promise.all(
-      paths.map(async (path) => resolve(dirname(path), (await backingOf(path)) ?? path)),
-    )
+    const bases = (await Promise.all(paths.map(chainUnder))).flat()
     const own = [keyFileIn(home), ...paths]
-    const launcher = await confineServer(folder, PROGRAM, {
-      own,
-      bases: bases.filter((base) => !own.includes(base)),
-    })
+    const launcher = await confineServer(folder, PROGRAM, { own, bases }, await lentFolder(terms.disks))
     const group = await makeGroup(`godwit-copy-${token}`)
     const cgroup = 'folder' in group ? group.folder : ''
     await writeFile(folder.file('cgroup'), cgroup)
@@ -90,12 +86,7 @@ async function commandLine(home: string, { disks, session }: Terms): Promise<str
     ...option('nbd-server', { addr: { type: 'fd', str: '20' }, 'tls-creds': 'tls' }),
   ]
   for (const { slot, path } of disks) {
-    const file = {
-      driver: 'file',
-      filename: path,
-      discard: 'unmap',
-      cache: { direct: await hasDirectIo(path) },
-    }
+    const file = fileNode(`disk${slot}`, path, await hasDirectIo(path))
     const served = {
       type: 'nbd',
       id: `export${slot}`,
@@ -120,6 +111,15 @@ export async function withDaemon(
 ): Promise<void> {
   const qmp = await connectQmp(folder.qmp, name)
   await work(qmp).finally(() => qmp.close())
+}
+
+const lentFolder = async (disks: readonly Exported[]): Promise<string> =>
+  join(await realpath(dirname(disks[0]?.path ?? '')), 'daemon.lent')
+
+/** For a merge. @param disks Those that the daemon serves. */
+export async function writerOf(qmp: Qmp, disks: readonly Exported[]): Promise<Writer> {
+  const confinement = await serverConfinement(await lentFolder(disks))
+  return { qmp, lend: (...terms) => lendFile(confinement, ...terms), options: NO_HOLES }
 }
 
 /** Resolves when no daemon of the folder writes, or will. */

@@ -4,6 +4,7 @@
  */
 import { resolve } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
+import { nodesOf, topOf } from '../dirty-bitmaps.ts'
 import { hasSnapshots } from '../overlay-header.ts'
 import type { Qmp } from '../qmp.ts'
 import { lastErrorLine, runTool } from '../../common/tools.ts'
@@ -29,8 +30,12 @@ export async function deleteSnapshots(disks: readonly Exported[]): Promise<void>
 
 /** Writes to a disk wait meanwhile. */
 export async function deleteServedSnapshots(qmp: Qmp, disks: readonly Exported[]): Promise<void> {
+  const nodes = await nodesOf(qmp)
   for (const { slot } of disks)
-    await qmp.execute('blockdev-snapshot-delete-internal-sync', { device: `disk${slot}`, name: NAME })
+    await qmp.execute('blockdev-snapshot-delete-internal-sync', {
+      device: topOf(nodes, slot)['node-name'],
+      name: NAME,
+    })
 }
 
 async function snapshot(action: '-c' | '-a' | '-d', path: string): Promise<void> {

@@ -15,7 +15,7 @@
  */
 import { z } from 'zod'
 import type { CopyAddress } from '../../pairing.ts'
-import { type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
+import { type DiskNode, nodesOf, topOf } from '../dirty-bitmaps.ts'
 import { filterOf } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
 import { waitFor } from '../../common/waits.ts'
@@ -132,7 +132,7 @@ export async function plugPairs(qmp: Qmp, slots: readonly number[]): Promise<voi
   for (const slot of slots) {
     await park(qmp, slot, nodes)
     const pair = { driver: 'quorum', 'node-name': `pair${slot}`, 'vote-threshold': 2, 'read-pattern': 'fifo' }
-    await withTopOf(slot, async (top) => {
+    await withTopOf(nodes, slot, async (top) => {
       await qmp.execute('blockdev-add', { ...pair, discard: 'unmap', children: [top, `replica${slot}`] })
       await plug(qmp, slot, `pair${slot}`).catch(async (error: unknown) => {
         await remove(qmp, `pair${slot}`)
@@ -152,7 +152,7 @@ export async function plugDisks(qmp: Qmp, slots: readonly number[]): Promise<voi
       await park(qmp, slot, nodes)
       await remove(qmp, `pair${slot}`)
     } else if (!names.includes(`parked${slot}`)) continue
-    await withTopOf(slot, (top) => plug(qmp, slot, top))
+    await withTopOf(nodes, slot, (top) => plug(qmp, slot, top))
     await remove(qmp, `parked${slot}`)
   }
 }
@@ -176,15 +176,19 @@ async function park(qmp: Qmp, slot: number, nodes: readonly DiskNode[]): Promise
       driver: 'blkdebug',
       'node-name': `parked${slot}`,
       'inject-error': [{ event: 'none', errno: EIO }],
-      image: { driver: 'null-co', size: named(`disk${slot}`)?.image['virtual-size'] },
+      image: { driver: 'null-co', size: topOf(nodes, slot).image['virtual-size'] },
     })
   await plug(qmp, slot, `parked${slot}`)
 }
 
 /** QEMU refuses a writer under the filter of a capture, which may begin or end at any time. */
-function withTopOf(slot: number, use: (node: string) => Promise<unknown>): Promise<unknown> {
-  const disk = `disk${slot}`
-  return use(disk).catch(() => use(filterOf(disk)).catch(() => use(disk)))
+function withTopOf(
+  nodes: readonly DiskNode[],
+  slot: number,
+  use: (node: string) => Promise<unknown>,
+): Promise<unknown> {
+  const disk = topOf(nodes, slot)['node-name']
+  return use(disk).catch(() => use(filterOf(`disk${slot}`)).catch(() => use(disk)))
 }
 
 const jobsSchema = z.array(

@@ -144,6 +144,17 @@ export class GuestLink {
     if (await this.isWaiting()) await this.#markStop(await this.#guest.connected())
   }
 
+  /** Runs a change of the guest's nodes, while the link changes none. A catch-up is not waited for. */
+  async whileSteady(work: () => Promise<void>): Promise<void> {
+    const refuse = (): void => {
+      if (this.isUnsteady)
+        throw new GodwitError({ code: 'BUSY', vm: this.#guest.name, by: 'its synchronous copy' })
+    }
+    await this.find()
+    refuse()
+    return this.#inTurn(() => (refuse(), work()))
+  }
+
   track(copy: string): Promise<void> {
     return this.#inTurn(async () => {
       this.#refuseUnlessAlone('given a new copy')

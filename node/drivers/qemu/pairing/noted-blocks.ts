@@ -11,11 +11,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { type Action, bitmapAction, type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
+import { type Action, bitmapAction, type DiskNode, nodesOf, topsAmong } from '../dirty-bitmaps.ts'
 import type { Qmp } from '../qmp.ts'
 import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice, STUCK, whyFailed } from './link-nodes.ts'
 
-const NAME = /^godwit-copy-(\d+)-(\d+)-(.+)$/
+export const IS_NOTED = /^godwit-copy-(\d+)-(\d+)-(.+)$/
 /** On a pair, for its job. */
 const ROUND = 'godwit-round'
 /** A guest's write may wait for the requests of the job, which have up to 1 MiB each. QEMU's default is 64. */
@@ -30,25 +30,37 @@ type Bitmap = DiskNode['dirty-bitmaps'][number] & {
   readonly isValid: boolean
 }
 /** `bitmaps`: the oldest first. */
-type Disk = { readonly node: string; readonly bytes: number; readonly bitmaps: readonly Bitmap[] }
+type Disk = {
+  readonly slot: number
+  readonly node: string
+  readonly bytes: number
+  readonly bitmaps: readonly Bitmap[]
+}
 
 /** Also discs and gaps: a copy lacks one that has changed. */
 const disksAmong = (nodes: readonly DiskNode[]): Disk[] =>
-  nodes
-    .filter((each) => /^disk\d+$/.test(each['node-name']))
-    .map(({ 'node-name': node, image: { 'virtual-size': bytes }, 'dirty-bitmaps': all }) => {
+  [...topsAmong(nodes)].map(
+    ([
+      slot,
+      {
+        'node-name': node,
+        image: { 'virtual-size': bytes },
+        'dirty-bitmaps': all,
+      },
+    ]) => {
       const bitmaps = all.flatMap((bitmap) => {
-        const [, number, size, copy] = NAME.exec(bitmap.name) ?? []
+        const [, number, size, copy] = IS_NOTED.exec(bitmap.name) ?? []
         const isValid = !bitmap.inconsistent && Number(size) === bytes
         return copy === undefined ? [] : [{ ...bitmap, number: Number(number), copy, isValid }]
       })
-      return { node, bytes, bitmaps: bitmaps.toSorted((a, b) => a.number - b.number) }
-    })
+      return { slot, node, bytes, bitmaps: bitmaps.toSorted((a, b) => a.number - b.number) }
+    },
+  )
 
 const pairedDisks = async (qmp: Qmp, exports: readonly Export[]): Promise<(Disk & Export)[]> => {
   const disks = disksAmong(await nodesOf(qmp))
   return exports.flatMap((each) =>
-    disks.filter(({ node }) => node === `disk${each.slot}`).map((disk) => ({ ...disk, ...each })),
+    disks.filter(({ slot }) => slot === each.slot).map((disk) => ({ ...disk, ...each })),
   )
 }
 

@@ -18,7 +18,15 @@ import type { ChangedExtent } from '../../../../storage/images/image-reader.ts'
 import type { NbdExport } from '../../../../storage/nbd/client.ts'
 import { type OpenNode, startNbdServer } from '../nbd-server.ts'
 import { ALLOCATION, markZeros } from '../zeros.ts'
-import { type Action, bitmapAction, changedIn, contextOf, mergeAction, nodesOf } from '../dirty-bitmaps.ts'
+import {
+  type Action,
+  bitmapAction,
+  changedIn,
+  contextOf,
+  mergeAction,
+  nodesOf,
+  topsAmong,
+} from '../dirty-bitmaps.ts'
 import { SENT, SINCE } from '../frozen-disks.ts'
 import { nextEvent, type Qmp } from '../qmp.ts'
 
@@ -52,12 +60,12 @@ export async function trackChanges(
   sink: Sink,
 ): Promise<Pick<Rounds, 'round' | 'lastRound' | 'close'>> {
   await restoreBitmaps(qmp)
-  const nodes = await nodesOf(qmp)
+  const tops = topsAmong(await nodesOf(qmp))
   const rounds = new Rounds(qmp, await startNbdServer(qmp, socket), sink)
   const bitmaps: Bitmaps[] = []
   try {
     for (const [index, image] of images.entries()) {
-      const disk = nodes.find((node) => node['node-name'] === `disk${index}`)
+      const disk = tops.get(index)
       const all = (disk?.['dirty-bitmaps'] ?? []).filter((each) => !each.inconsistent).map(({ name }) => name)
       const first = [SINCE + image, SENT + image].find((name) => all.includes(name))
       if (disk === undefined || first === undefined)
@@ -67,7 +75,7 @@ export async function trackChanges(
           name: image,
         })
       bitmaps.push({ first, all })
-      await rounds.add(index, disk.image['virtual-size'])
+      await rounds.add(index, disk['node-name'], disk.image['virtual-size'])
     }
     await rounds.begin(bitmaps)
   } catch (error) {
@@ -123,8 +131,7 @@ class Rounds {
     this.#sink = sink
   }
 
-  async add(index: number, bytes: number): Promise<void> {
-    const node = `disk${index}`
+  async add(index: number, node: string, bytes: number): Promise<void> {
     const empty = { driver: 'null-co', 'node-name': EMPTY + node, size: bytes, 'read-only': true }
     await this.#qmp.execute('blockdev-add', empty)
     this.#disks.push({ index, node, content: await this.#open(node, node, [ALLOCATION], {}) })

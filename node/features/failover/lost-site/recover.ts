@@ -21,7 +21,7 @@ import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
 import { type Job, type JobResult, startJob } from '../../../toolkit/jobs/runner.ts'
 import { proposeMesh } from '../../../toolkit/logs.ts'
 import { connectedOf, findTarget, hostAsleep, uniqueNameOf } from '../../../toolkit/lookup.ts'
-import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
+import { claimMachine } from '../../../toolkit/resolver.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { findPoint } from '../../points/catalog.ts'
 import { describePoint, fetchPoint, startedHere, untilStarted } from '../../points/point-jobs.ts'
@@ -69,7 +69,7 @@ export const SITE_RECOVERY = {
       const point = yield* fetchPoint(context, job, found)
       if (context.border.isClosed) yield* invite(context, point.vm)
       // Another command may have brought the VM back since the plan.
-      yield* checkNoTwinRuns(context, { id: params.name, name: point.name })
+      yield* claimMachine(context, job, { id: params.name, name: point.name })
       return yield* take(context, job, point, params)
     })
   },

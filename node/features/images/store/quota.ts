@@ -8,7 +8,7 @@
  *                           ─▶ reserved, or QUOTA
  *
  * A reservation is an estimate. It shrinks as the store grows, and a transfer that needs more than it reserved is
- * stopped when the quota is full (`watch`). Only one reservation frees space at a time; others wait.
+ * stopped when the quota is full, or only the reserve of the disk is left (`watch`). Only one reservation frees space at a time; others wait.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
@@ -24,7 +24,7 @@ import type { KeptCopies } from './kept-copies.ts'
 type Ports = {
   readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'bytes'>
-  /** The file system of the data folder. */
+  /** The file system of the chunk store. */
   readonly disk: () => { readonly totalBytes: number; readonly freeBytes: number }
   /** Undefined: only the disk limits images. */
   readonly quota: Quota | undefined
@@ -102,7 +102,8 @@ export class StorageQuota {
       state = 'over'
     }
     const check = (): void => {
-      const overBytes = this.#usedBytes() - (this.#quotaBytes() ?? Infinity)
+      const { disk, quota } = this.#unused()
+      const overBytes = -Math.min(disk, quota)
       // The content did not compress as estimated, so the refusal names its full size.
       if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
     }

@@ -7,7 +7,7 @@ import type { Gateway } from '../../../../migration/torrent/gateway.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Directory } from '../../../../protocols/directory.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
-import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
+import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../../protocols/limits.ts'
 import { type Done, failed } from '../../../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
@@ -55,7 +55,7 @@ type Ports = {
   readonly downloads: Pick<Downloads, 'damaged' | 'pull'>
   readonly events: Events
   readonly gateway: Gateway
-  readonly host: Pick<HostFacts, 'disk'>
+  readonly host: Pick<HostFacts, 'disk' | 'storeDisk'>
   readonly manifests: ManifestStore
   readonly store: Store
   /** The peers that can be asked. */
@@ -70,6 +70,10 @@ type Sources = {
   readonly jobs: Jobs
   readonly vms: Pick<Vms, 'isSettled'>
   readonly pointUsers: PointUsers
+  /** The same points, for people. */
+  readonly pointsWith: (image: ImageId) => readonly string[]
+  /** Images that the VM's disks or its copy on this host no longer need. */
+  readonly outgrown: (vm: VmId) => readonly ImageId[]
 }
 
 export class Retention {
@@ -100,14 +104,24 @@ export class Retention {
     const { garbage, remoteCopies } = this
     this.pruning = new Pruning({ ...ports, facts: this.#facts, remoteCopies, garbage })
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
-    const disk = (): { totalBytes: number; freeBytes: number } => ports.host.disk()
+    const disk = (): { totalBytes: number; freeBytes: number } =>
+      ports.host.storeDisk?.() ?? ports.host.disk()
     this.quota = new StorageQuota({ ...ports, disk, quota }, this.keptCopies, this.garbage)
     const imageDamaged = (image: ImageId): void => {
       this.held.forget(image)
       ports.downloads.damaged(image)
     }
-    const upkeep = { ...ports, imageDamaged, tidy: () => this.discard([]) }
+    const usersOf = (image: ImageId): string[] => [
+      ...sources().pointsWith(image),
+      ...(this.references().get(image) ?? []).filter(({ kind }) => kind !== 'point').map(describeOwner),
+    ]
+    const upkeep = { ...ports, imageDamaged, usersOf, tidy: () => this.discard([]) }
     this.maintenance = new StoreMaintenance(upkeep, garbage, this.guard(ports.downloads.pull), ports.counts)
+    ports.disks.upkeep?.follow({
+      mark: (done) => garbage.mark(undefined, done),
+      discard: (images) => this.discard(images),
+      freeSpace: (done) => garbage.freeSpace(done),
+    })
   }
 
   use(...images: ImageId[]): Use {
@@ -151,6 +165,8 @@ export class Retention {
           onCost(cost)
         },
         (outcome) => {
+          // It may have been counted as whole before a pool was lost.
+          if (!outcome.ok) for (const { image } of wanted.images) this.held.forget(image)
           done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
           for (const each of [use, watch]) each.release()
         },
@@ -197,7 +213,11 @@ export class Retention {
     mustSurvive: () => {
       const { images, vms, volumes = [] } = this.#sources().agreement.site.state
       const named = [...allVersions(images), ...volumes.flatMap(({ content }) => content ?? [])]
-      return mustSurvive(named, Object.values(vms), this.#ports.disks.keptCopies())
+      const { outgrown } = this.#sources()
+      const used = Object.values(vms).map(({ disks, id }) => ({
+        disks: disks.filter(({ image }) => !outgrown(id).includes(image)),
+      }))
+      return mustSurvive(named, used, this.#ports.disks.keptCopies())
     },
     whyUnknown: () => this.#whyUnknown(),
     otherPeers: () => this.#otherPeers(),
@@ -214,7 +234,12 @@ export class Retention {
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
     const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
     if (open !== undefined) return `a ${describeOwner(open)} may need it`
-    if (this.#ports.disks.unknownFolder?.() !== undefined) return 'a disk that is not mounted may need it'
+    const { disks } = this.#ports
+    if (
+      disks.unknownFolder?.() !== undefined ||
+      disks.pools?.().some(({ away, hasDisks }) => away && hasDisks)
+    )
+      return 'a disk that is not mounted may need it'
     const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }

@@ -39,11 +39,15 @@ import type { Manifest } from '../../../../storage/images/manifest.ts'
 import { imagesWith } from '../../../../storage/images/mark.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
+import { shortened } from '../../../base/text.ts'
 import type { Counters } from '../../../observation/counters.ts'
 import type { Pull } from './downloads.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+
+/** Of the names in one event. */
+const USERS_LENGTH_MAX = 300
 
 type Ports = {
   readonly clock: Clock
@@ -53,6 +57,8 @@ type Ports = {
   /** Called before each turn. */
   readonly tidy?: () => void
   readonly imageDamaged?: (image: ImageId) => void
+  /** The VMs, points and others that need an image, for people. */
+  readonly usersOf?: (image: ImageId) => readonly string[]
 }
 
 /** `bytes`: the size of an image with damaged chunks; undefined when its manifest is damaged. */
@@ -174,7 +180,10 @@ export class StoreMaintenance {
     const outcome = yield* attempt(waitFor<Cost>((done) => this.#pull({ images: [wanted] }, () => {}, done)))
     if (!outcome.ok) {
       damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
-      note(`stays damaged: ${outcome.failure.code}`)
+      const users = this.#ports.usersOf?.(image) ?? []
+      note(
+        `stays damaged: ${outcome.failure.code}${users.length === 0 ? '' : `; that harms ${shortened(users.join(', '), USERS_LENGTH_MAX)}`}`,
+      )
     } else if (bytes === undefined) {
       // Damaged chunks of the image could not be assigned to it without its manifest, so its chunks are checked next.
       this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })

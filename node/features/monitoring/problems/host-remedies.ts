@@ -51,3 +51,9 @@ export const forUnknownFolder = (on: PeerView): Remedy => ({
   next: ['godwit', 'peer', 'restart'],
   does: 'read its folder of disks again, once that is mounted or accepted',
 })
+
+export const forMissingPool = (on: PeerView): Remedy => ({
+  on,
+  next: ['godwit', 'df'],
+  does: 'see its pools',
+})

@@ -43,7 +43,7 @@ import {
 } from './row.ts'
 import { ABSENCES, hasLostGroup, isUndecided } from './absences.ts'
 import { forBackup, forFailed, forMissingDisks, forNoPoints, forSlow, forTaken, remedy } from './remedies.ts'
-import { forUnknownFolder } from './host-remedies.ts'
+import { forMissingPool, forUnknownFolder } from './host-remedies.ts'
 import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
 import { idRecordOf } from '../../../vm/disks-folder.ts'
 import { LOST_DATA, lostDiskOf } from './lost-data.ts'
@@ -413,6 +413,24 @@ const rows = {
     text: ([{ name, unknownDisksFolder: folder = '' }]) =>
       `${folder} is not the folder that ${name} had, so it makes and uses no disks there. Mount the right disk. If that is lost, delete ${idRecordOf(folder)} to accept the folder as it is.`,
     ...remedy(forUnknownFolder),
+  }),
+  'missing-pool': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => Boolean(peer.poolFault?.link) && !isOut(peer)),
+    title: (peers) => `A pool is away on ${placesOf(peers)}`,
+    text: ([{ name, poolFault }]) => {
+      const { link, path, pool, stops, why } = poolFault ?? {}
+      return `Pool ${pool} of ${name}, ${path}, ${why}. That stops ${stops || 'no VM'}. Mount it, and all goes on by itself. If it is lost, delete ${link} and restart the peer.`
+    },
+    ...remedy(forMissingPool),
+  }),
+  'full-pool': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => peer.poolFault?.link === '' && !isOut(peer)),
+    title: (peers) => `A pool is nearly full on ${placesOf(peers)}`,
+    text: ([{ name, poolFault }]) =>
+      `Pool ${poolFault?.pool} of ${name}, ${poolFault?.path}, has only its reserve left. A full one stops ${poolFault?.stops || 'no VM'}.`,
+    ...remedy(forMissingPool),
   }),
   'missing-disks': row<VmView>({
     level: 'act',

@@ -5,7 +5,7 @@ import { copyFaultOf } from '../../../vm/copy-advice.ts'
 import { DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
 import { hostPort } from '../../../vm/forwards.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
-import { forHosts, forUnknownFolder, lastResort, makeRoom } from './host-remedies.ts'
+import { forHosts, forMissingPool, forUnknownFolder, lastResort, makeRoom } from './host-remedies.ts'
 import { forRefusedFailover } from './refusals.ts'
 import {
   hasFailed,
@@ -112,6 +112,7 @@ export function forFailed(vm: VmView, known: Known): Remedy {
   if (vm.why.includes('are sealed for')) return sealAgain(vm)
   const host = known.peers.find(({ id }) => id === vm.hostId)
   if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
   const verdicts = known.details?.get(vm.id)?.verdicts
   const canMove =
     verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
@@ -207,6 +208,7 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
   // A host restores nothing into a folder that it does not know.
   const host = known.peers.find(({ id }) => id === vm.hostId)
   if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
   if (vm.lacksDisks?.hasPoint || vm.safeAt)
     return {
       next: vmCommand('restore', [vm], '--at', '1s'),

@@ -254,6 +254,7 @@ export class Inbound {
   #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
     // The source has the job, and knows the budgets too.
     const onWait = this.#scope === 'mesh' ? () => {} : undefined
+    let checkedBytes = 0
     this.#pull = this.#deps.pull(
       {
         images,
@@ -263,7 +264,10 @@ export class Inbound {
         isUrgent: isDown(this.destination),
         purpose: 'moves',
       },
-      (cost) => this.feed({ kind: 'pulling', cost }),
+      (cost) => {
+        if (cost.dedupBytes > checkedBytes) this.#checkRoom(images, (checkedBytes = cost.dedupBytes))
+        this.feed({ kind: 'pulling', cost })
+      },
       (outcome) => {
         // A move that has ended meanwhile needs no disks.
         if (outcome.ok && this.destination.phase !== 'dropped') return this.#stage(images, outcome.value)
@@ -271,6 +275,26 @@ export class Inbound {
         this.feed(
           outcome.ok ? { kind: 'pulled', cost: outcome.value } : { kind: 'failed', failure: outcome.failure },
         )
+      },
+    )
+  }
+
+  /** Ends a download whose data cannot become disks here. The store has checked only that they fit when they are compressed. */
+  #checkRoom([first]: DiskState, dataBytes: number): void {
+    const { drivers } = this.#deps
+    if (first === undefined || isDown(this.destination)) return
+    drivers.disks.checkRoom?.(
+      drivers.poolOf(this.destination.vm),
+      'its disks',
+      [{ image: first.image, dataBytes }],
+      (outcome) => {
+        if (
+          !outcome.ok &&
+          outcome.failure.code === 'QUOTA' &&
+          this.#pull !== undefined &&
+          !isDown(this.destination)
+        )
+          this.feed({ kind: 'failed', failure: outcome.failure })
       },
     )
   }

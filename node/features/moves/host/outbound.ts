@@ -90,7 +90,7 @@ export class Outbound {
     const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
     // A holder of replicas lacks what the guest has overwritten of its first images, and does not need it.
-    const base = deps.sharedDisks(id, to) ?? disks
+    const base = deps.sharedDisks(id, to) ?? (deps.drivers.disks.hasMovedOn?.(id) === true ? [] : disks)
     const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base } as const
     const note = deps.vms.moving.noteOf(id, m) ?? {}
     const { bridges, bytesPerSecond, wishes } = { ...to, ...note }

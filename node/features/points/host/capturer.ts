@@ -100,7 +100,8 @@ export class Capturer {
       moment?.taken?.(now)
     }
     try {
-      room = yield* this.#reserveRoom(name)
+      const isLeaving = order.cause === 'backup' || order.cause === 'export'
+      if (!isLeaving) room = yield* this.#reserveRoom(name)
       // Before the capture: all that the guest has written by this time is in the point.
       const atMs = Math.round(clock.wallMs())
       const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
@@ -109,7 +110,7 @@ export class Capturer {
       const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
       const { disks, guest } = yield* waitFor<Pick<Draft, 'disks' | 'guest'>>((done) =>
-        vms.capture(vm, done, { ...moment, taken: note }),
+        vms.capture(vm, done, { ...moment, ...(isLeaving && { isLeaving }), taken: note }),
       )
       const captured = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks }
       const draft = { ...captured, ...order, ...(revision && { revision }), ...partsOf(taken, spec, started) }

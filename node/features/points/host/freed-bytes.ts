@@ -31,7 +31,7 @@ export function* freedBytes(
   let from = 0
   while (from < chunkCount(own)) {
     const { ids, next } = readOrRefuse(() => batchOf(own, related, from))
-    for (const size of yield* waitFor<number[]>((done) => chunks.sizes(ids, done))) bytes += size
+    for (const size of yield* waitFor<number[]>((done) => chunks.sizes(ids, done, 'records'))) bytes += size
     from = next
   }
   return bytes

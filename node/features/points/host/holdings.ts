@@ -109,6 +109,19 @@ export class Holdings {
     return this.#held.usersOf(image)
   }
 
+  /** Those points, by name or time. It reads all points of these VMs. */
+  describeUsers(image: ImageId): string[] {
+    const names = this.usersOf(image)
+    return this.vms()
+      .filter((vm) => this.of(vm).some(({ point }) => names.includes(point.name)))
+      .flatMap((vm) => this.of(vm).filter(({ point }) => imagesIn(point).includes(image)))
+      .map(({ point: { atMs, name, snapshot } }) =>
+        snapshot === undefined
+          ? `the point of ${name} of ${new Date(atMs).toISOString()}`
+          : `snapshot ${snapshot} of ${name}`,
+      )
+  }
+
   /**
    * What `usersOf` lacks, and the newest point of each VM. The point of a kept copy counts as a part of it, so that the deletion of the
    * copy frees both.

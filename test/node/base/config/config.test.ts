@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
+import { FEATURE_LEVEL } from '../../../../protocols/features.ts'
 import { labelOf, type Machine, pick, readConfig } from '../../../../node/base/config/config.ts'
 import type { Flags, Key } from '../../../../node/base/config/config-keys.ts'
 import { describeFailure, exitOf } from '../../../../protocols/errors.ts'
@@ -46,7 +47,8 @@ test('the defaults are valid', async (t) => {
     copyPorts: '4800-4999',
     tunnelPort: 4714,
     mdns: true,
-    raft: { vote: true, uplink: '' },
+    raft: { vote: true, uplink: '', levelMax: FEATURE_LEVEL },
+    pools: {},
     torrent: { listen: 'off' },
     traces: { endpoint: 'off', headers: [] },
     transfer: { limits: [], timeZone: '', yield: true },
@@ -55,8 +57,8 @@ test('the defaults are valid', async (t) => {
     viewerGroup: '',
     viewerSocket: '/run/godwit/viewer.sock',
     http: { listen: '127.0.0.1:4780', tokens: 'auto', hosts: [], certFile: '', keyFile: '' },
-    capacity: { cpus: 4, memoryMiB: 8_000, diskGiB: 100 },
-    store: { quota: '80%', keyFiles: [], level: 3 },
+    capacity: { cpus: 4, memoryMiB: 8_000, diskGiB: 100, pools: {} },
+    store: { pool: 'default', quota: '90%', keyFiles: [], level: 3 },
     labels: {},
     bridges: [],
     guestAccess: 'mesh',

@@ -120,7 +120,7 @@ test('another folder at the path of the disks is used only once it is accepted',
     refusal,
   )
   await t.throwsAsync(
-    unmounted.copies.make(`${vm}.1`, state, 'copy', async () => {}),
+    unmounted.copies.make(`${vm}.1`, { state, origin: 'copy', fill: async () => {} }),
     refusal,
   )
   t.deepEqual(await readdir(join(folder, 'vms')), [])
@@ -297,7 +297,7 @@ test('a capture ends when its store hangs or the reserve of the file system is r
   })
   t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
   execFileSync('qemu-io', ['-f', 'qcow2', '-c', 'write -q -P 2 0 4k', path])
-  const reserved = { vm, folder, stores, reserveShare: 1 }
+  const reserved = { vm, folder, stores, reserve: { path: folder, share: 1 } }
   await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], reserved), {
     message: /is full|no space/i,
   })

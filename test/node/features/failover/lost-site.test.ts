@@ -1,5 +1,6 @@
 /** `site recover`: what comes back and in which order, what is refused, and what the site does when it returns. */
 import test from 'ava'
+import { OPERATIONS } from '../../../../node/rpc/operations.ts'
 import type { RecoveryPlan } from '../../../../node/rpc/operations/lost-site.ts'
 import type { ProblemView, SiteView } from '../../../../node/rpc/views.ts'
 import { specOf } from '../../../../node/vm/stored-spec.ts'
@@ -227,4 +228,19 @@ long('a drill leaves the site alone and nothing behind, also when its peer is ki
   mesh.reboot('bb-1')
   mesh.run(15_000)
   t.deepEqual(left(), before)
+})
+
+long('a recovery of the site and a failover of its VM at the same time bring the VM back once', (t) => {
+  const mesh = new Sites()
+  mesh.add('db')
+  mesh.run(15_000)
+  mesh.lose()
+  mesh.ask('bb-1', 'site.recover', OPERATIONS['site.recover'].params.parse(FORCED) as object)
+  mesh.ask(
+    'bb-1',
+    'vm.failover',
+    OPERATIONS['vm.failover'].params.parse({ name: 'aa/db', force: true }) as object,
+  )
+  mesh.run(60_000)
+  t.is(mesh.guests().length, 1)
 })

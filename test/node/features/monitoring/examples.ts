@@ -95,6 +95,18 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'silent-host': silentPeer(),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'unknown-disks-folder': peer({ unknownDisksFolder: '/var/lib/godwit/disks' }),
+  'missing-pool': peer({
+    poolFault: {
+      pool: 'bulk',
+      path: '/tank/godwit',
+      why: 'is missing',
+      stops: 'archive',
+      link: '/var/lib/godwit/pools/bulk',
+    },
+  }),
+  'full-pool': peer({
+    poolFault: { pool: 'bulk', path: '/tank/godwit', why: 'is nearly full', stops: 'archive', link: '' },
+  }),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(

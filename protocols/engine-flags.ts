@@ -1,7 +1,7 @@
 /**
  * A peer starts with flags of V8 that save memory (node/godwit.js). Two of them cost a fast transfer up to 40 % of its speed: without the
  * baseline compiler its code is interpreted for longer, and its buffers trigger one full collection after the other. So they are lifted
- * while much bulk flows.
+ * while much bulk flows, over the network or through the store alone.
  */
 import { setFlagsFromString } from 'node:v8'
 

@@ -1,0 +1,61 @@
+/** The loops that keep the data of this host's disks once (`Upkeep` in node/drivers/disks.ts). */
+import { DISKS_HELD_ONCE } from '../../../../protocols/features.ts'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { waitFor } from '../../../base/routine.ts'
+import type { Agreement } from '../../../cluster/agreement/agreement.ts'
+import type { Drivers } from '../../../drivers/drivers.ts'
+import type { Vms } from '../../../reconcile/vms.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+
+type Context = {
+  readonly agreement: Pick<Agreement, 'site'>
+  readonly ports: { readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
+  readonly vms: Pick<Vms, 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
+}
+
+/** A look costs a `stat` of each overlay. A guest writes a few GiB at most until the next. */
+const LOOK_MS = 5_000
+const RETRY_MS = 30_000
+
+const ROW = {
+  on: 'every-peer',
+  outlastsRemoval: true,
+  level: DISKS_HELD_ONCE,
+  delayMs: LOOK_MS,
+  retryMs: RETRY_MS,
+  due: ({ ports: { drivers }, vms }: Context): boolean =>
+    drivers.disks.upkeep !== undefined &&
+    vms.isSettled &&
+    vms.grants().length + drivers.pairing.copies.all().length + drivers.disks.keptCopies().length > 0,
+} as const
+
+const settledIn = (vms: Context['vms']): VmId[] =>
+  vms.grants().flatMap(({ vm }) => (vms.hasGrantedDisks(vm) && !vms.promisedTo(vm) ? vm : []))
+
+export const DISK_MERGES: Loop<Context> = {
+  ...ROW,
+  name: 'disk-merges',
+  *run({ agreement, ports, vms }) {
+    for (let hasMerged = true; hasMerged;) {
+      const here = settledIn(vms)
+      const leaving = here.filter((vm) => agreement.site.state.vms[vm]?.move !== undefined)
+      hasMerged = yield* waitFor<boolean>((done) => ports.drivers.disks.upkeep?.merge(here, leaving, done))
+    }
+  },
+}
+
+export const HELD_BASES: Loop<Context> = {
+  ...ROW,
+  name: 'held-bases',
+  run: ({ ports }) => waitFor((done) => ports.drivers.disks.upkeep?.holdBases(done)),
+}
+
+export const POOL_CHANGES: Loop<Context> = {
+  ...ROW,
+  name: 'pool-changes',
+  due: (context) => (context.ports.drivers.disks.pools?.().length ?? 0) > 0 && ROW.due(context),
+  *run({ agreement, ports, vms }) {
+    const staying = settledIn(vms).filter((vm) => agreement.site.state.vms[vm]?.move === undefined)
+    yield* waitFor((done) => ports.drivers.disks.upkeep?.changePools(staying, done))
+  },
+}

@@ -1,0 +1,4 @@
+/** Names of pools, the folders of a host for disks and chunks (docs/guides/pools.md). */
+export const POOL_NAME = /^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$/
+/** The data folder. */
+export const DEFAULT_POOL = 'default'

@@ -1,0 +1,29 @@
+/** What life.ts is told, and what it tells. */
+import type { Write } from '../../node/drivers/qemu/held-host.ts'
+import { vmNumber } from '../../node/drivers/qemu/machines.ts'
+
+export const VM = vmNumber(1)
+export const GUEST_MIB = 36
+
+export type Order = {
+  readonly folder: string
+  readonly scratch: string
+  /** `made`: its base is written out of the room of its chunks. `merged`: the folder of an earlier version shrinks, and it is merged twice. */
+  readonly life: 'made' | 'merged'
+  readonly image: string
+  readonly kept: readonly string[]
+  readonly fault: 'power' | 'full'
+  /** The step before which it strikes; 0 for none. */
+  readonly at: number
+  readonly seed: number
+}
+
+export type Fact = {
+  readonly begun?: readonly Write[]
+  readonly flushed?: true
+  readonly capturing?: true
+  readonly point?: string
+  readonly merges?: number
+  readonly struck?: true
+  readonly steps?: number
+}

@@ -1,0 +1,38 @@
+/** Pools in placement: a new VM needs its pool, and one that moves takes the data folder of a host without it. */
+import test from 'ava'
+import { describeFailure } from '../../../../protocols/errors.ts'
+import { specNamed } from '../../../../simulator/operators.ts'
+import { Mesh } from '../../mesh.ts'
+
+const GIB = 1024
+
+function withPool(): Mesh {
+  const mesh = new Mesh()
+  for (const host of mesh.cluster.hosts)
+    host.abilities = { machines: [1], uefi: false, v2: false, bridges: [], vlans: [] }
+  mesh.host('aa-2').disks.shelf.pool = 'bulk'
+  mesh.run(20_000)
+  return mesh
+}
+
+function create(mesh: Mesh, name: string, pool: string, sizeMiB = 16): string {
+  const spec = { ...specNamed(name), disks: [{ image: 'base', sizeMiB }], pool }
+  const outcome = mesh.answer<{ id: string }>('aa-1', 'vm.create', { spec, start: false })
+  return outcome.ok ? outcome.value.id : describeFailure(outcome.failure)
+}
+
+test('a new VM goes to the host with its pool, as long as that has room', (t) => {
+  const mesh = withPool()
+  t.regex(create(mesh, 'web', 'nas'), /aa-2: has no pool nas, only bulk/)
+  t.is(mesh.vm('aa-1', create(mesh, 'web', 'bulk', 60 * GIB))?.host, mesh.host('aa-2').terms.id)
+  t.regex(create(mesh, 'db', 'bulk', 60 * GIB), /aa-2: .*MiB of disk.* in pool bulk/)
+})
+
+test('a VM moves to a host that lacks its pool, and gets no other pool that its host lacks', (t) => {
+  const mesh = withPool()
+  const id = create(mesh, 'web', 'bulk')
+  mesh.movesTo('aa-2', 'web', 'aa-1')
+  t.is(mesh.vm('aa-1', id)?.host, mesh.host('aa-1').terms.id)
+  const set = mesh.answer('aa-1', 'vm.set', { name: 'web', changes: { pool: 'nas' } })
+  t.regex(set.ok ? '' : describeFailure(set.failure), /has no pool nas/)
+})
