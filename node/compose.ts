@@ -110,6 +110,7 @@ export class Node {
       ...shared,
       bugs,
       traffic,
+      context: later.context,
       guests: () => guests,
       reached: () => observation.liveness.reached(),
     })
@@ -165,6 +166,7 @@ export class Node {
       meshVoters: () => groups.voters.places(agreement.mesh.name),
       rpc: network.rpc,
       border: network.border,
+      authority: network.authority,
       removal: network.removal,
       vms: guests.vms,
       secrets: guests.secrets,

@@ -55,6 +55,7 @@ const KEY_FILE_WHY: Readonly<Record<string, string>> = {
 }
 
 const TOKEN_WHY: Readonly<Record<string, string>> = {
+  'not-new': 'it founds a limited site, and that site exists',
   malformed: 'it is malformed',
   unknown: 'the mesh does not know it',
   used: 'it was used already',
@@ -500,7 +501,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: ({ why, site }) =>
       why === 'site' && site !== undefined
         ? `godwit join --site ${site}`
-        : 'godwit token create, on a peer of the mesh',
+        : `godwit token create${why === 'not-new' ? ' --site SITE' : ''}, on a peer of the mesh`,
   },
   SITE_NEW: {
     retry: false,
@@ -780,6 +781,31 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 3,
     say: (f) => `${f.what} is refused: you are ${f.rights}, and ${f.why}`,
     next: (f) => f.next ?? 'ask an admin, who can change your role with godwit operator set',
+  },
+  SITE_LIMITED: {
+    retry: false,
+    exit: 3,
+    say: ({ at, network, site, what }) =>
+      `site ${site} is limited, and ${
+        network === undefined
+          ? `this concerns ${at === undefined ? 'the whole mesh' : `site ${at}`}`
+          : `is not on network ${network}`
+      } (${what})`,
+    next({ at, network, role = 'operator', site, what }) {
+      if (what === 'a recovery of the mesh')
+        return 'the same command at a trusted site; only if all of them are lost, add --take-over'
+      if (what === 'token-create' && at === undefined)
+        return `the same command with --site ${site}, or at a trusted site`
+      if (network !== undefined) return `at a trusted site: godwit site grant ${site} --network ${network}`
+      const grant = at && `, or there: godwit site grant ${site} --role ${role} --site ${at}`
+      return `the same command at a trusted site${grant ?? ''}`
+    },
+  },
+  LAST_TRUSTED: {
+    retry: false,
+    exit: 3,
+    say: (f) => `${f.site} is the last trusted site with a peer, and the mesh needs one`,
+    next: () => 'godwit site grant OTHER-SITE --trusted',
   },
   PROJECTS_FULL: {
     retry: false,

@@ -89,7 +89,7 @@ export type Failure =
   /** `expired` and `clock`, ISO 8601: set when this host found by its own clock that the token has expired. */
   | {
       code: 'TOKEN_REFUSED'
-      why: 'malformed' | 'unknown' | 'used' | 'expired' | 'revoked' | 'site'
+      why: 'malformed' | 'unknown' | 'used' | 'expired' | 'revoked' | 'site' | 'not-new'
       expired?: string | undefined
       clock?: string | undefined
       /** The site that the token is for. */
@@ -190,6 +190,9 @@ export type Failure =
   | { code: 'PROJECT_IN_USE'; project: string; users: string[]; silent: string[] }
   /** `rights`: those of the operator who asked, in words. */
   | { code: 'NOT_ALLOWED'; what: string; rights: string; why: string; next?: string }
+  /** The asking peer's site lacks a role at `at`; without that, it is not trusted. */
+  | { code: 'SITE_LIMITED'; what: string; site: string; role?: string; at?: string; network?: string }
+  | { code: 'LAST_TRUSTED'; site: string }
   | { code: 'PROJECTS_FULL'; max: number }
   // Rollouts
   | { code: 'FLEET_IN_USE'; fleet: string; site: string; why: string }

@@ -81,6 +81,7 @@ export const LAST_COPIES = 32
 export const CHECKED_CHANGES = 33
 export const TRANSITIONS = 34
 export const DISKS_HELD_ONCE = 35
+export const SITE_RIGHTS = 36
 
 /** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -312,6 +313,13 @@ export const FEATURES: readonly Feature[] = [
     name: 'disks held once, and pools',
     gates: 'patches and references in the chunk store, merged disks; key `pool` of a spec',
     until: 'a host keeps the data of a VM two to four times, and all VMs in its data folder',
+  },
+  {
+    level: SITE_RIGHTS,
+    name: 'limited sites',
+    gates:
+      'commands `site-limit` and `site-grant`; who has admitted a peer, and `stolen` of `peer-remove`; former signers; operators that expire; `project` of an image; key `container.expand` of a spec',
+    until: 'every site is trusted, and all projects share the disks of an imported VM',
   },
 ]
 

@@ -198,6 +198,8 @@ export const LINEAGE_MAX = 16
 export const RIVALS_MAX = 4
 /** Logs of other sites that one peer keeps copies of. Their states are in memory. */
 export const COPIES_KEPT_MAX = 32
+/** The same in a mesh with limited sites, whose few trusted ones keep all copies. */
+export const COPIES_KEPT_BY_TRUSTED_MAX = 256
 /** Peers of other sites that a leader asks to keep a copy, one of each site. */
 export const COPIES_ASKED_MAX = 8
 /** Entries of one append message, with 64 bytes for each frame. A single larger entry is sent alone. */
@@ -675,6 +677,12 @@ export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
 export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
 /** Signers of a host: a team, its pipeline, and keys that are being replaced. The mesh's log has them for each peer. */
 export const SIGNERS_MAX = 16
+/** For so long a key that a host no longer names can still remove it: a thief names another one, and its owner notices within weeks. */
+export const FORMER_SIGNERS_MS = 30 * 86_400_000
+/** Other sites at which a limited one has a role. One that needs more should be trusted. */
+export const SITE_GRANTS_MAX = 64
+/** Images and points that a host has offered to other sites, which may fetch them. The oldest is forgotten first: 2 MiB. */
+export const OFFERS_MAX = 16_384
 /** From a refusal until the signed request: ssh-agent may ask its user, and links may be slow. */
 export const CHALLENGE_MS = 120_000
 /** Signatures that a host remembers until they expire: several operators who follow logs sign a few requests a second. */

@@ -242,7 +242,9 @@ export class Cluster {
   join(host: SimHost, by: SimHost, done: () => void, attempts: JoinAttempts = { unanswered: [] }): void {
     const again = (now = attempts): void =>
       void this.world.after(AGAIN_MS, () => this.join(host, by, done, now))
-    this.ask<{ token: string }>(by, 'token.create', { site: '', expiryMs: 600_000 }, (made) => {
+    // Where new sites are limited, only a token that names a site admits to it.
+    const named = by.node?.context.agreement.mesh.state.newSites === undefined ? '' : host.terms.site
+    this.ask<{ token: string }>(by, 'token.create', { site: named, expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()
       const token = decodeToken(made.value.token)
       if (!token.ok) throw new Error('a token that does not decode')

@@ -25,6 +25,8 @@ export type Release = {
   readonly memoryMiB?: number
   readonly prune?: readonly string[]
   readonly isBroken?: boolean
+  /** Of its system image. */
+  readonly chunks?: number
 }
 
 export class SimFleet {
@@ -61,7 +63,11 @@ export class SimFleet {
   publish(release: Release, done: (revision: Revision) => void = () => {}): void {
     const { count = 1, isBroken = false, memoryMiB = 64, prune = [], sites, update } = release
     const seed = ++this.#releases
-    const images = { data: this.data, system: simGuestImage({ ...SIZE, seed, isBroken }) }
+    const size = release.chunks && {
+      bytes: (release.chunks + 3) * SIZE.chunkBytes,
+      dataChunks: release.chunks,
+    }
+    const images = { data: this.data, system: simGuestImage({ ...SIZE, ...size, seed, isBroken }) }
     const [name, project] = [FLEET, this.#project]
     const vm = { memoryMiB, disks: [{ image: 'data' }, { image: 'system', replace: true }] }
     const draft = {

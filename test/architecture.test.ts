@@ -139,6 +139,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'simulator/chain/plots.ts': 'awaits real command lines',
   'simulator/chain/run.ts': 'awaits real command lines',
   'simulator/chain/shrink.ts': 'awaits real command lines',
+  'simulator/chain/trust.ts': 'awaits real command lines',
   'simulator/chain/week.ts': 'awaits real command lines',
   'simulator/batch.ts': 'spreads seeds over threads',
   'simulator/nightly/main.ts': 'entry point',

@@ -3,7 +3,7 @@
  * alone.
  */
 import type { Clock } from '../../protocols/clock.ts'
-import type { ChunkId } from '../../protocols/ids.ts'
+import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import {
   AVAILABILITY_CHUNKS_AT_ONCE,
   AVAILABILITY_CHUNKS_PER_SECOND,
@@ -36,9 +36,19 @@ export type AvailabilityPorts = {
   readonly chunks: Pick<ChunkStore, 'sizes'>
   readonly manifests: Pick<ManifestStore, 'get'>
   readonly clock: Clock
+  /** As of the swarm. Any other peer is told that nothing is held. */
+  readonly mayRead?: (peer: PeerId, image?: ImageId) => boolean
 }
 
-export function answerAvailability({ transport, chunks, manifests, clock }: AvailabilityPorts): void {
+const NO_CHUNKS: AvailabilityPorts['chunks'] = { sizes: (ids, done) => done(ok(ids.map(() => 0))) }
+
+export function answerAvailability({
+  transport,
+  chunks,
+  manifests,
+  clock,
+  mayRead = () => true,
+}: AvailabilityPorts): void {
   // Counted in chunks to look up.
   const allowance = new Allowance({
     atOnce: AVAILABILITY_CHUNKS_AT_ONCE,
@@ -57,7 +67,8 @@ export function answerAvailability({ transport, chunks, manifests, clock }: Avai
         inProgress--
         reply(outcome.ok ? ok(availabilityAnswer.encode(outcome.value)) : outcome)
       }
-      if (asked.kind === 'chunks') return answerChunks(asked.ids, chunks, answer)
+      if (asked.kind === 'chunks') return answerChunks(asked.ids, mayRead(from) ? chunks : NO_CHUNKS, answer)
+      if (!mayRead(from, asked.image)) return answer(ok({ kind: 'unknown' }))
       manifests.get(asked.image, (outcome) => {
         if (outcome.ok) answerImage(outcome.value, asked, chunks, answer)
         else answer(outcome.failure.code === 'NOT_FOUND' ? ok({ kind: 'unknown' }) : outcome)

@@ -20,7 +20,13 @@ import { chunkCount, type Manifest, readableChunkAt } from '../../storage/images
 import { askChunks, askImage, sampleOf } from './questions.ts'
 import type { Holder } from './plan.ts'
 
-export type Candidate = { readonly peer: PeerId; readonly site: string; readonly isSameSite: boolean }
+export type Candidate = {
+  readonly peer: PeerId
+  readonly site: string
+  readonly isSameSite: boolean
+  /** It may not have all that this host has, so it is told no ids of chunks. */
+  readonly isStranger?: true
+}
 
 export type Surveyed = {
   readonly holders: readonly Holder[]
@@ -160,6 +166,7 @@ function askOne(
       (outcome) => {
         if (!outcome.ok) return done(outcome)
         const answer = outcome.value
+        if (answer.kind === 'unknown' && candidate.isStranger) return finish(false)
         if (answer.kind === 'unknown')
           return askByIds(terms, missing, candidate.peer, count, (named) =>
             named.ok ? finish(false) : done(named),

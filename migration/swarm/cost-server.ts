@@ -30,7 +30,7 @@ import type { BlockClient, BlockServer, DeltaSize } from './block-server.ts'
 import { Outbox } from './outbox.ts'
 import type { SwarmPorts } from './ports.ts'
 
-type CostPorts = Pick<SwarmPorts, 'clock' | 'dice' | 'manifests' | 'transport'>
+type CostPorts = Pick<SwarmPorts, 'clock' | 'dice' | 'manifests' | 'mayRead' | 'transport'>
 
 export function serveCosts(ports: CostPorts, blocks: BlockServer): void {
   const allowance = new Allowance({ atOnce: COST_BYTES_AT_ONCE, perSecond: COST_BYTES_PER_SECOND })
@@ -110,7 +110,8 @@ class CostSession implements BlockClient {
         if (this.manifest !== undefined) return 'another image'
         this.#ports.manifests.get(request.image, (found) => {
           if (this.closed) return
-          if (!found.ok) return this.refuse()
+          if (!found.ok || this.#ports.mayRead?.(this.#channel.peer, request.image) === false)
+            return this.refuse()
           this.manifest = found.value
           this.#blocks.request(this, { kind: 'sketch-of' })
         })

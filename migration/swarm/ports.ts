@@ -35,6 +35,8 @@ export type SwarmPorts = {
   readonly isSpent?: () => boolean
   /** False while this site's budget has nothing left for that peer. */
   readonly mayServe?: (peer: PeerId) => boolean
+  /** Whether a peer may have an image; without one, chunks of which it names only the ids. */
+  readonly mayRead?: (peer: PeerId, image?: ImageId) => boolean
   /** Peers to ask for chunks of images that they never saw: those of this site, and the nearest others. */
   readonly neighbours?: () => readonly PeerId[]
 }

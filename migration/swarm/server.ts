@@ -163,6 +163,11 @@ export class Server {
 
   #receive(session: Session, frame: Uint8Array): void {
     const message = decode(frame)
+    if (!this.#isAllowed(session, message)) {
+      session.channel.send(encode({ kind: 'bye', why: 'it is not for that site' }))
+      session.channel.close()
+      return this.#close(session)
+    }
     switch (message.kind) {
       case 'hello':
         session.channel.countAs?.(message.purpose ?? 'images')
@@ -218,6 +223,12 @@ export class Server {
       default:
         return this.#protocolError(session, `a downloader that says ${(message as Message).kind}`)
     }
+  }
+
+  #isAllowed({ channel: { peer }, image }: Session, message: ReturnType<typeof decode>): boolean {
+    const { mayRead = () => true } = this.#ports
+    if (message.kind === 'hello') return message.image === image || mayRead(peer, message.image)
+    return message.kind !== 'list' || mayRead(peer)
   }
 
   /** Tells the downloaders of an image of each other, so that they exchange chunks. */

@@ -97,7 +97,7 @@ export class SourceDiscovery {
   /** Finds out whether a source without the manifest holds missing chunks. */
   askAvailability(channel: SourceChannel): void {
     if (this.#downloaders.has(channel.peer)) this.#sendList(channel)
-    else this.#digest.ask(channel.peer)
+    else this.#askByIds(channel.peer)
   }
 
   #search(nowMs: number): void {
@@ -112,9 +112,18 @@ export class SourceDiscovery {
     if (isDue && mayWalk) this.#callbacks.provide()
     // A source without the manifest may hold chunks of the image by now, and other peers have not been asked yet.
     for (const channel of channels.open())
-      if (channel.lacksManifest && !channel.hasList) this.#digest.ask(channel.peer)
+      if (channel.lacksManifest && !channel.hasList) this.#askByIds(channel.peer)
     for (const peer of exclusiveSources() ?? this.#ports.neighbours?.() ?? [])
-      if (channels.get(peer) === undefined) this.#digest.ask(peer)
+      if (channels.get(peer) === undefined) this.#askByIds(peer)
+  }
+
+  #askByIds(peer: PeerId): void {
+    if (this.#mayKnowIds(peer)) this.#digest.ask(peer)
+  }
+
+  /** With the ids of chunks a peer could make an image of its own out of them, and fetch that. */
+  #mayKnowIds(peer: PeerId): boolean {
+    return this.#ports.mayRead?.(peer, this.#image) !== false
   }
 
   #walk(nowMs: number): void {
@@ -170,7 +179,7 @@ export class SourceDiscovery {
    */
   #sendList(channel: SourceChannel): void {
     const current = this.#callbacks.currentDownload()
-    if (current === undefined || channel.hasList) return
+    if (current === undefined || channel.hasList || !this.#mayKnowIds(channel.peer)) return
     const { manifest, download } = current
     const { state } = download
     const indexes: number[] = []

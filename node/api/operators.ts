@@ -11,7 +11,7 @@ import type { Context } from '../features/context.ts'
 export type Operators = {
   /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */
   isWanted(): boolean
-  /** Undefined for a stranger, and for one who was removed. */
+  /** Undefined for a stranger, and for one who was removed or has expired. */
   nameOf(id: PeerId): string | undefined
   /** The operator's rights, in words. */
   rightsOf?(id: PeerId): string
@@ -22,10 +22,22 @@ export type Operators = {
   refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
 }
 
+/** They give rights, so the peer names the operator that asks. */
+const SPONSORED: ReadonlySet<string> = new Set([
+  'token.create',
+  'token.create-operator',
+  'token.create-viewer',
+  'operator.set',
+])
+
 export function operatorsOf(context: Context): Operators {
   const { agreement, bugs, config, ports } = context
   const state = (): MeshState => agreement.mesh.state
   const { peer: self } = config.identity
+  const operatorOf = (id: PeerId) => {
+    const known = state().operators?.[id]
+    return known?.endsMs && known.endsMs < ports.clock.wallMs() ? undefined : known
+  }
   return {
     isWanted: () =>
       Object.keys(state().operators ?? {}).length > 0 ||
@@ -33,16 +45,17 @@ export function operatorsOf(context: Context): Operators {
         ({ expiresMs, issuer, operator }) =>
           operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
       ),
-    nameOf: (id) => state().operators?.[id]?.name,
+    nameOf: (id) => operatorOf(id)?.name,
     rightsOf: (id) => describeRights(state().operators?.[id]?.rights ?? ALL_RIGHTS),
     ask(id, asking) {
-      const { done, params, send } = asking
-      const known = state().operators?.[id]
+      const { done, method, send } = asking
+      const params = SPONSORED.has(method) ? { ...(asking.params as object), sponsor: id } : asking.params
+      const known = operatorOf(id)
       if (known === undefined) return done(failed({ code: 'OPERATOR_UNKNOWN' }))
       const { rights } = known
       if (rights === undefined) return send(params, done)
       import('./scopes/gate.ts')
-        .then(({ askWith }) => askWith(context, rights, asking))
+        .then(({ askWith }) => askWith(context, rights, { ...asking, params }))
         .catch((error: unknown) => done(failed(failureOf(error))))
     },
     login: (id, login, done) => bugs.runner('a login').run(admitOperator(context, id, login), done),

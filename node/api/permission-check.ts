@@ -6,12 +6,12 @@ import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUESTS_NOTED_MAX } from '../../protocols/limits.ts'
-import { refuseIf } from '../../protocols/outcome.ts'
+import { must, refuseIf } from '../../protocols/outcome.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Asked } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { Events } from '../base/events/event-log.ts'
-import type { Routine } from '../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import type { Proposed } from '../cluster/agreement/agreement.ts'
 import type { Group } from '../cluster/raft/group.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
@@ -22,7 +22,14 @@ import { isRemoved, type MeshState } from '../state/mesh.ts'
 import { fullName } from '../state/peer-names.ts'
 import { refusesSiteProposal, SITE, siteCommand, type SiteCommand } from '../state/site-machine.ts'
 import type { SiteState } from '../state/site.ts'
-import type { Asked as Request } from '../toolkit/closed-guests.ts'
+import { isTrusted } from '../state/site-rights.ts'
+import { refusesEntry } from '../toolkit/closed-guests.ts'
+import { offer, OFFERING } from '../toolkit/relations.ts'
+import type { Context } from '../features/context.ts'
+import type { Call } from '../rpc/call.ts'
+import type { RequestName } from '../rpc/operations.ts'
+import type { Gate } from '../rpc/peer-requests.ts'
+import type * as gate from './scopes/gate.ts'
 import type { Border } from './signers/border.ts'
 
 type Dependencies = {
@@ -32,8 +39,8 @@ type Dependencies = {
   readonly siteOf: (group: string) => string | undefined
   readonly tryToCatchUp: (group: GroupName) => Routine
   readonly vmName: (vm: string) => string | undefined
-  readonly border: Pick<Border, 'disowns' | 'isClosed' | 'refusesCommand' | 'refusesPeer'>
-  readonly refusesEntry: (request: Request) => Failure | undefined
+  readonly border: Border
+  readonly context: () => Context
 }
 
 type Ports = { readonly clock: Clock; readonly events: Events }
@@ -60,29 +67,43 @@ export class Guard {
     this.#deps = deps
   }
 
-  /** Refuses a request only after this peer has caught up with the mesh's log: its copy may lack the peer's admission or site. */
-  *question(from: PeerId, method: string, params: unknown, hops: number): Routine {
-    const request = { from, isPassedOn: hops > 1, method, params }
-    const { border, mesh, refusesEntry, site, vmName } = this.#deps()
-    const { name = '' } = params as { name?: string }
-    const look = (): Failure | undefined => {
-      const isDestination = site.state.vms[name]?.move?.host === from
-      const asker = { peer: from, site: this.#siteOf(from, this.#site, site), isDestination }
-      return (
-        refusesAsker(mesh.state, this.#site, asker, method, params) ??
-        refusesEntry(request) ??
-        (asker.site === this.#site ? undefined : border.refusesPeer(from, method, params))
-      )
-    }
-    let refusal = look()
-    const lagging = logThatMayLag(refusal, method)
+  /** Answers as far as the asker's site may know. Refuses only with the current log of the mesh: this copy may lack an admission or a grant. */
+  *answer(request: Call<unknown> & { readonly from: PeerId }, send: Parameters<Gate>[1]): Routine<unknown> {
+    const { from, method, params } = request
+    const { context, tryToCatchUp, vmName } = this.#deps()
+    let admitted = yield* attempt(this.#admit(request))
+    const lagging = admitted.ok ? undefined : logThatMayLag(admitted.failure, method)
     if (lagging !== undefined) {
-      yield* this.#deps().tryToCatchUp(lagging)
-      refusal = look()
+      yield* tryToCatchUp(lagging)
+      admitted = yield* attempt(this.#admit(request))
     }
-    const refused = refusal && this.#named(refusal)
+    const { name = '' } = params as { name?: string }
+    const refused = admitted.ok ? undefined : this.#named(admitted.failure)
     if (refused !== undefined || isNoted(method)) this.#note(from, method, vmName(name) ?? name, refused)
     refuseIf(refused)
+    const { params: passed, shown } = must(admitted)
+    const answer = shown(yield* waitFor((done) => send(passed, done)))
+    if (OFFERING.answers.has(method)) offer(context(), from, answer)
+    return answer
+  }
+
+  *#admit({ from, hops, method, params }: Call<unknown> & { readonly from: PeerId }): Routine<gate.Admitted> {
+    const { border, mesh, site } = this.#deps()
+    const context = this.#deps().context()
+    const { name = '' } = params as { name?: string }
+    const isDestination = site.state.vms[name]?.move?.host === from
+    const asker = { peer: from, site: this.#siteOf(from, this.#site, site), isDestination }
+    refuseIf(
+      refusesAsker(mesh.state, this.#site, asker, method, params) ??
+        refusesEntry(context, { from, isPassedOn: hops > 1, method, params }),
+    )
+    if (asker.site === this.#site || (!border.isClosed && isTrusted(mesh.state, from)))
+      return { params, shown: (answer) => answer }
+    const { admitPeer } = yield* waitFor<typeof gate>((done) =>
+      // The simulator resolves this path from node/features/.
+      context.ports.load(() => import('../api/scopes/gate.ts'), done),
+    )
+    return yield* admitPeer(context, border, from, method as RequestName, params)
   }
 
   /** Why a proposal may not enter the log. @throws GodwitError if its command is unreadable. */
@@ -96,7 +117,8 @@ export class Guard {
     const isVoter =
       votersOf(group.status().configuration).map(peerOf).includes(from) && !isWitnessOf(group, from)
     // The forwarding peer has lost its vote. After NO_LEADER, the proposal is sent again.
-    if (passedOn && !isVoter) return { code: 'NO_LEADER', group: name, afterMs: 0 }
+    if (passedOn && !(isVoter && (!isMesh || isTrusted(this.#deps().mesh.state, from))))
+      return { code: 'NO_LEADER', group: name, afterMs: 0 }
     // In another peer's session, that peer would take the answer for one of its own.
     const owner = asked.kind === 'open' ? undefined : group.ownerOf(asked.session)
     if (!passedOn && ((asked.by ?? from) !== from || (owner ?? from) !== from))
@@ -130,7 +152,8 @@ export class Guard {
     if (group.name === MESH_GROUP) return true
     const site = this.#deps().siteOf(group.name)
     const { copies = [] } = group.state as SiteState
-    if (copies.includes(from) || isWitnessOf(group, from) || group.isMember(from)) return true
+    const isKeeper = copies.includes(from) || isWitnessOf(group, from)
+    if (group.isMember(from) || (isKeeper && isTrusted(this.#deps().mesh.state, from))) return true
     return site !== undefined && this.#siteOf(from, site, group) === site
   }
 
@@ -188,7 +211,7 @@ export class Guard {
 }
 
 /** The log whose newest entries could lift a refusal. */
-function logThatMayLag(refusal: Failure | undefined, method: string): GroupName | undefined {
-  if (refusal?.code === 'FORBIDDEN' || refusal?.code === 'GUESTS_CLOSED') return 'mesh'
-  return refusal?.code === 'SIGNATURE_NEEDED' && INVITED.has(method) ? 'site' : undefined
+function logThatMayLag({ code }: Failure, method: string): GroupName | undefined {
+  if (INVITED.has(method) && (code === 'SIGNATURE_NEEDED' || code === 'SITE_LIMITED')) return 'site'
+  return ['FORBIDDEN', 'GUESTS_CLOSED', 'SITE_LIMITED'].includes(code) ? 'mesh' : undefined
 }

@@ -34,10 +34,11 @@ import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../cluster/agreement/candidate-survey.ts'
 import { QUIET } from '../../protocols/features.ts'
+import { hasLimitedSites, isTrusted } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 
 type Dependencies = {
-  readonly network: Pick<Network, 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
+  readonly network: Pick<Network, 'authority' | 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
   observation(): Pick<Observation, 'liveness'>
   /** The agreed state of a group has changed. */
@@ -155,12 +156,22 @@ export class Groups {
     return site !== undefined && mesh.state.peers[peer]?.site === site
   }
 
+  /** A limited site votes on no log but its own. */
+  #isOutsider(group: string, peer: PeerId): boolean {
+    const { name, state } = this.agreement.mesh
+    if (state.peers[peer] === undefined) return false
+    if (group === name) return !isTrusted(state, peer)
+    return (
+      !this.#isOfGroup(group, peer) && (this.#stateOf(group)?.witness !== peer || !isTrusted(state, peer))
+    )
+  }
+
   #isDisowned(group: string, peer: PeerId): boolean {
     return group === this.agreement.siteGroup && this.#deps.network.border.disowns(peer)
   }
 
   #openOwn(): Agreement {
-    const { patience, permissions } = this.#deps.network
+    const { authority, patience, permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
       patience,
       levelMax: this.#config.raft.levelMax,
@@ -191,7 +202,13 @@ export class Groups {
         const resting = group === name ? [...restingPeers(state.peers).values()] : []
         return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level))
       },
-      mayVote: (from, group) => permissions.mayVote(from, group),
+      mayVote: (from, group, generation) => {
+        const { mesh } = this.agreement
+        if (group.name !== mesh.name) return permissions.mayVote(from, group)
+        // A peer whose site was limited a moment ago still has to hand its vote over.
+        if (generation === mesh.generation) return authority.trusts(from) || mesh.isMember(from)
+        return authority.accepts(from, generation)
+      },
       refuses: (...proposal) => permissions.proposal(...proposal),
       refusesOwn: (command) => this.#deps.network.border.refusesCommand(this.#config.identity.peer, command),
     })
@@ -204,6 +221,7 @@ export class Groups {
       isQuiet: (peer) => this.#deps.observation().liveness.isQuiet(peer),
       mayFollow: (group, peer) =>
         this.backups.isSettled(group) && this.#deps.network.permissions.mayFollow(peer, this.#logOf(group)),
+      accepts: (group, ...offered) => group !== mesh.name || this.#deps.network.authority.accepts(...offered),
       speaksFor: (group) => group === site.name && site.role === 'leader' && this.backups.isSettled(group),
     }
     return new LogFollowers(this.#config.identity.mesh, [mesh, site], knowledge, this.#ports)
@@ -236,6 +254,7 @@ export class Groups {
         (id) =>
           this.#deps.network.knownPeers.has(id) && (members.includes(id) || !this.#isDisowned(group, id)),
       )
+      .filter((id) => group !== mesh.name || this.#deps.network.authority.trusts(id))
       .map((id) => [id, copy !== undefined || mesh.state.peers[id]?.site === site])
   }
 
@@ -252,6 +271,7 @@ export class Groups {
 
   #openCopies(): SiteCopies {
     return new SiteCopies(this.#config.identity, this.#ports, {
+      hasLimitedSites: () => hasLimitedSites(this.agreement.mesh.state.sites),
       agreement: this.agreement,
       own: this.#own,
       outranks: (group, heard, own) =>
@@ -266,10 +286,7 @@ export class Groups {
     const knowledge: Knowledge = {
       peersOf: (group) => (this.backups.isSettled(group) ? this.#peersOf(group) : []),
       isRemoved: (peer) => this.agreement.mesh.state.removed?.[peer] !== undefined,
-      isOutsider: (group, peer) =>
-        this.agreement.mesh.state.peers[peer] !== undefined &&
-        !this.#isOfGroup(group, peer) &&
-        this.#stateOf(group)?.witness !== peer,
+      isOutsider: (group, peer) => this.#isOutsider(group, peer),
       witness: (group, peer) => {
         const state = this.#stateOf(group)
         return isWitness(state?.hosts[peer]) ? 'local' : state?.witness === peer ? 'remote' : undefined

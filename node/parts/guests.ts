@@ -21,7 +21,7 @@ import {
   UnconfirmedGrants,
 } from '../cluster/data-folder/unconfirmed-grants.ts'
 import { Moves } from '../features/moves/host/moves.ts'
-import type { Reference } from '../features/images/store/references.ts'
+import { imagesOfCopy, type Reference } from '../features/images/store/references.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
@@ -248,6 +248,22 @@ export class Guests {
         .promises()
         .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
     ]
+  }
+
+  /** The images of some VMs on this host: of their moves, disks, kept copies and points. */
+  *imagesOfVms(isWanted: (vm: VmId) => boolean): Generator<ImageId> {
+    const { disks } = this.#ports.drivers
+    for (const { images, vm } of this.moves.sent()) if (isWanted(vm)) yield* images
+    for (const { disks: state, origin, renewal, spec, vm } of this.vms.grants())
+      if (isWanted(vm))
+        yield* imagesOf([
+          ...contentOf(state, origin),
+          ...sourcesIn(specOf({ spec })),
+          ...(renewal?.disks ?? []),
+        ])
+    for (const copy of disks.keptCopies()) if (isWanted(copy.vm)) yield* imagesOfCopy(copy)
+    for (const vm of this.points.holdings.vms().filter(isWanted))
+      for (const { point } of this.points.holdings.of(vm)) yield* imagesIn(point)
   }
 
   /** Images that the VM's disks, or its copy on this host, were made from and no longer need. A newer grant may name them again. */

@@ -21,10 +21,13 @@ import type { Bugs } from '../base/events/bugs.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById } from '../state/mesh-index.ts'
+import type { Context } from '../toolkit/context.ts'
+import { mayFetch, readsAll } from '../toolkit/relations.ts'
 import { isAsleep } from '../state/sleep.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
+  readonly context: () => Context
   readonly rpc: Rpc
   readonly jobs: Jobs
   readonly bugs: Pick<Bugs, 'report'>
@@ -39,6 +42,7 @@ type Dependencies = {
     readonly moves: Moves
     readonly points: Points
     references(): Reference[]
+    imagesOfVms(isWanted: (vm: VmId) => boolean): Iterable<ImageId>
     outgrown(vm: VmId): readonly ImageId[]
   }
 }
@@ -111,6 +115,10 @@ export class Images {
         spentOn: budgets.spentOn,
         isSpent,
         mayServe: (peer) => !isSpent() || isNear(peer) || deps.guests().moves.hasGuestWaitingFor(peer),
+        mayRead: (peer, image) =>
+          image === undefined
+            ? readsAll(deps.context(), peer)
+            : mayFetch(deps.context(), peer, image, (isWanted) => deps.guests().imagesOfVms(isWanted)),
         neighbours: () => neighboursOf(site, neighbours()),
       },
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),

@@ -4,12 +4,13 @@ import { handlers } from '../api/dispatch.ts'
 import { Guard } from '../api/permission-check.ts'
 import { Border } from '../api/signers/border.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
+import { MeshAuthority } from '../cluster/agreement/mesh-authority.ts'
 import { KnownPeers } from '../cluster/peers/known-peers.ts'
 import { Patience } from '../base/patience.ts'
 import { Removal } from '../cluster/peers/removal.ts'
 import type { Ports } from '../ports.ts'
-import { type CheckPermission, PeerRequests } from '../rpc/peer-requests.ts'
-import { refusesEntry } from '../toolkit/closed-guests.ts'
+import { type Gate, PeerRequests } from '../rpc/peer-requests.ts'
+import { offer, OFFERING } from '../toolkit/relations.ts'
 import { tryToCatchUp } from '../toolkit/logs.ts'
 import type { Context } from '../features/context.ts'
 
@@ -28,6 +29,7 @@ export class Network {
   readonly removal: Removal
   readonly permissions: Guard
   readonly border: Border
+  readonly authority: MeshAuthority
   readonly patience: Patience
   readonly rpc: PeerRequests
 
@@ -36,8 +38,9 @@ export class Network {
     const refusal = why === undefined ? undefined : ({ code: 'DATA_MISMATCH', why } as const)
     const agreement = (): Agreement => deps.groups().agreement
     this.knownPeers = new KnownPeers(() => agreement().mesh.state.peers, ports)
-    this.removal = new Removal(identity, ports, () => agreement().mesh, deps.left)
     this.border = new Border(deps.context)
+    this.authority = new MeshAuthority(identity.site, () => agreement().mesh, this.border)
+    this.removal = new Removal(identity, ports, () => agreement().mesh, this.authority, deps.left)
     this.permissions = new Guard(identity.site, ports, () => ({
       mesh: agreement().mesh,
       site: agreement().site,
@@ -45,21 +48,20 @@ export class Network {
       tryToCatchUp: (group) => tryToCatchUp(deps.context(), group),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
       border: this.border,
-      refusesEntry: (request) => refusesEntry(deps.context(), request),
+      context: deps.context,
     }))
-    const checkPermission: CheckPermission = (from, method, params, done, hops) => {
-      const runner = deps.context().bugs.runner(method)
-      runner.run(this.permissions.question(from, method, params, hops), (outcome) =>
-        done(outcome.ok ? undefined : outcome.failure),
-      )
-    }
+    const gate: Gate = (request, send, done) =>
+      deps.context().bugs.runner(request.method).run(this.permissions.answer(request, send), done)
     this.patience = new Patience(ports)
     this.rpc = new PeerRequests(
       ports.transport,
       handlers(deps.context, () => refusal ?? this.removal.failure()),
-      checkPermission,
+      gate,
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
       this.patience,
     )
+    this.rpc.onSent = (peer, method, params) => {
+      if (OFFERING.requests.has(method)) offer(deps.context(), peer, params)
+    }
   }
 }

@@ -7,7 +7,7 @@
  */
 import type { Words } from '../../protocols/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
-import { whyUnable } from './needs.ts'
+import { whyNoMember, whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
@@ -40,6 +40,7 @@ export const FILTERS: readonly Filter[] = [
         ? undefined
         : whyUnable(spec, published.abilities, logs?.mesh),
   },
+  { name: 'networks', refuse: whyNoMember },
   { name: 'devices', refuse: whyNoDevice },
   { name: 'require', refuse: (host, request) => whyUnmet(host, rulesOf(request).require) },
   { name: 'ties', isPlanned: true, refuse: whyTied },

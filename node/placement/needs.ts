@@ -12,6 +12,7 @@ import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
+import type { Host, PlaceRequest } from './request.ts'
 import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
@@ -91,6 +92,16 @@ export function whyNoNetwork(
   if (lacks.length > 0) return `lacks programs for network ${name}: apt-get install ${lacks.join(' ')}`
   const lan = lans.find((each) => subnet !== undefined && overlaps(each, subnet))
   return lan && `has the LAN ${lan}, which overlaps network ${name} (${subnet})`
+}
+
+export function whyNoMember({ id, logs }: Host, { spec }: PlaceRequest): string | undefined {
+  const site = logs?.mesh.sites[logs.mesh.peers[id]?.site ?? '']
+  if (logs === undefined || spec === undefined || site?.limits === undefined) return undefined
+  return firstDefined(specOf({ spec }).nics, ({ network = '' }) => {
+    const found = networkNamed(logs.mesh, network)
+    if (found === undefined || site.limits?.networks.includes(found.id)) return undefined
+    return `is not on network ${network}: at a trusted site, godwit site grant ${site.name} --network ${network}`
+  })
 }
 
 /** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */

@@ -19,6 +19,7 @@ import { OPERATORS } from './operations/operators.ts'
 import { BACKUPS } from './operations/backups.ts'
 import { BALANCE } from './operations/balance.ts'
 import { POINTS } from './operations/points.ts'
+import { SITE_RIGHTS } from './operations/site-rights.ts'
 import { SITES } from './operations/sites.ts'
 import { REPLICAS } from './operations/replicas.ts'
 import { ROLLOUT_OPERATIONS } from './operations/rollouts.ts'
@@ -62,6 +63,7 @@ const rows = {
   ...FAILOVER,
   ...LOST_SITE,
   ...SITES,
+  ...SITE_RIGHTS,
   ...TUNNEL_OPERATIONS,
   ...DEVICE_OPERATIONS,
   ...FLEET_SITE_OPERATIONS,

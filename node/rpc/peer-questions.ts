@@ -50,6 +50,8 @@ type PeerQuestion = {
   readonly askers: Askers
   /** Named in the journal with the peer that asks. */
   readonly changes?: true
+  /** The same. */
+  readonly secret?: true
 }
 
 const peer = z.strictObject({ name: z.string().min(1).max(64) })
@@ -79,6 +81,7 @@ export const foundImage = z.object({
   bytes: z.number(),
   dataBytes: z.number(),
   container: imageView.shape.container,
+  project: z.string().optional(),
 })
 
 const foundVm = z.object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) })

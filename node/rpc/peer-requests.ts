@@ -22,13 +22,11 @@ import { checkQuestion, isQuestion, leanQuestion } from './request-permissions.t
 /** `hops`: how often the request was forwarded already. */
 export type Handler = (params: never, done: Done<unknown>, hops: number) => void
 
-/** Calls `done` with the reason for a refusal, or with undefined. */
-export type CheckPermission = (
-  from: PeerId,
-  method: string,
-  params: unknown,
-  done: (refused: Failure | undefined) => void,
-  hops: number,
+/** Calls `send` if the request is allowed, with the parameters that its handler gets, and `done` with what the asker may see. */
+export type Gate = (
+  request: Call<unknown> & { readonly from: PeerId },
+  send: (params: unknown, done: Done<unknown>) => void,
+  done: Done<unknown>,
 ) => void
 
 type Requester = Pick<Transport, 'request'>
@@ -40,12 +38,14 @@ export class PeerRequests implements Rpc {
   readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
   /** Peers of the first release. */
   readonly #first = new Set<PeerId>()
+  /** Hears of each request to another peer. */
+  onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
 
   /** `explain` adds what this peer knows about the cause of a failure. `patient` waits for a peer that is slow, but answers. */
   constructor(
     transport: Transport,
     handlers: Readonly<Record<string, Handler>>,
-    checkPermission: CheckPermission,
+    gate: Gate,
     explain: (failure: Failure, isForwarded: boolean) => Failure,
     patient: Requester = transport,
   ) {
@@ -64,11 +64,9 @@ export class PeerRequests implements Rpc {
         const done: Done<unknown> = (outcome) => reply(outcome.ok ? encodeAnswer(outcome.value) : outcome)
         const emptied = refusesEmptied(method, checked)
         if (emptied !== undefined) return reply(failed(emptied))
-        const decided = (refused: Failure | undefined): void =>
-          refused === undefined
-            ? this.answer(method, checked, done, Math.max(1, hops))
-            : reply(failed(refused))
-        checkPermission(from, method, checked, decided, hops)
+        const send: Parameters<Gate>[1] = (passed, answered) =>
+          this.answer(method, passed, answered, Math.max(1, hops))
+        gate({ from, method, params: checked, hops }, send, done)
       },
     }
     transport.serve(ASK, service)
@@ -130,6 +128,7 @@ export class PeerRequests implements Rpc {
           found: 'peers that name each other',
         }),
       )
+    this.onSent(peer, method, params)
     const short = leanQuestion(method, params)
     const frame = ask.encode({ method, params: JSON.stringify(short), hops: hops + 1 })
     const told: Done<Uint8Array> = (outcome) => done(outcome.ok ? decodeAnswer(outcome.value) : outcome)

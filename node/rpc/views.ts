@@ -133,6 +133,19 @@ const budget = z
   .optional()
   .describe('the monthly budget of the site')
 
+export const limitedView = z
+  .object({
+    grants: z.array(z.object({ role: z.string(), site: z.string() })).describe('its roles at other sites'),
+    networks: z.array(z.string()),
+  })
+  .optional()
+  .describe('what a limited site has beyond itself; absent: it is trusted')
+
+export const unconfirmedView = z.object({
+  generation: z.string(),
+  by: z.string().describe('the first peer that has told of it'),
+})
+
 export const siteView = z.object({
   id: z.string(),
   name: z.string(),
@@ -157,6 +170,7 @@ export const siteView = z.object({
     .describe(
       'unreachable hosts without which the site has no majority; empty also if this peer cannot tell',
     ),
+  limited: limitedView,
   metered,
   budget,
   ageMs: age,
@@ -314,6 +328,10 @@ export const imageView = z.object({
   name: z.string(),
   bytes: z.number().describe('size of the disk'),
   dataBytes: z.number().describe('size without zeros'),
+  project: z
+    .string()
+    .optional()
+    .describe('of the imported VM whose disk it is; absent: all projects share it'),
   container: exactly(
     z.object({
       arch: z.enum(CONTAINER_ARCHS),
@@ -730,6 +748,13 @@ export const removalView = z.object({
   leaderless: z
     .array(z.string())
     .describe('groups that lose their quorum, until they are recovered on another peer'),
+  stolen: z
+    .object({
+      peers: z.array(z.string()).describe('that it has admitted, directly or not, and that end with it'),
+      operators: z.array(z.string()).describe('the same'),
+      exposed: z.array(z.string()).describe('secrets and keys that they could read'),
+    })
+    .optional(),
   withSite,
 })
 
@@ -792,6 +817,7 @@ export const tokenView = z.object({
   name: z.string().describe('empty for tokens that admit a peer'),
   rights: rightsView.optional().describe('of the operator that it admits; all when absent'),
   site: z.string().describe('empty for any site'),
+  limited: z.boolean().optional().describe('of the site that it founds; absent: as for new sites'),
   expiresAt: z.string().describe('empty: it does not expire'),
   state: z.enum(['open', 'used', 'expired', 'revoked']),
   usedBy: z.string(),
@@ -898,6 +924,11 @@ export const statusView = z.object({
     .optional()
     .describe('the last failure of each background loop of this peer; missing from older peers'),
   problems: z.array(problemView).describe('what an operator should look at, the worst first'),
+  newSites: limitedView.describe('what a site gets that joins with a plain token; absent: it is trusted'),
+  unconfirmedRecovery: unconfirmedView
+    .optional()
+    .describe("of the mesh's group, which this peer has declined"),
+  trust: z.array(z.string()).optional().describe('with limited sites: what the loss of a trusted one stops'),
   survival: survivalView
     .optional()
     .describe('which failures this site survives; missing if it has one host and no synchronous copy'),

@@ -17,6 +17,7 @@ import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 import { PROJECT_COMMANDS } from './mesh-commands/projects.ts'
+import { SITE_RIGHTS_COMMANDS } from './mesh-commands/site-rights.ts'
 import { QUEUE_COMMANDS } from './mesh-commands/queue.ts'
 
 const rows = {
@@ -32,6 +33,7 @@ const rows = {
   ...QUEUE_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS,
+  ...SITE_RIGHTS_COMMANDS,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

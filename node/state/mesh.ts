@@ -3,7 +3,8 @@
  * that ever left the site in which it was created (design.md, section 3). Its commands are in mesh-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
-import { givenUpFields, signers } from './signers.ts'
+import { limits } from './site-rights.ts'
+import { formerSigners, givenUpFields, signers } from './signers.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
   FLEETS,
@@ -15,6 +16,7 @@ import {
   QUIET,
   REMOVERS,
   REPEATED_JOINS,
+  SITE_RIGHTS,
   VIEWER_TOKENS,
 } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
@@ -105,12 +107,24 @@ const moveShape = record(
 )
 export type MeshMove = Of<typeof moveShape>
 
+/** The operator at another machine that has asked the issuer for a token. */
+const sponsor = since(SITE_RIGHTS, optional(peerId))
+/** When an operator's rights end. */
+export const endsMs = since(SITE_RIGHTS, optional(wallMs))
+export const tokenTerms = {
+  sponsor,
+  /** Whether the site that it founds is limited; absent: as `newSites`. */
+  limited: since(SITE_RIGHTS, optional(boolean)),
+  /** Of the operator that it admits. */
+  endsMs,
+}
+
 /** `expiresMs` 0: never. */
-export const viewerTokenFields = { id: ulid, name, secretHash, expiresMs: wallMs, issuer: peerId }
+export const viewerTokenFields = { id: ulid, name, secretHash, expiresMs: wallMs, issuer: peerId, sponsor }
 const viewerToken = record({ ...viewerTokenFields, isRevoked: optional(boolean) })
 export type ViewerToken = Of<typeof viewerToken>
 
-const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId, rights })
+const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId, rights, sponsor, endsMs })
 
 export const tiedFields = {
   name,
@@ -133,6 +147,8 @@ const stateShape = record({
       budget,
       sleep,
       signers,
+      formerSigners,
+      admitted: since(SITE_RIGHTS, optional(record({ by: peerId, atMs: wallMs }))),
     }),
     PEERS_MAX,
   ),
@@ -157,6 +173,7 @@ const stateShape = record({
       founder: peerId,
       overdrawsUntilMs: since(QUIET, optional(wallMs)),
       givenUp: since(FLEETS, optional(record(givenUpFields))),
+      limits,
     }),
     SITES_MAX,
   ),
@@ -173,6 +190,7 @@ const stateShape = record({
       founds: since(REPEATED_JOINS, optional(boolean)),
       operator: since(OPERATORS, optional(boolean)),
       rights,
+      ...tokenTerms,
     }),
     TOKENS_MAX,
   ),
@@ -198,6 +216,8 @@ const stateShape = record({
   queue: since(FLEETS, optional(queue)),
   networks: since(NETWORKS, optional(networks)),
   fleets: since(FLEETS, optional(meshFleets)),
+  /** Of a site that joins with a plain token. */
+  newSites: limits,
 })
 
 type Fields = Of<typeof stateShape>

@@ -7,6 +7,7 @@ import { compare } from '../base/collections.ts'
 import { type MeshState, peersOfSite, siteNamed } from './mesh.ts'
 import { DEFAULT_RPO, isSynchronous } from '../vm/protection.ts'
 import { isWitness, type SiteState } from './site.ts'
+import { hasRole } from './site-rights.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 
 /** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. `hosts`: of its site, for its witnesses. */
@@ -26,6 +27,11 @@ export function holdersFor(mesh: MeshState, target: string, { host, hosts, site 
   if (peers.length === 0) return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target })
   if (whole === undefined && peers.length > 1)
     return failed({ code: 'AMBIGUOUS', what: 'peer', name: target, choices: peers.slice(0, 8).map(fullName) })
+  const there = mesh.sites[mesh.peers[peers[0] ?? '']?.site ?? '']
+  if (there?.limits !== undefined && !hasRole(mesh, site, 'operator', there.id)) {
+    const own = mesh.sites[site]?.name ?? site
+    return failed({ code: 'SITE_LIMITED', what: 'a replica', site: own, role: 'operator', at: there.name })
+  }
   const others = peers.filter((peer) => peer !== host && !isWitness(hosts?.[peer]))
   if (others.length > 0) return ok(others)
   const where = peers.every((peer) => peer === host) ? "the VM's own host" : 'a witness, which holds none'

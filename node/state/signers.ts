@@ -1,5 +1,5 @@
 /** What the logs keep for sites that name signers: the mesh's has their keys, and a site's the hosts and VMs that it lets in. */
-import { FLEETS } from '../../protocols/features.ts'
+import { FLEETS, SITE_RIGHTS } from '../../protocols/features.ts'
 import { siteId } from '../../protocols/ids.ts'
 import { SIGNERS_MAX, SITE_VMS_MAX } from '../../protocols/limits.ts'
 import { boolean, dictionary, integer, list, optional, record, since, text } from '../../protocols/shape.ts'
@@ -10,6 +10,12 @@ import { admittedOf } from './mesh-index.ts'
 export const signers = since(FLEETS, optional(list(signerKey, SIGNERS_MAX)))
 
 const wallMs = integer(0, 2 ** 48)
+
+/** Keys that a peer has named before, the oldest first. Until that time they can remove it. */
+export const formerSigners = since(
+  SITE_RIGHTS,
+  optional(record({ keys: list(signerKey, SIGNERS_MAX), untilMs: wallMs })),
+)
 
 /** Of a lost site: a signer lets the site `to` recover its VMs. */
 export const givenUpFields = { to: siteId, untilMs: wallMs }

@@ -17,6 +17,7 @@ import {
   PLANS,
   POINTS,
   RUNTIMES,
+  SITE_RIGHTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -98,6 +99,8 @@ export const imageVersion = {
   dataBytes: integer(0, IMAGE_BYTES_MAX),
   /** A peer has made its file system, from the image of a container or a root file system. No caller can set it. */
   container: since(RUNTIMES, optional(containerImage)),
+  /** It is a disk of an imported VM of this project, and is shared with no other. */
+  project: since(SITE_RIGHTS, optional(name)),
 }
 
 const moveShape = record({

@@ -1,9 +1,10 @@
-/** Asks all peers that this one is connected to the same question, this one included. */
+/** Asks all peers that this one is connected to the same question, this one included. A limited site asks others only for its own log. */
 import type { PeerId } from '../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../base/routine.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
 import { ask } from './ask.ts'
 import type { Context } from './context.ts'
+import { seesPeer } from './own-rights.ts'
 import { uniqueNameOf } from './lookup.ts'
 
 type Answers<A> = {
@@ -24,7 +25,9 @@ export function* askPeers<M extends RequestName>(
   const connected = new Set([self, ...liveness.reached()])
   const wanted =
     only === undefined
-      ? [...new Set([self, ...liveness.awake()])]
+      ? [...new Set([self, ...liveness.awake()])].filter(
+          (peer) => method === 'raft.kept' || seesPeer(context, peer),
+        )
       : [only].filter((peer) => !liveness.isAsleep(peer))
   const asked = wanted.filter((peer) => connected.has(peer))
   const outcomes = yield* parallel(asked, (peer) => attempt(ask(context, peer, method, params)))

@@ -11,6 +11,7 @@ import { ask, askHere } from './ask.ts'
 import type { Context } from './context.ts'
 import { answerWith } from './forwarding.ts'
 import { tryToCatchUp } from './logs.ts'
+import { seesSite } from './own-rights.ts'
 import { connectedOf, nameOfPeer } from './lookup.ts'
 
 export type Site = { readonly id: string; readonly name: string }
@@ -56,6 +57,10 @@ export function* askSite<M extends RequestName>(
 export const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
   Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
 
+/** Those of them that this site may read. */
+export const sitesInSight = (context: Context): Site[] =>
+  sitesWithPeers(context).filter(({ id }) => seesSite(context, id))
+
 /** Sites are named, and in the order of their names. */
 export function* askEachSite<M extends RequestName>(
   context: Context,
@@ -66,7 +71,7 @@ export function* askEachSite<M extends RequestName>(
   function* askOne(site: Site) {
     return { site: site.name, outcome: yield* attempt(askSite(context, site, method, params, terms)) }
   }
-  const sites = sitesWithPeers(context).sort((a, b) => compare(a.name, b.name))
+  const sites = sitesInSight(context).sort((a, b) => compare(a.name, b.name))
   const replies = yield* parallel(sites, askOne, SITES_AT_ONCE)
   return {
     answers: replies.flatMap(({ outcome, site }) => (outcome.ok ? { site, answer: outcome.value } : [])),

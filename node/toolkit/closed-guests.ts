@@ -5,7 +5,11 @@
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Context } from './context.ts'
-import { findTarget } from './lookup.ts'
+import { findTarget, meansPeer } from './lookup.ts'
+import { isOffered, isRelated } from './relations.ts'
+import { homeOf } from '../state/mesh.ts'
+import { siteRule } from '../vm/site-rule.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import { isMethod, OPERATIONS } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
 
@@ -28,7 +32,7 @@ export function refusesEntry(
   // The mesh's log may not know the peer, as during a recovery.
   const isMember = (): boolean => agreement.site.isMember(from) && agreement.site.state.witness !== from
   const isOwn = (agreement.mesh.state.peers[from]?.site ?? (isMember() && site)) === site
-  const what = isOwn && !isPassedOn ? undefined : wayIn(context, method, params)
+  const what = isOwn && !isPassedOn ? undefined : wayIn(context, from, method, params)
   return what === undefined ? undefined : { code: 'GUESTS_CLOSED', what, host: peerName, site: siteName }
 }
 
@@ -47,8 +51,35 @@ export const refusesOperator =
 export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =>
   config.guestAccess !== 'site' || agreement.site.state.vms[vm] !== undefined
 
+/** Whether a rule of the VM has that peer write its backups. */
+export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
+  const { protect, vms } = context.agreement.site.state
+  const record = vms[vm]
+  const rule = record && (specOf(record).protect ?? siteRule(protect))
+  return rule?.backups?.some(({ via }) => meansPeer(context, via, peer)) === true
+}
+
+/** They take a guest's data along, or admit somebody who would count as one of this site. */
+const AROUND: ReadonlySet<string> = new Set([
+  'vm.export',
+  'point.contents',
+  'point.export',
+  'image.export',
+  'backup.create',
+  'token.create',
+  'token.create-operator',
+])
+
 /** For people; undefined if the request leads into no guest. */
-function wayIn(context: Context, method: string, params: unknown): string | undefined {
+function wayIn(context: Context, from: PeerId, method: string, params: unknown): string | undefined {
+  const { id = '', name = '' } = { ...(params as object) } as { readonly id?: string; readonly name?: string }
+  const isOfSite = homeOf(context.agreement.mesh.state, name).site === context.config.identity.site
+  if (method === 'point.read')
+    return isOfSite && !isRelated(context, from, name) && !isOffered(context, from, id)
+      ? 'reading a point'
+      : undefined
+  if (method === 'backup.capture') return isWriterOf(context, name, from) ? undefined : 'a backup'
+  if (AROUND.has(method)) return method.replace('.', ' ')
   if (hasChecks(params)) return '--check'
   if (method === 'vm.set' && setsChecks(params)) return '--health'
   if (!isMethod(method)) return undefined

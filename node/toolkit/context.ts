@@ -4,6 +4,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { BackupGenerations } from '../cluster/agreement/backup-generations.ts'
 import type { VoterPlaces } from '../cluster/agreement/voter-selection.ts'
+import type { MeshAuthority } from '../cluster/agreement/mesh-authority.ts'
 import type { SiteCopies } from '../cluster/agreement/site-copies.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import type { FolderBinding } from '../cluster/data-folder/binding.ts'
@@ -44,6 +45,7 @@ export type Context = {
   readonly copies: SiteCopies
   readonly rpc: Rpc
   readonly border: Border
+  readonly authority: Pick<MeshAuthority, 'confirm' | 'unconfirmed'>
   readonly vms: Vms
   readonly secrets: HostSecrets
   readonly jobs: Jobs

@@ -1,6 +1,6 @@
 /**
- * A move outlasts its command, and meets several hosts. So a site that names signers records in its own log which VM may arrive, when a
- * signer or one of its own hosts asks for that. The arrival uses the invitation up (node/features/moves/host/invited.ts).
+ * A move outlasts its command, and meets several hosts. So a site that names signers, or at which the source has no role, records in its
+ * own log which VM may arrive, when somebody with the right asks for that. The arrival uses the invitation up (node/features/moves/host/invited.ts).
  */
 import type { VmId } from '../../protocols/ids.ts'
 import { INVITATION_MS, PROPOSE_MS } from '../../protocols/limits.ts'
@@ -9,6 +9,7 @@ import { digestOf } from '../../protocols/signatures.ts'
 import type { Routine } from '../base/routine.ts'
 import type { CallOf, Params } from '../rpc/operations.ts'
 import { namesSigners } from '../state/signers.ts'
+import { hasRole } from '../state/site-rights.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Context } from './context.ts'
 import { findTarget, findVm } from './lookup.ts'
@@ -45,14 +46,26 @@ export function isHere(context: Context, typed = 'auto'): boolean {
   return typed !== 'auto' && target.ok && target.value.site === context.config.identity.site
 }
 
-/** Where `vm move` was typed: a site that fetches a VM needs no signature. */
+/** Where `vm move` was typed: a site that fetches a VM needs no signature, and lends its role at the destination to a source without one. */
 export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routine {
-  const { hops, params } = call
-  if (!context.border.isClosed || hops > 0 || !isHere(context, params.to)) return
-  const found = call.found === undefined ? findVm(context, params.name) : ok(call.found)
-  if (found.ok && found.value.siteId !== context.config.identity.site)
-    yield* invite(context, found.value.id, params.checks)
+  const { agreement, border, config } = context
+  const { checks, name, to } = call.params
+  const target = findTarget(context, to)
+  if (call.hops > 0 || to === 'auto' || !target.ok) return
+  const [{ site }, found] = [target.value, call.found === undefined ? findVm(context, name) : ok(call.found)]
+  if (!found.ok || [site, config.identity.site].includes(found.value.siteId)) return
+  const { id: vm, siteId } = found.value
+  const isLent = !hasRole(agreement.mesh.state, siteId, 'operator', site)
+  if (site === config.identity.site && (border.isClosed || isLent)) yield* invite(context, vm, checks)
+  else if (isLent) yield* askPermit(context, site, { vm, name: found.value.name, ...(checks && { checks }) })
 }
+
+const askPermit = (context: Context, site: string, question: Params<'move.permit'>): Routine<unknown> =>
+  askSite(context, findSite(context, site), 'move.permit', question, { timeoutMs: PROPOSE_MS })
+
+/** Whether a VM moves between these two sites only by an invitation. */
+export const needsInvitation = ({ agreement: { mesh } }: Context, from: string, to: string): boolean =>
+  from !== to && (namesSigners(mesh.state, to) || !hasRole(mesh.state, from, 'operator', to))
 
 /** At the source, while the command still waits and can sign. */
 export function* permitMove(
@@ -63,11 +76,10 @@ export function* permitMove(
 ): Routine {
   const { agreement, border, config } = context
   if (site === config.identity.site) return
-  if (namesSigners(agreement.mesh.state, site)) {
-    const question = { vm, name, ...(checks && { checks }) }
-    yield* askSite(context, findSite(context, site), 'move.permit', question, { timeoutMs: PROPOSE_MS })
-  }
-  const mayReturn = border.isClosed && checks !== undefined && ifCheckFails !== 'stay'
+  if (needsInvitation(context, config.identity.site, site))
+    yield* askPermit(context, site, { vm, name, ...(checks && { checks }) })
+  const isClosed = border.isClosed || !hasRole(agreement.mesh.state, site, 'operator', config.identity.site)
+  const mayReturn = isClosed && checks !== undefined && ifCheckFails !== 'stay'
   if (mayReturn) yield* invite(context, vm)
 }
 

@@ -3,6 +3,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { JournalCopying } from '../base/events/journal-copying.ts'
 import { allAdmitted } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
+import { isLimited } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 import type { Context } from './context.ts'
 
@@ -40,6 +41,7 @@ export function farHoldersOf(
   const far = allAdmitted(agreement.mesh.state.peers).filter(
     (each) =>
       each.site !== site &&
+      !isLimited(agreement.mesh.state, each.site) &&
       observation.liveness.reaches(each.peer) &&
       agreement.mesh.state.peers[each.peer]?.sleep === undefined,
   )

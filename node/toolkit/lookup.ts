@@ -231,3 +231,8 @@ export function hostState({ agreement, config, observation }: Context, id: PeerI
 /** Whether a host of this site does not answer, as far as this peer sees. */
 export const isHostLost = (context: Context, id: PeerId): boolean =>
   !['alive', 'suspect'].includes(hostState(context, id))
+
+export function meansPeer(context: Context, typed: string, asked: string): boolean {
+  const [one, other] = [findPeer(context, typed), findPeer(context, asked)]
+  return one.ok && other.ok && one.value.id === other.value.id
+}

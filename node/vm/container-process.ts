@@ -5,6 +5,7 @@ import { variablesIn } from './env-file.ts'
 import type { VmSpec } from './spec.ts'
 
 export type ContainerProcess = {
+  /** Secret with `container.expand`. */
   readonly argv: readonly string[]
   /** `NAME=value`, each name once. It has the user data, so it is secret. */
   readonly env: readonly string[]
@@ -44,8 +45,10 @@ export function processOf(
     ...Object.entries(container.env ?? {}),
     ...variablesIn(userData),
   ])
+  const expanded = (word: string): string =>
+    word.replaceAll(/\$\((\w+)\)/g, (text, key: string) => env.get(key) ?? text)
   return ok({
-    argv,
+    argv: container.expand === true ? argv.map(expanded) : argv,
     env: [...env].map(([key, value]) => `${key}=${value}`),
     user,
     workdir: container.workdir ?? own.workdir.replace(/^\/?/, '/'),

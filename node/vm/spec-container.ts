@@ -27,6 +27,10 @@ export const pathInside = z
 export const container = z.strictObject({
   entrypoint: words.optional().describe("replaces the image's entry point, and drops its command"),
   command: words.optional().describe("replaces the image's command: the arguments of the entry point"),
+  expand: z
+    .boolean()
+    .optional()
+    .describe('`$(NAME)` in the entry point and the command stands for that variable, which may be secret'),
   env: z
     .record(z.string().regex(/^[^=\s\p{Cc}]+$/u, 'the name of a variable has no = and no space'), word)
     .optional()

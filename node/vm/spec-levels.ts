@@ -7,6 +7,7 @@ import {
   PLACEMENT,
   POINTS,
   RUNTIMES,
+  SITE_RIGHTS,
 } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
@@ -32,6 +33,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [RUNTIMES, (spec) => hardwareKeys(spec).length > 0],
   [RUNTIMES, ({ devices }) => devices !== undefined],
   [DISKS_HELD_ONCE, ({ pool }) => pool !== undefined],
+  [SITE_RIGHTS, ({ container }) => container?.expand !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

@@ -36,6 +36,7 @@ const maybe = ({ dice }: Desk, flags: string, chance = 0.3): string => (dice.cha
 const anyHost = ({ dice, shops }: Desk): string => dice.pick(shops.cluster.hosts).terms.name
 const neighbour = ({ dice, shops, vm }: Desk): string => dice.pick(shops.cluster.hostsOf(vm.site)).terms.name
 const anySite = ({ dice, shops }: Desk): string => dice.pick(shops.sites)
+const anyShop = ({ dice, shops }: Desk): string => dice.pick(shops.sites.slice(1))
 const place = ({ dice }: Desk): string => dice.pick(['/nas', ...PLACES])
 const hasRoom = ({ shops }: Desk): boolean => shops.vms().size < VMS_PER_SITE * shops.sites.length
 const timeAgo = ({ shops }: Desk, ms: number): string =>
@@ -262,6 +263,7 @@ export const ON_THE_MESH: readonly Row[] = [
   [1, (d) => `raft transfer --group site/${d.vm.site} --to ${neighbour(d)}`],
   [0.5, (d) => `raft transfer --to ${anyHost(d)}`],
   [0.5, (d) => `site witness hill ${d.dice.pick([`${OFFICE}-1`, 'cove-1', '--remove'])}`],
+  [1.5, (d) => d.shops.areLimited && `site grant ${anyShop(d)} --site ${anySite(d)} ${maybe(d, '--undo')}`],
   [0.5, (d) => `site protect ${d.dice.pick(['--every 40s', '--off'])}`],
   [0.5, (d) => `site recover ${d.vm.site} --to ${OFFICE} --drill --yes`],
   [2, (d) => revision(d, ['system-1', 'system-2', 'system-3', 'broken'])],
@@ -323,4 +325,5 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'fleet delete kiosk --yes',
   ],
   ['token create', 'token create --role viewer', 'token create --role admin'],
+  ['peer sleep harbour-3', 'peer wake harbour-3'],
 ]

@@ -17,6 +17,7 @@ import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
 import { recoverLog, SLOWNESS } from './faults.ts'
 import { type Line, piped } from './script.ts'
+import { checkStrangers, loseOffice } from './trust.ts'
 import { OFFICE, type Vm } from './shops.ts'
 
 const POLL_MS = 5_000
@@ -29,6 +30,8 @@ const ADVICE_MS = { each: 20_000, all: 120_000 }
 /** A lease, a start, and the VMs that a VM depends on. */
 const TAKEOVER_MS = 60_000
 const READ_MS = 90_000
+/** In seeds. */
+const THEFTS_EVERY = 6
 const SLOW_SHARE = 0.3
 /** In a minute with a slow host. Two raise the election timeout as far as it goes, and each may split the votes once. */
 const SLOW_TERMS_MAX = 4
@@ -44,7 +47,9 @@ export async function ending(chain: Chain): Promise<void> {
   if (await followAdvice(chain)) await pullPlug(chain)
   await readEverything(chain)
   chain.end()
+  checkStrangers(chain)
   if (chain.findings.length > 0) await recordLists(chain)
+  else if (shops.areLimited && shops.world.seed % THEFTS_EVERY === 0) await loseOffice(chain)
 }
 
 /**

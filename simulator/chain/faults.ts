@@ -2,7 +2,7 @@
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
 import { byHand } from '../scenarios/split/interventions.ts'
-import type { Shops } from './shops.ts'
+import { OFFICE, type Shops } from './shops.ts'
 
 type Fault = {
   /** How often it strikes, relative to the others. */
@@ -114,7 +114,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     weight: 0.2,
     silences: 'host',
     strike(host, shops) {
-      recoverLog(shops, host, MESH_GROUP)
+      // The command refuses that at a limited site.
+      if (!shops.areLimited || host.terms.site === OFFICE) recoverLog(shops, host, MESH_GROUP)
       return unplug(host, shops)
     },
   },

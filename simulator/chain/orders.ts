@@ -4,7 +4,7 @@ import type { SimHost } from '../host.ts'
 import type { Exchange } from '../terminals.ts'
 import { meaningOf } from './meanings.ts'
 import { type Line, printLine } from './script.ts'
-import type { Shops, Vm } from './shops.ts'
+import { OFFICE, type Shops, type Vm } from './shops.ts'
 
 export type Order = ReturnType<typeof meaningOf> & {
   readonly text: string
@@ -54,6 +54,8 @@ export class Orders {
       vms: new Map(),
       end: 'none',
     }
+    if (order.command === 'site grant' && at.terms.site === OFFICE)
+      this.#shops.grants.add(`${order.rest[0]} ${order.flag('site')}`)
     this.all.push(order)
     this.#resolve(order)
     return order
@@ -83,6 +85,11 @@ export class Orders {
     )
   }
 
+  /** Each VM under every address that it has had. */
+  formerVms(): Vm[] {
+    return [...this.#known.values()]
+  }
+
   mayDestroy(vm: string, what: string): boolean {
     const orders = what.startsWith('volume ')
       ? this.all.filter(({ end }) => end !== 'refused')
@@ -103,9 +110,11 @@ export class Orders {
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
+    // A repository is no part of the mesh: who can write to it can prune it.
+    const mayTouch = ({ site }: Vm): boolean => command === 'backup prune' || this.#shops.mayCommand(at, site)
     for (const vm of typeof about === 'function'
       ? [...present, ...deleted].filter(about)
       : about.flatMap(named))
-      if (!vms.has(vm.id)) vms.set(vm.id, vm)
+      if (!vms.has(vm.id) && mayTouch(vm)) vms.set(vm.id, vm)
   }
 }

@@ -91,9 +91,14 @@ export async function runChain(
 }
 
 /** What every script can count on. */
-async function prepare({ shops: { cluster, sites, world }, terminals }: Chain): Promise<void> {
+async function prepare({
+  coverage,
+  shops: { areLimited, cluster, sites, world },
+  terminals,
+}: Chain): Promise<void> {
   const type = async (site: string, line: string): Promise<void> => {
-    const { code, err } = await terminals.type(cluster.host(`${site}-1`), line.split(' '))
+    const { code, err, exchanges } = await terminals.type(cluster.host(`${site}-1`), line.split(' '))
+    coverage.typed(exchanges, code)
     if (code !== 0) throw new Error(`${line}: ${err}`)
   }
   const imported = (site: string, names: readonly string[]): Promise<void>[] =>
@@ -109,6 +114,8 @@ async function prepare({ shops: { cluster, sites, world }, terminals }: Chain): 
     type(OFFICE, 'project create retail --cpus 1000'),
     type(OFFICE, 'network create shop --subnet 10.177.0.0/16'),
   ])
+  if (areLimited)
+    for (const line of ['site limit --all --yes', 'site grant --all --network shop']) await type(OFFICE, line)
   for (const path of PLACES)
     cluster.ask(
       cluster.host(`${OFFICE}-1`),

@@ -75,6 +75,10 @@ export class Shops {
   readonly recovered = new Set<string>()
   /** When each host last woke from a suspend. */
   readonly wokeMs = new Map<SimHost, number>()
+  /** In half of the seeds only the office is trusted. */
+  readonly areLimited: boolean
+  /** `site other` for each role of a limited site that somebody has ever tried to grant. */
+  readonly grants = new Set<string>()
   readonly #logs = new Map<string, { generation: number; index: number; state: SiteState; vms: Vm[] }>()
   #vms = new Map<string, Vm>()
 
@@ -94,6 +98,7 @@ export class Shops {
       ]),
     )
     this.world = world
+    this.areLimited = world.seed % 2 === 0
     this.sites = sites.map(({ name }) => name)
     this.cluster = new Cluster(world, { sites, cpus: 64, memoryMiB: 65_536, images, keysOf: realKeys })
     for (const host of this.cluster.hosts) this.#equip(host)
@@ -132,6 +137,11 @@ export class Shops {
   up(site?: string): SimHost[] {
     const hosts = site === undefined ? this.cluster.hosts : this.cluster.hostsOf(site)
     return hosts.filter(({ power, running }) => running && !power.isOff)
+  }
+
+  /** Whether a command that is typed at that host may change the VMs of a site. */
+  mayCommand({ terms }: SimHost, site: string): boolean {
+    return !this.areLimited || [OFFICE, site].includes(terms.site) || this.grants.has(`${terms.site} ${site}`)
   }
 
   hostOf(id: string | undefined): SimHost | undefined {

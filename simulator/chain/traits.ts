@@ -107,7 +107,8 @@ const OF_CONTAINERS: readonly Trait[] = [
   () => ({
     container: {
       entrypoint: ['/app'],
-      command: ['serve'],
+      command: ['serve', '$(MODE)'],
+      expand: true,
       env: { MODE: 'shop' },
       user: 'app',
       workdir: '/srv',

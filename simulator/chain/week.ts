@@ -120,7 +120,7 @@ export class Week {
     if (dice.chance(0.8)) this.#reserved.add(`${site}/${name}`)
     if (!isOnTill)
       await this.#type(
-        this.#someTerminal(undefined),
+        shops.areLimited ? shops.cluster.host(`${site}-1`) : this.#someTerminal(undefined),
         `vm create ${name} --site ${site} --image base --volume ${this.#supply.fresh('v')} ${dice.pick(['', '--tpm'])}`,
       )
     const vm = shops.vmAt(`${site}/${name}`)
@@ -137,7 +137,10 @@ export class Week {
       vm,
       name: first.address,
       revision: (image) => revision(this.#supply, [image]),
-      type: (line, at = near()) => this.#type(at, line),
+      type: (
+        line,
+        at = shops.areLimited && line.includes(`--to ${OFFICE}`) ? shops.cluster.host(`${OFFICE}-1`) : near(),
+      ) => this.#type(at, line),
       race: async (one, other) => {
         const typed = this.#type(near(), one)
         await this.#midway(5)
@@ -215,7 +218,10 @@ export class Week {
     const { shops, terminals } = this.#chain
     for (const errand of ERRANDS.filter((_, at) => at % TURNS === shops.world.seed % TURNS)) {
       await terminals.sleep(this.#dice.below(15_000))
-      const at = this.#someTerminal(undefined)
+      const at =
+        shops.areLimited && this.#dice.chance(0.6)
+          ? shops.cluster.host(`${OFFICE}-1`)
+          : this.#someTerminal(undefined)
       for (const line of errand) await this.#type(at, line)
     }
   }
@@ -306,7 +312,9 @@ export class Week {
   #someTerminal(vm: Vm | undefined): SimHost {
     const { shops } = this.#chain
     const heard = (site?: string): SimHost[] => shops.up(site).filter((host) => !shops.away.has(host))
-    const groups = [heard(OFFICE), heard(vm?.site), heard(), shops.up()].filter(({ length }) => length > 0)
+    // Most commands of other shops would be refused.
+    const far = shops.areLimited && this.#dice.chance(0.6) ? [] : [heard(), shops.up()]
+    const groups = [heard(OFFICE), heard(vm?.site), ...far].filter(({ length }) => length > 0)
     return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)
   }
 }

@@ -2,7 +2,7 @@
 import { findMeans } from '../lab/link.ts'
 import type { Bench, Options, Row } from './bench.ts'
 import { real } from './fleet/real.ts'
-import { broken, comeBack, log, seeds, wave } from './fleet/simulated.ts'
+import { broken, comeBack, limited, log, seeds, wave } from './fleet/simulated.ts'
 
 const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]> | Row[]>> = {
   seeds,
@@ -10,6 +10,7 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]> | Row[
   wave,
   return: comeBack,
   log,
+  limited,
   real,
 }
 

@@ -3,7 +3,7 @@ import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { COMMANDS } from '../../node/cli/commands.ts'
 import { CONFIG_KEYS } from '../../node/base/config/config-keys.ts'
-import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import { isMethod, type Method, OPERATIONS, type RequestName } from '../../node/rpc/operations.ts'
 import { closedToViewers } from '../../node/rpc/roles.ts'
 import { CHECKS } from '../../node/cli/doctor/checks.ts'
 import { METRICS } from '../../node/observation/metrics.ts'
@@ -20,6 +20,9 @@ import { eventsPage } from './events-page.ts'
 import { constantsOf, inline } from './source.ts'
 import { networkFilePage } from './network-file-page.ts'
 import { specPage } from './spec-page.ts'
+import { OF_LIMITED } from '../../node/api/scopes/mesh-commands.ts'
+import { always } from '../../node/api/scopes/relations.ts'
+import { PEER_QUESTIONS } from '../../node/rpc/peer-questions.ts'
 import { RULES as SCOPE_RULES } from '../../node/api/scopes/table.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -228,9 +231,17 @@ function permissionsPage(): string {
   const local = COMMANDS.flatMap(({ name, worksOn }) =>
     worksOn === undefined ? [] : [`| \`godwit ${name}\` | ${worksOn} |`],
   )
-  const scopes = [...Map.groupBy(SCOPE_RULES, ({ about }) => about)].map(
-    ([about, rules]) =>
-      `| ${about} | ${rules.flatMap(({ methods }) => methods.map((method) => `\`${method}\``)).join(', ')} |`,
+  const named = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ')
+  const table = (isListed: (method: RequestName) => boolean): string[] =>
+    [...Map.groupBy(SCOPE_RULES, ({ about }) => about)].flatMap(([about, rules]) => {
+      const names = rules.flatMap(({ methods }) => methods).filter(isListed)
+      return names.length === 0 ? [] : `| ${about} | ${named(names)} |`
+    })
+  const scopes = table(isMethod)
+  const isSent = (method: RequestName): boolean =>
+    ({ ...OPERATIONS, ...PEER_QUESTIONS })[method].askers !== undefined
+  const related = SCOPE_RULES.filter(({ free }) => free !== undefined && free !== always).flatMap(
+    ({ methods }) => methods,
   )
   return `${printed('the tables of roles, scopes and commands')}
 # Permissions
@@ -255,6 +266,21 @@ ${closed.join('\n')}
 | the scope must include | operations |
 |---|---|
 ${scopes.join('\n')}
+
+## What other sites may ask
+
+A trusted site may send all of these. A [limited one](../guides/limited-sites.md) is an admin of itself, and has the roles that it
+was granted. No other request is served to another site.
+
+| its rights must include | operations and questions |
+|---|---|
+${table(isSent).join('\n')}
+
+These need neither a role nor a signature where they continue what the asked site has begun, such as a move to the asker:
+${named(related)}.
+
+Of the commands of the mesh's log, a limited site may propose only these, about itself, its VMs and the sites at which it has a
+role: ${named(Object.keys(OF_LIMITED))}.
 
 ## From another machine
 

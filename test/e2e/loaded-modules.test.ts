@@ -55,6 +55,7 @@ const IDLE_PEER: Uses = {
   'node/placement/{planner,policy,sites}': 'the schemas of policies, prices and plans',
   'node/drivers/power/host-switch.ts': 'any peer may have to wake another; Wake-on-LAN is loaded then',
   'node/{base/events,observation,observation/history}': 'what it measures and reports',
+  'node/api/scopes/mesh-commands.ts': 'any peer checks any proposal',
   'node/{api,api/signers,rpc,rpc/operations,endpoints/status}': 'any peer checks any request',
   'node/observation/alerts/{services,targets}.ts': 'checks the configuration of alerts',
   'node/{reconcile,features/vms/health,drivers,drivers/{common,guest-access,network,qemu,qemu/*}}':

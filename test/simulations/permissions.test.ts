@@ -70,6 +70,8 @@ const ABOUT_VMS = Object.entries(OPERATIONS).flatMap(([method, { askers, params,
   askers === 'mesh' && passed === vmById ? [[method, [leastOf(params, NONE), 'NOT_FOUND']] as const] : [],
 )
 const FROM_ANYWHERE: Questions = {
+  'move.permit': [{ vm: `${aa}-${ULID}`, name: 'new' }, 'ok'],
+  'point.prove': [{ images: [] }, 'ok'],
   ...Object.fromEntries(ABOUT_VMS),
   'signature.present': [leastOf(OPERATIONS['signature.present'].params, {}), 'USAGE'],
   'vm.rehearse': [{ ...NONE, to: 'bb', checks: ['true'] }, 'NOT_FOUND'],
@@ -143,7 +145,6 @@ const FROM_THE_SITE: Questions = {
   'sleep.signal': [{ host: aa2 }, 'ok'],
   'sleep.back': [{}, 'ok'],
   'site.hosts': [{}, 'ok'],
-  'move.permit': [{ vm: `${aa}-${ULID}`, name: 'new' }, 'ok'],
   'sleep.inherit': [{ from: aa2, what: { image: '0'.repeat(64), bytes: 1 } }, 'STALE'],
   'image.room': [{ what: 'new', images: [] }, 'ok'],
   'move.reserve': [{ ...RESERVE, vm: `${aa}-${ULID}` }, 'ok'],

@@ -29,7 +29,10 @@ function agreedAt({ identity, node }: SimHost): object {
   return {
     identity: { ...known, siteOfMesh: nameOf(ownSite) },
     founder,
-    peers: inOrder(Object.values(peers).map((peer) => ({ ...peer, site: nameOf(peer.site) }))),
+    // The first peers join before the level is reached at which the log records who has admitted them.
+    peers: inOrder(
+      Object.values(peers).map((peer) => ({ ...peer, site: nameOf(peer.site), admitted: undefined })),
+    ),
     sites: inOrder(Object.values(sites).map(({ name, founder: first }) => ({ name, first }))),
     tokens: inOrder(
       Object.values(tokens).map(({ issuer, siteName, state, usedBy }) => ({

@@ -1,7 +1,7 @@
 /** Removes from answers what is outside the operator's project or site. */
 import type { Answer } from '../../rpc/operations.ts'
 import { covers } from '../../state/rights.ts'
-import { hasSite, type Request } from './request.ts'
+import { hasProject, hasSite, type Request } from './request.ts'
 import { vmsOf } from './vm-checks.ts'
 
 export const those =
@@ -48,7 +48,9 @@ export function history(request: Request, whole: Answer<'history'>): Answer<'his
 
 export function images(request: Request, all: Answer<'image.list'>): Answer<'image.list'> {
   const own = new Set(vmsOf(request).map(({ name, site }) => `${site}/${name}`))
-  return all.map((image) =>
+  // A fleet can name any image by its id.
+  const shown = all.filter(({ project }) => project === undefined || hasProject(request, { project }))
+  return shown.map((image) =>
     covers(request.rights, { site: image.site })
       ? image
       : {

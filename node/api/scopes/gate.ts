@@ -1,18 +1,25 @@
 /**
- * Holds an operator at another machine to its rights, at the peer to which it is connected. Other peers trust that one.
+ * Holds a request to the rights of its asker, by its rule in table.ts: an operator at another machine, at the peer to which it is connected,
+ * and a peer of a limited site, at each peer that it asks.
  *
- *   role ─▶ checks of the operation's rule ─▶ handler ─▶ the part of the answer that is in its scope
+ *   a relation ─▶ or else: role ─▶ checks ─▶ signature ─▶ handler ─▶ the part of the answer that is in its scope
  *
- * Invariant: an operation without a rule is for admins of the whole mesh.
+ * Invariant: a request without a rule is for admins of the whole mesh.
  */
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import { JOBS_KEPT } from '../../../protocols/limits.ts'
-import type { Done } from '../../../protocols/outcome.ts'
-import { type Routine, routineOf, waitFor } from '../../base/routine.ts'
-import type { Method } from '../../rpc/operations.ts'
+import { type Done, must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, routineOf, waitFor } from '../../base/routine.ts'
+import { isMethod, type Method, type RequestName } from '../../rpc/operations.ts'
+import { isNoted } from '../../rpc/request-permissions.ts'
 import { closedToViewers } from '../../rpc/roles.ts'
 import { covers, type Rights } from '../../state/rights.ts'
+import { isTrusted, rightsOfSite } from '../../state/site-rights.ts'
+import type { Border } from '../signers/border.ts'
+import { type Demand, sameRequest } from '../signers/requests.ts'
 import { deny } from './request.ts'
-import { RULES } from './table.ts'
+import { ruleOf } from './table.ts'
 import type { Context } from '../../features/context.ts'
 
 export type Asking = {
@@ -23,27 +30,101 @@ export type Asking = {
   readonly send: (params: unknown, done: Done<unknown>) => void
 }
 
+/** `params`: for the handler. `shown`: what the asker may see of its answer. */
+export type Admitted = { readonly params: unknown; readonly shown: (answer: unknown) => unknown }
+
 /** New rights are a new object, and start without jobs. */
 const jobsStarted = new WeakMap<Rights, Set<string>>()
 
-export function askWith(context: Context, rights: Rights, asking: Asking): void {
-  context.bugs.runner(asking.method).run(answerWithin(context, rights, asking), asking.done)
+export function askWith(context: Context, rights: Rights, { done, method, params, send }: Asking): void {
+  function* answer(): Routine<unknown> {
+    const admitted = yield* admit(context, rights, method, params)
+    return admitted.shown(yield* waitFor((answered) => send(admitted.params, answered)))
+  }
+  context.bugs.runner(method).run(answer(), done)
 }
 
-function* answerWithin(context: Context, rights: Rights, { method, params, send }: Asking): Routine<unknown> {
+/** For a peer of another site, if that is limited or this host names signers. */
+export function* admitPeer(
+  context: Context,
+  border: Pick<Border, 'isClosed' | 'refusesUnsigned'>,
+  from: PeerId,
+  method: RequestName,
+  params: unknown,
+): Routine<Admitted> {
+  const { state } = context.agreement.mesh
+  const site = state.sites[state.peers[from]?.site ?? '']
+  const isFree = ruleOf(method)?.free?.(context, params as never, from) === true
+  const here = context.config.identity.siteName
+  const rights = site && rightsOfSite(site).filter((each) => [undefined, here, site.name].includes(each.site))
+  let admitted: Admitted = { params, shown: (answer) => (noteJob(rights?.at(-1), answer), answer) }
+  if (!isFree && !isTrusted(state, from)) {
+    const limited = (): Failure => ({
+      code: 'SITE_LIMITED',
+      what: method,
+      site: site?.name ?? from,
+      at: here,
+      role: isForViewers(method) ? 'viewer' : 'operator',
+    })
+    admitted = (yield* firstAdmitted(context, rights ?? [], { from, method, params })) ?? refuse(limited())
+  }
+  const demand = border.isClosed && !isFree ? demandOf(context, from, method, params) : undefined
+  refuseIf(demand && border.refusesUnsigned(from, method, demand))
+  return admitted
+}
+
+/** What a host that names signers demands of a request of another site. */
+export function demandOf(context: Context, from: PeerId, method: RequestName, params: unknown): Demand {
+  const { signed } = ruleOf(method) ?? {}
+  if (signed !== undefined) return signed(context, params as never, from)
+  if (!isMethod(method)) return 'inside'
+  return isForViewers(method) ? undefined : sameRequest(context, method, params as object)
+}
+
+const isForViewers = (method: RequestName): boolean =>
+  isMethod(method) ? closedToViewers(method) === undefined : !isNoted(method)
+
+function* firstAdmitted(
+  context: Context,
+  all: readonly Rights[],
+  { from, method, params }: { readonly from: PeerId; readonly method: RequestName; readonly params: unknown },
+): Routine<Admitted | undefined> {
+  for (const rights of all) {
+    const outcome = yield* attempt(admit(context, rights, method, params, from))
+    if (outcome.ok || outcome.failure.code !== 'NOT_ALLOWED') return must(outcome)
+  }
+  return undefined
+}
+
+function* admit(
+  context: Context,
+  rights: Rights,
+  method: RequestName,
+  params: unknown,
+  from?: PeerId,
+): Routine<Admitted> {
   const started = jobsStarted.get(rights) ?? new Set()
-  jobsStarted.set(rights, started)
-  const request = { context, rights, method, params: { ...(params as object) } as never, started }
-  const rule = RULES.find(({ methods }) => methods.includes(method))
-  const closed = rights.role === 'viewer' ? closedToViewers(method) : undefined
-  if (closed !== undefined) deny(request, closed)
+  const request = { context, rights, method, params: { ...(params as object) } as never, started, from }
+  const rule = ruleOf(method)
+  if (rights.role === 'viewer' && !isForViewers(method))
+    deny(request, (isMethod(method) && closedToViewers(method)) || 'it is for operators')
   if (rights.role !== 'admin' && (rule === undefined || rule.isForAdmins)) deny(request, 'it is for admins')
-  if (covers(rights, {})) return yield* waitFor((done) => send(params, done))
+  if (covers(rights, {})) return { params, shown: (answer) => answer }
   const { checks, shows } = rule ?? deny(request, 'it concerns the whole mesh')
   for (const check of checks) yield* routineOf(check, request)
-  const answer = yield* waitFor((done) => send(request.params, done))
+  return {
+    params: request.params,
+    shown(answer) {
+      noteJob(rights, answer)
+      return shows === undefined ? answer : shows(request, answer as never)
+    },
+  }
+}
+
+function noteJob(rights: Rights | undefined, answer: unknown): void {
   const { job } = { ...(answer as object) } as { job?: unknown }
-  if (typeof job === 'string') started.add(job)
+  if (rights === undefined || typeof job !== 'string') return
+  const started = (jobsStarted.get(rights) ?? new Set()).add(job)
+  jobsStarted.set(rights, started)
   if (started.size > JOBS_KEPT) started.delete([...started][0] ?? '')
-  return shows === undefined ? answer : shows(request, answer as never)
 }

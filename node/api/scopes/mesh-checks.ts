@@ -14,36 +14,18 @@ import { findSite } from '../../toolkit/ask-site.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { findCurrent, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
-import { type Check, demand, deny, ownerOf, type Request } from './request.ts'
+export { allProjects, demandProject, thisSite } from './request.ts'
+import { type Check, demand, demandProject, demandSite, deny, type Request } from './request.ts'
 import { checkSpec } from './vm-checks.ts'
 
 type Named = { name: string }
 
 export const wholeMesh = (request: Request): void => demand(request, {})
 
-/** For what the projects of a site share. */
-export function allProjects(request: Request): void {
-  if (request.rights.project !== undefined) deny(request, 'it concerns all projects')
-}
-
 /** For what spans sites. */
 export function allSites(request: Request): void {
   if (request.rights.site !== undefined) deny(request, 'it concerns all sites')
 }
-
-function demandSite(request: Request, name: string, next?: string): void {
-  if (request.rights.site !== undefined) demand(request, { ...request.rights, site: name }, next)
-}
-
-export const demandProject = (request: Request, of: Scope, next?: string): void =>
-  demand(request, { ...request.rights, project: ownerOf(of) }, next)
-
-export const thisSite: Check = (request) =>
-  demandSite(
-    request,
-    request.context.config.identity.siteName,
-    `the same command with a --peer of ${request.rights.site}`,
-  )
 
 export const site: Check<{ site?: string | undefined }> = (request) =>
   demandSite(

@@ -7,6 +7,7 @@ import { askHere } from '../../toolkit/ask.ts'
 import { changeSpec } from '../../vm/changed-spec.ts'
 import { vmSpec } from '../../vm/spec-checks.ts'
 import { demand, deny, ownerOf, type Request } from './request.ts'
+import { ofSpec } from './image-checks.ts'
 import { checkSpec, ownJob } from './vm-checks.ts'
 
 export function ownQueue(request: Request, answer: Answer<'queue.look'>): Answer<'queue.look'> {
@@ -29,9 +30,12 @@ export function* queued(request: Request<Params<'queue.add'>>): Routine {
     if (!found.some((each) => each.image === image && each.bytes === bytes))
       deny(request, `image ${name} is not as a catalog has it`, 'the same command again')
   if (method === 'vm.create') checkSpec(request, params.spec, site)
+  if (method === 'vm.create') yield* ofSpec({ ...request, params: { spec: params.spec, site } })
   if (method !== 'vm.set') return
   // A VM whose creation waits too has no spec to see, so all of the change counts as new.
   const before = detail?.spec ?? vmSpec.parse({ name: vm, project, disks: [{ sizeMiB: 1 }] })
   const { health: _, ...changes } = params.changes
-  checkSpec(request, must(changeSpec(before, detail ? params.changes : changes)), site, before)
+  const spec = must(changeSpec(before, detail ? params.changes : changes))
+  checkSpec(request, spec, site, before)
+  yield* ofSpec({ ...request, params: { spec, site } }, before)
 }

@@ -1,7 +1,8 @@
-/** A request of an operator whose role holds only in a project or at a site, and the form of the rules for it (table.ts). */
+/** A request of an operator or a site whose role holds only in a project or at a site, and the form of the rules for it (table.ts). */
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
-import type { Method } from '../../rpc/operations.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { RequestName } from '../../rpc/operations.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
 import type { Context } from '../../features/context.ts'
@@ -9,7 +10,9 @@ import type { Context } from '../../features/context.ts'
 export type Request<P = unknown> = {
   readonly context: Context
   readonly rights: Rights
-  readonly method: Method
+  readonly method: RequestName
+  /** The asking peer of a limited site; undefined for an operator. */
+  readonly from: PeerId | undefined
   /** A check puts the id of what it has looked at in place of its name, so that the handler cannot find something else. */
   readonly params: P
   /** Ids of the jobs that this operator has started through this peer. */
@@ -49,3 +52,22 @@ export const without =
     for (const key of keys)
       if (request.params[key]) deny(request, `with ${key} it needs a role in the whole mesh`)
   }
+
+/** For what the projects of a site share. */
+export function allProjects(request: Request): void {
+  if (request.rights.project !== undefined) deny(request, 'it concerns all projects')
+}
+
+export function demandSite(request: Request, name: string, next?: string): void {
+  if (request.rights.site !== undefined) demand(request, { ...request.rights, site: name }, next)
+}
+
+export const demandProject = (request: Request, of: Scope, next?: string): void =>
+  demand(request, { ...request.rights, project: ownerOf(of) }, next)
+
+export const thisSite: Check = (request) =>
+  demandSite(
+    request,
+    request.context.config.identity.siteName,
+    `the same command with a --peer of ${request.rights.site}`,
+  )

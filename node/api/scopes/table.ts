@@ -1,10 +1,17 @@
 /**
- * What each operation concerns, for operators whose role holds only in a project or at a site (gate.ts). Each operation is in exactly one
- * rule, which test/node/api/scopes.test.ts checks. The table of docs/reference/permissions.md is printed from this.
+ * Who may ask what. Each operation, and each question that other sites can send, is in exactly one rule (test/node/api/scopes.test.ts):
+ *
+ *   checks, shows   for an operator whose role holds only in a project or at a site, and for a limited site (gate.ts)
+ *   free            a relation by which another site needs neither a role nor a signature (relations.ts)
+ *   signed          what a signature must cover at a site that names signers. Without it: nothing for what viewers may ask, the same
+ *                   request for any other operation, and a question is refused
+ *
+ * The tables of docs/reference/permissions.md are printed from this.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Routine } from '../../base/routine.ts'
-import type { Answer, Method, Params } from '../../rpc/operations.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { Answer, Params, RequestName } from '../../rpc/operations.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { covers } from '../../state/rights.ts'
@@ -22,26 +29,38 @@ import {
   type Request,
   without,
 } from './request.ts'
+import { type Demand, SIGNED } from '../signers/requests.ts'
+import { mayReadVm } from '../../toolkit/relations.ts'
+import type { Context } from '../../features/context.ts'
+import * as relation from './relations.ts'
+import * as image from './image-checks.ts'
 import * as cut from './answers.ts'
 import * as mesh from './mesh-checks.ts'
 import * as vm from './vm-checks.ts'
 
-type Rule = {
+type OfPeers<P> = {
+  readonly free?: relation.Relation<P>
+  readonly signed?: (context: Context, params: P, from: PeerId) => Demand
+}
+
+type Rule = OfPeers<never> & {
   /** For the docs. */
   readonly about: string
-  readonly methods: readonly Method[]
+  readonly methods: readonly RequestName[]
   readonly isForAdmins?: true
   readonly checks: readonly Check<never>[]
-  readonly shows: ((request: Request, answer: never) => unknown) | undefined
+  readonly shows?: (request: Request, answer: never) => unknown
 }
 
 const rules =
-  (about: string, role: Pick<Rule, 'isForAdmins'> = {}) =>
-  <M extends Method>(
+  (about: string, common: Pick<Rule, 'free' | 'isForAdmins' | 'signed'> = {}) =>
+  <M extends RequestName>(
     methods: readonly M[],
     checks: readonly Check<Params<NoInfer<M>>>[],
-    shows?: (request: Request, answer: Answer<NoInfer<M>>) => unknown,
-  ): Rule => ({ about, ...role, methods, checks, shows })
+    more?: ((request: Request, answer: Answer<NoInfer<M>>) => unknown) | OfPeers<Params<NoInfer<M>>>,
+  ): Rule => ({ about, ...common, methods, checks, ...(typeof more === 'function' ? { shows: more } : more) })
+
+const UNSIGNED = { signed: () => undefined }
 
 const anyone = rules('anything; a list shows only what is in it')
 const ofVm = rules("the VM's project and site")
@@ -54,6 +73,13 @@ const wholeSite = rules('the site, with all its projects')
 const wholeMesh = rules('the whole mesh')
 const admins = rules('that of the other operator; for admins', { isForAdmins: true })
 const meshAdmins = rules('the whole mesh; for admins', { isForAdmins: true })
+
+const everyPeer = rules('nothing: every peer needs it, or the gossip has it', { free: relation.always })
+const trying = rules('nothing: it tells whether something could be done', { free: relation.always })
+const reading = rules('the site that is asked, which needs no signature for it', UNSIGNED)
+const ofData = rules("the VM's site, or a relation to the VM")
+const storing = rules("the VM's site, at a trusted one; else the site that is asked")
+const trusted = rules('the whole mesh')
 
 /** The disks of VMs are images too, which have ids and no names. */
 const namedImage: Check<{ name: string }> = (request) => {
@@ -95,7 +121,7 @@ export const RULES: readonly Rule[] = [
   // `guest.connect` needs a ticket, and the request for that is checked.
   anyone(['operator.places', 'host.abilities', 'guest.connect'], []),
   // The signed request follows, and is checked.
-  anyone(['signature.present'], []),
+  anyone(['signature.present'], [], UNSIGNED),
   anyone(['signer.list'], [], cut.those(hasSite)),
   anyone(['status'], [], cut.status),
   anyone(['site.list'], [], (request, all) => all.filter(({ name }) => hasSite(request, { site: name }))),
@@ -123,8 +149,8 @@ export const RULES: readonly Rule[] = [
   anyone(['operator.list'], [], ({ rights }, all) => all.filter((each) => covers(rights, each))),
   anyone(['token.list'], [], cut.those(mesh.hasToken)),
   anyone(['image.list'], [], cut.images),
-  anyone(['image.show'], [], (request, image) => cut.images(request, [image])[0]),
-  anyone(['image.plan', 'image.search', 'image.locations'], [namedImage]),
+  anyone(['image.show'], [image.named], (request, shown) => cut.images(request, [shown])[0]),
+  anyone(['image.plan', 'image.search', 'image.locations'], [namedImage, image.named]),
   anyone(['job.list'], [], vm.jobsIn),
   anyone(['job.list-all'], [], (request, all) => ({ ...all, jobs: vm.jobsIn(request, all.jobs) })),
   anyone(['events'], [], cut.events),
@@ -133,27 +159,32 @@ export const RULES: readonly Rule[] = [
   anyone(['history'], [], cut.history),
   anyone(['usage'], [ownUsage]),
 
-  ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm]),
-  ofVm(['vm.show', 'vm.explain', 'vm.user-data', 'vm.addresses', 'vm.logs'], [vm.vm]),
+  ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm, image.ofSpec]),
+  ofVm(['vm.create-here'], [mesh.thisSite, vm.newHere], { signed: SIGNED['vm.create-here'] }),
+  ofVm(['vm.show', 'vm.explain', 'vm.addresses', 'vm.logs'], [vm.vm]),
+  ofVm(['vm.user-data', 'vm.variables'], [vm.vm], { free: relation.destination }),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.forward'], [vm.vm]),
-  ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.snapshot', 'vm.export'], [vm.vm]),
-  ofVm(['vm.set'], [vm.changedVm]),
+  ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.export'], [vm.vm]),
+  ofVm(['vm.snapshot'], [vm.vm], { signed: SIGNED['vm.snapshot'] }),
+  ofVm(['vm.set'], [vm.changedVm], { signed: SIGNED['vm.set'] }),
   ofVm(['vm.protect'], [vm.changedRule]),
-  ofVm(['vm.move'], [without('assigned'), vm.vm, vm.target]),
-  ofVm(['vm.forecast', 'vm.rehearse'], [vm.vm, vm.target]),
+  ofVm(['vm.move'], [vm.unassigned, vm.vm, vm.target], { free: relation.wayBack }),
+  ofVm(['vm.forecast'], [vm.vm, vm.target], { signed: SIGNED['vm.forecast'] }),
+  ofVm(['vm.rehearse'], [vm.vm, vm.target]),
   ofVm(['vm.move-batch'], [vm.vms, vm.target]),
   ofVm(['vm.snapshot.group'], [vm.vms]),
   ofVm(['point.list', 'point.show'], [vm.points]),
-  ofVm(['point.contents', 'point.export', 'vm.files', 'vm.snapshot.delete'], [vm.point]),
+  ofVm(['point.contents', 'point.export', 'vm.snapshot.delete'], [vm.point]),
+  ofVm(['vm.files'], [vm.point], { signed: SIGNED['vm.files'] }),
   ofVm(['vm.restore'], [vm.restored]),
   ofVm(['vm.copy'], [vm.copied]),
   ofVm(['queue.look'], [], ownQueue),
   ofVm(['queue.add'], [queued]),
   ofVm(['job.show'], [], vm.ownJob),
-  ofVm(['job.cancel'], [without('force'), vm.job]),
+  ofVm(['job.cancel'], [without('force'), vm.job], { signed: SIGNED['job.cancel'] }),
 
-  ofVolume(['volume.create'], [newVolume]),
+  ofVolume(['volume.create'], [newVolume, image.ofVolume]),
   ofVolume(['volume.show', 'volume.delete'], [volume]),
 
   ofProject(['network.rule.list'], [mesh.network]),
@@ -182,8 +213,9 @@ export const RULES: readonly Rule[] = [
   atSite(['peer.show'], [mesh.peer]),
   // A new VM may need a host that is asleep.
   atSite(['peer.wake'], [without('step'), mesh.peer]),
-  atSite(['image.import'], [without('replace'), mesh.thisSite]),
-  atSite(['image.pull'], [namedImage, mesh.thisSite]),
+  atSite(['image.import'], [mesh.thisSite, image.imported]),
+  atSite(['image.pull'], [namedImage, mesh.thisSite, image.named]),
+  atSite(['image.remove'], [mesh.thisSite, image.removed]),
 
   wholeSite(['site.protect'], [mesh.thisSite, siteRule]),
   wholeSite(['peer.label', 'peer.drained'], [mesh.allProjects, mesh.peer]),
@@ -200,18 +232,17 @@ export const RULES: readonly Rule[] = [
   })),
   wholeSite(['capacity'], [mesh.allProjects], cut.those(hasSite)),
   wholeSite(['vm.plan', 'tunnel.list', 'peer.dial-backs', 'alert.test'], [mesh.allProjects, mesh.thisSite]),
-  wholeSite(['image.verify', 'image.rename', 'image.remove'], [mesh.allProjects, mesh.thisSite]),
+  wholeSite(['image.verify', 'image.rename'], [mesh.allProjects, mesh.thisSite]),
 
   wholeMesh(['problems', 'links', 'round-trips', 'audit.list', 'audit.verify'], [mesh.wholeMesh]),
   wholeMesh(['raft.list', 'raft.health', 'raft.cuts', 'raft.transfer', 'site.witnesses'], [mesh.wholeMesh]),
   // No quota refuses these.
-  wholeMesh(['vm.failover.plan', 'vm.failover', 'site.recover.plan', 'site.recover'], [mesh.wholeMesh]),
+  wholeMesh(['vm.failover.plan', 'vm.failover', 'site.recover.plan'], [mesh.wholeMesh]),
+  wholeMesh(['site.recover'], [mesh.wholeMesh], { signed: SIGNED['site.recover'] }),
   // A host keeps data of VMs of any site and project.
   wholeMesh(['replica.list', 'replica.delete', 'image.kept', 'image.kept.delete', 'df'], [mesh.wholeMesh]),
-  wholeMesh(
-    ['image.export', 'image.publish', 'image.unpublish', 'image.pin', 'image.prune'],
-    [mesh.wholeMesh],
-  ),
+  wholeMesh(['image.export', 'image.publish', 'image.unpublish', 'image.prune'], [mesh.wholeMesh]),
+  wholeMesh(['image.pin'], [mesh.wholeMesh], { signed: SIGNED['image.pin'] }),
   wholeMesh(
     ['backup.open', 'backup.list', 'backup.create', 'backup.restore', 'backup.recover'],
     [mesh.wholeMesh],
@@ -226,5 +257,57 @@ export const RULES: readonly Rule[] = [
   // A peer has all rights, and a viewer's token reads all sites.
   meshAdmins(['token.create', 'token.create-viewer'], [mesh.wholeMesh]),
   meshAdmins(['project.create', 'project.set', 'project.delete'], [mesh.wholeMesh]),
-  meshAdmins(['peer.remove', 'site.remove', 'site.witness', 'raft.snapshot.save'], [mesh.wholeMesh]),
+  meshAdmins(['peer.remove', 'site.remove', 'site.limit', 'site.grant'], [mesh.wholeMesh]),
+  meshAdmins(['raft.snapshot.save', 'raft.confirm'], [mesh.wholeMesh]),
+  meshAdmins(['site.witness'], [mesh.wholeMesh], { signed: SIGNED['site.witness'] }),
+
+  // Questions between peers.
+  everyPeer(['raft.read', 'raft.electable', 'raft.kept', 'digests.read', 'digests.fresh'], []),
+  everyPeer(['vm.find', 'vm.page'], []),
+  trying(
+    ['move.check', 'move.check-host', 'move.cost', 'secrets.check', 'image.vouch', 'failover.check'],
+    [],
+  ),
+  reading(['job.page', 'job.recorded', 'history.read', 'load.read', 'round-trips.read'], [mesh.thisSite]),
+  reading(['capacity.read', 'device.here', 'project.here', 'volume.page', 'usage.read'], [mesh.thisSite]),
+  reading(['peer.votes', 'peer.lives', 'site.offer', 'failover.place', 'point.meet'], [mesh.thisSite]),
+  reading(['network.overlaps', 'network.users', 'network.applied', 'network.entrance'], [mesh.thisSite]),
+  reading(['queue.seen'], [mesh.site]),
+  reading(['recovery.remains'], [mesh.wholeMesh], { free: relation.givenUp }),
+  reading(['image.find'], [image.catalog], (_, found) =>
+    found.filter(({ project }) => project === undefined),
+  ),
+  reading(['point.page'], [], ({ context, from = '' }, { hasMore, points }) => ({
+    points: points.filter((each) => mayReadVm(context, from, each.vm)),
+    hasMore,
+  })),
+  reading(['point.frees'], [relation.readVm]),
+
+  ofData(['point.read'], [relation.readVm], { free: relation.reader, signed: SIGNED['point.read'] }),
+  ofData(['point.delete'], [relation.readVm], { free: relation.followed, signed: SIGNED['point.delete'] }),
+  ofData(['point.prove'], [mesh.thisSite, relation.notViewer], { free: relation.offered, ...UNSIGNED }),
+  ofData(['point.follow'], [mesh.thisSite], { free: relation.formerHost }),
+  ofData(['backup.capture'], [relation.readVm], { free: relation.writer }),
+  // It is sent only by the VM's home.
+  ofData(['kept.delete'], [], { signed: SIGNED['kept.delete'] }),
+  ofData(['move.permit'], [mesh.thisSite], { free: relation.invited, signed: SIGNED['move.permit'] }),
+  ofData(['move.reserve'], [mesh.thisSite], { free: relation.expected }),
+  ofData(['guest.check'], [mesh.thisSite], { free: relation.invitedCheck }),
+
+  storing(['replica.offer', 'backup.exists'], [relation.mayStore], UNSIGNED),
+  storing(['backup.tend'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
+
+  trusted(
+    ['fleet.keep', 'peer.stores', 'network.probe-source', 'network.probe-target'],
+    [mesh.wholeMesh],
+    UNSIGNED,
+  ),
+  // A job asks these, which cannot sign.
+  trusted(['plan.store', 'backup.revive'], [mesh.wholeMesh]),
+  trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
+  trusted(['failover.run'], [mesh.wholeMesh], { signed: SIGNED['failover.run'] }),
 ]
+
+const byName = new Map(RULES.flatMap((rule) => rule.methods.map((method) => [method, rule] as const)))
+
+export const ruleOf = (method: RequestName): Rule | undefined => byName.get(method)

@@ -21,7 +21,18 @@ import { specChangesFor } from '../../vm/rule-changes.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { type Check, demand, deny, hasProject, hasSite, hasVm, ownerOf, type Request } from './request.ts'
+import {
+  type Check,
+  demand,
+  deny,
+  hasProject,
+  hasSite,
+  hasVm,
+  ownerOf,
+  type Request,
+  without,
+} from './request.ts'
+import { ofSpec } from './image-checks.ts'
 
 type Named = { name: string }
 
@@ -55,15 +66,35 @@ export function* vms(request: Request<{ names: string[] }>): Routine {
 }
 
 export function* changedVm(request: Request<Params<'vm.set'>>): Routine {
-  const { protect, spec, vm: shown } = yield* vm(request)
-  checkSpec(request, must(changeSpec(spec, request.params.changes)), shown.site, { ...spec, protect })
+  yield* checkChange(request, yield* vm(request), request.params.changes)
 }
 
 export function* changedRule(request: Request<Params<'vm.protect'>>): Routine {
-  const { protect, spec, vm: shown } = yield* vm(request)
-  const changes = specChangesFor({ protect, spec }, request.params)
-  checkSpec(request, must(changeSpec(spec, changes)), shown.site, { ...spec, protect })
+  const shown = yield* vm(request)
+  yield* checkChange(request, shown, specChangesFor(shown, request.params))
 }
+
+function* checkChange(
+  request: Request,
+  { protect, spec, vm: shown }: Answer<'vm.show'>,
+  changes: Params<'vm.set'>['changes'],
+): Routine {
+  const changed = must(changeSpec(spec, changes))
+  checkSpec(request, changed, shown.site, { ...spec, protect })
+  const isDropped = (rule: object): boolean =>
+    !changed.protect?.backups?.some((each) => isDeepStrictEqual(each, rule))
+  // A VM without a rule of its own keeps that of its site.
+  if ((changed.protect ?? spec.protect) !== undefined && protect?.backups?.some(isDropped))
+    deny(request, 'a rule for backups stays with the VM')
+  yield* ofSpec({ ...request, params: { spec: changed, site: shown.site } }, spec)
+}
+
+export const newHere: Check<Params<'vm.create-here'>> = (request) =>
+  checkSpec(request, request.params.spec, request.context.config.identity.siteName)
+
+/** A peer that carries out a plan assigns the job of each step. */
+export const unassigned: Check<Params<'vm.move'>> = (request) =>
+  request.from === undefined ? without('assigned')(request) : undefined
 
 export const newVm: Check<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>> = (request) => {
   const { context, params } = request

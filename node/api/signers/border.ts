@@ -19,8 +19,9 @@ import type { Challenge } from '../../rpc/operations/signers.ts'
 import { mayAsk, operationOf } from '../../rpc/roles.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
-import { demandOfCommand, isMeshCommand } from './mesh-commands.ts'
-import { type Covers, demandOf, type Typed } from './requests.ts'
+import { refusesLimited } from '../scopes/mesh-commands.ts'
+import { demandOfCommand, isMeshCommand, removersOf } from './mesh-commands.ts'
+import type { Covers, Typed } from './requests.ts'
 import type { Context } from '../../features/context.ts'
 
 type Asked = Pick<Challenge, 'site' | 'asker' | 'question'>
@@ -66,10 +67,8 @@ export class Border {
   }
 
   /** For a peer that is not of this site. */
-  refusesPeer(asker: PeerId, question: string, params: unknown): Failure | undefined {
-    const context = this.#context()
-    const demand = this.isClosed ? demandOf(context, asker, question, params) : undefined
-    return demand && this.#use({ site: context.config.identity.site, asker, question }, demand)
+  refusesUnsigned(asker: PeerId, question: string, demand: Covers | 'inside'): Failure | undefined {
+    return this.#use({ site: this.#context().config.identity.site, asker, question }, demand)
   }
 
   /** Any peer can admit an operator at another machine, so each of them is outside. `params` are unchecked. */
@@ -83,14 +82,16 @@ export class Border {
     return asked && this.#use({ site, asker, question }, (typed) => digestOf(typed) === digestOf(asked))
   }
 
-  /** On behalf of any site, by the keys that it has published. */
+  /** By the rights of the asker's site; then on behalf of any site, by the keys that it has published. */
   refusesCommand(asker: PeerId, command: MeshCommand): Failure | undefined {
     const context = this.#context()
     const { state } = context.agreement.mesh
+    const refused = refusesLimited(state, asker, command, context.ports.clock.wallMs())
+    if (refused !== undefined) return refused
     const { site, demand } = demandOfCommand(context, command)
-    if (site === undefined || site === state.peers[asker]?.site || !namesSigners(state, site))
-      return undefined
-    return this.#use({ site, asker, question: command.kind }, demand)
+    if (site === undefined || site === state.peers[asker]?.site) return undefined
+    const asked = { site, asker, question: command.kind }
+    return namesSigners(state, site) && this.#keysFor(asked).length > 0 ? this.#use(asked, demand) : undefined
   }
 
   /** Makes a pass of a signature. @throws GodwitError FRAME_INVALID */
@@ -133,11 +134,11 @@ export class Border {
   }
 
   #keysFor({ question, site }: Asked): readonly string[] {
-    const { agreement, config } = this.#context()
-    const { signers: own = [] } = config
-    if (!isMeshCommand(question)) return own
-    // A thief who names a key on a stolen host must not make that host impossible to remove.
-    return [...signersOf(agreement.mesh.state, site), ...(question === 'peer-remove' ? own : [])]
+    const { agreement, config, ports } = this.#context()
+    const { state } = agreement.mesh
+    if (!isMeshCommand(question)) return config.signers ?? []
+    const isEnding = question === 'peer-remove' || question === 'site-limit'
+    return isEnding ? removersOf(state, site, ports.clock.wallMs()) : signersOf(state, site)
   }
 
   #challenge({ asker, question, site }: Asked, expiresMs: number): Challenge {
@@ -176,6 +177,7 @@ const NAMES: Readonly<Record<string, string>> = {
   'move.permit': 'vm move',
   'move.reserve': 'vm move',
   'site-give-up': 'site recover',
+  'point.read': 'reading a recovery point',
   'way-open': 'a way into a network',
   'way-close': 'closing a way into a network',
   admit: 'a join token of another site',

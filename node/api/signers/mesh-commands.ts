@@ -4,10 +4,12 @@
  */
 import { compareHomes } from '../../../protocols/epoch.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
-import { homeOf, type MeshState, siteNamed } from '../../state/mesh.ts'
+import { homeOf, type MeshState, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
-import { findTarget } from '../../toolkit/lookup.ts'
-import { type Covers, meansPeer, type Typed } from './requests.ts'
+import { namesSigners, signersOf } from '../../state/signers.ts'
+import { isLimited } from '../../state/site-rights.ts'
+import { findTarget, meansPeer } from '../../toolkit/lookup.ts'
+import type { Covers, Typed } from './requests.ts'
 import type { Context } from '../../features/context.ts'
 
 type Row<Command> = {
@@ -37,6 +39,11 @@ export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & 
     covers: (context, { site }, { method, params }) =>
       method === 'site.overdraw' && !params.dryRun && meansSite(context, params.name, site),
   },
+  'site-limit': {
+    site: (_, { site }) => site,
+    covers: (context, { site = '' }, { method, params }) =>
+      method === 'site.limit' && !params.dryRun && meansSite(context, params.name ?? '', site),
+  },
   'site-give-up': {
     site: (_, { site }) => site,
     covers: (context, { site, to }, { method, params }) =>
@@ -64,15 +71,45 @@ export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & 
   'way-close': { site: ({ peers }, { host }) => peers[host]?.site },
 }
 
+/**
+ * The keys that can remove the hosts of a site, or limit it. A thief names a key on a stolen host, and must neither shield it by that, nor
+ * get a key that removes others. So these count too: the keys that the site has lately given up, and those on which the mesh's first
+ * site agrees with all others that name any. A limited site needs no consent, unless a trusted site shares its key.
+ */
+export function removersOf(mesh: MeshState, site: string, wallMs: number): string[] {
+  const formerOf = (id: string): string[] =>
+    peersOfSite(mesh, id).flatMap((peer) => {
+      const { keys = [], untilMs = 0 } = mesh.peers[peer]?.formerSigners ?? {}
+      return wallMs <= untilMs ? keys : []
+    })
+  const own = [...signersOf(mesh, site), ...formerOf(site)]
+  const others = Object.values(mesh.sites).filter(
+    ({ id, limits }) => id !== site && limits === undefined && namesSigners(mesh, id),
+  )
+  if (isLimited(mesh, site)) {
+    const keys = others.flatMap(({ id }) => signersOf(mesh, id))
+    return own.some((key) => keys.includes(key)) ? [...own, ...keys] : []
+  }
+  const first = others.find(({ founder, id }) => founder === mesh.founder && formerOf(id).length === 0)
+  const isAgreed = (key: string): boolean => others.every(({ id }) => signersOf(mesh, id).includes(key))
+  return [...own, ...(first === undefined ? [] : signersOf(mesh, first.id).filter(isAgreed))]
+}
+
 export const isMeshCommand = (name: string): boolean => Object.hasOwn(MESH.rows, name)
+
+const rowOf = (command: MeshCommand) => (GUARDED[command.kind] ?? {}) as Partial<Row<MeshCommand>>
+
+/** The site from which a command takes something. */
+export const guardedSite = (mesh: MeshState, command: MeshCommand, wallMs: number): string | undefined =>
+  rowOf(command).site?.(mesh, command, wallMs)
 
 export function demandOfCommand(
   context: Context,
   command: MeshCommand,
 ): { site: string | undefined; demand: Covers | 'inside' } {
-  const { covers, site } = (GUARDED[command.kind] ?? {}) as Partial<Row<MeshCommand>>
+  const { covers } = rowOf(command)
   return {
-    site: site?.(context.agreement.mesh.state, command, context.ports.clock.wallMs()),
+    site: guardedSite(context.agreement.mesh.state, command, context.ports.clock.wallMs()),
     demand: covers === undefined ? 'inside' : (typed) => covers(context, command, typed),
   }
 }

@@ -1,16 +1,12 @@
-/**
- * What a site that names signers demands of each request of another site. Without a row here, an operation that viewers may ask needs
- * nothing, any other operation needs a signature of the same request, and a question between peers is refused.
- */
+/** What a signature must cover for a request of another site. The rows of node/api/scopes/table.ts name these. */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { digestOf } from '../../../protocols/signatures.ts'
-import { isMethod, type Method, type Params, type RequestName } from '../../rpc/operations.ts'
+import type { Method, Params, RequestName } from '../../rpc/operations.ts'
 import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
-import { mayAsk } from '../../rpc/roles.ts'
 import { homeOf } from '../../state/mesh.ts'
-import { invitationOf, isHere, isInvited } from '../../toolkit/invitations.ts'
+import { isHere } from '../../toolkit/invitations.ts'
 import { jobsNamed } from '../../toolkit/jobs/names.ts'
-import { find, findInMesh, findPeer, findVm } from '../../toolkit/lookup.ts'
+import { find, findInMesh, findVm, meansPeer } from '../../toolkit/lookup.ts'
 import type { Context } from '../../features/context.ts'
 
 /** What a signer has asked for. */
@@ -21,61 +17,7 @@ export type Demand = Covers | 'inside' | undefined
 
 type Rule<P> = (context: Context, params: P, from: PeerId) => Demand
 
-/** By the reason why they need nothing. */
-export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
-  'it reads what viewers may see': [
-    'point.page',
-    'point.frees',
-    'job.page',
-    'job.recorded',
-    'vm.find',
-    'queue.seen',
-    'vm.page',
-    'image.find',
-    'digests.read',
-    'digests.fresh',
-    'history.read',
-    'load.read',
-    'round-trips.read',
-
-    'raft.read',
-    'raft.electable',
-    'raft.kept',
-    'peer.votes',
-    'peer.lives',
-    'capacity.read',
-    'device.here',
-    'project.here',
-    'volume.page',
-    'usage.read',
-    'network.overlaps',
-    'network.users',
-    'network.applied',
-    'recovery.remains',
-  ],
-  'it tells whether something could be done': [
-    'backup.exists',
-    'move.check',
-    'move.check-host',
-    'move.cost',
-    'site.offer',
-    'network.entrance',
-    'failover.check',
-    'failover.place',
-    'image.vouch',
-    'secrets.check',
-  ],
-  'it is answered only to the destination of a move that this site began': ['vm.user-data', 'vm.variables'],
-  'it continues a snapshot that this site began': ['point.meet'],
-  'it checks a signature': ['signature.present', 'fleet.keep'],
-  'it stores data that never runs unasked, within the quota': ['replica.offer'],
-  'it only keeps the copies of a drained host from being lost': ['peer.stores'],
-  'signers do not hide data': ['point.read'],
-  'networks belong to the mesh': ['network.probe-source', 'network.probe-target'],
-}
-const harmless: ReadonlySet<string> = new Set(Object.values(HARMLESS).flat())
-
-export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
+export const SIGNED = {
   'vm.create-here':
     (context, { images, ...terms }) =>
     ({ method, params }) =>
@@ -92,48 +34,31 @@ export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
           ),
       ),
   // An older peer on the way may drop `intact`.
-  'vm.set': (context, params) => same(context, 'vm.set', params, 'intact'),
+  'vm.set': (context, params) => sameRequest(context, 'vm.set', params, 'intact'),
   // It stores the disks, and tells the destination their ids.
-  'vm.forecast': (context, params) => same(context, 'vm.forecast', params),
-  'vm.move': (context, params, from) =>
-    isWayBack(context, params, from) ? undefined : same(context, 'vm.move', params),
+  'vm.forecast': (context, params) => sameRequest(context, 'vm.forecast', params),
   'move.permit'(context, { checks, name, vm }) {
-    if (isInvited(context, vm, checks)) return undefined
     return ({ method, params }) =>
       method === 'vm.move' &&
       meansVm(context, params.name, vm, name) &&
       isHere(context, params.to) &&
       isSame(params.checks, checks)
   },
-  'move.reserve': (context, { m, vm }) =>
-    insideUnless(context.agreement.site.state.reservations[vm]?.m === m || isInvited(context, vm)),
-  'guest.check': (context, { checks, name }) =>
-    insideUnless(invitationOf(context, name)?.checks === digestOf(checks)),
-  // The command carries its plan out itself, and signs each step.
-  'plan.store': () => 'inside',
   // Every peer is asked, until one has the job.
   'job.cancel': (context, params) =>
-    jobsNamed(context, params.name).length === 0 ? undefined : same(context, 'job.cancel', params),
+    jobsNamed(context, params.name).length === 0 ? undefined : sameRequest(context, 'job.cancel', params),
   // That of several VMs is asked by a job, which cannot sign.
   'vm.snapshot': (context, params) =>
-    params.group === undefined ? same(context, 'vm.snapshot', params) : 'inside',
+    params.group === undefined ? sameRequest(context, 'vm.snapshot', params) : 'inside',
   'vm.files': (context, asked) => (typed) =>
     typed.method === 'vm.files' &&
-    same(context, 'vm.files', asked, 'point')(typed) &&
+    sameRequest(context, 'vm.files', asked, 'point')(typed) &&
     meansPoint(context, typed.params.point, asked.name, asked.point),
-  'point.delete'(context, { id, name, takenUnder }, from) {
-    // The snapshot has followed its VM.
-    if (takenUnder !== undefined && isAtHome(context, name, from)) return undefined
+  'point.delete'(context, { id, name }) {
     return ({ method, params }) =>
       method === 'vm.snapshot.delete' &&
       meansVm(context, params.name, name) &&
       meansPoint(context, params.point, name, id)
-  },
-  'point.follow'({ agreement: { mesh } }, { holder, name }, from) {
-    const move = mesh.state.moves[name]
-    return insideUnless(
-      holder === from && move?.state === 'taken' && move.from === mesh.state.peers[from]?.site,
-    )
   },
   'failover.recover':
     (context, { name }) =>
@@ -149,22 +74,17 @@ export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
       (fork === undefined ? params.force : fork === (params.as ?? fork)),
   'site.recover': (context, asked) => (typed) =>
     typed.method === 'site.recover' &&
-    same(context, 'site.recover', asked, 'to')(typed) &&
+    sameRequest(context, 'site.recover', asked, 'to')(typed) &&
     (typed.params.to === asked.to || meansPeer(context, typed.params.to, asked.to)),
   'site.witness': (context, asked) => (typed) =>
     typed.method === 'site.witness' &&
-    same(context, 'site.witness', asked, 'peer')(typed) &&
+    sameRequest(context, 'site.witness', asked, 'peer')(typed) &&
     (typed.params.peer === asked.peer || meansPeer(context, typed.params.peer ?? '', asked.peer ?? '')),
-  'backup.capture'(context, { name }, from) {
-    const grant = context.vms.grantOf(name)
-    const rules = (grant && context.points.ruleOf(grant).backups) ?? []
-    return insideUnless(rules.some(({ via }) => meansPeer(context, via, from)))
-  },
-  // It is asked by a job, which cannot sign.
-  'backup.revive': () => 'inside',
   // A drill would run the other site's guest here.
-  'backup.tend': (context, { name, rule }, from) =>
-    insideUnless(rule.drill === undefined && isAtHome(context, name, from)),
+  'backup.tend': ({ agreement: { mesh } }, { name, rule }, from) =>
+    rule.drill === undefined && homeOf(mesh.state, name).site === mesh.state.peers[from]?.site
+      ? undefined
+      : 'inside',
   'kept.delete':
     (context, { vm, ...terms }) =>
     ({ method, params }) =>
@@ -179,18 +99,17 @@ export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
       meansPeer(context, params.peer ?? '', context.config.identity.peer) &&
       params.undo === undo &&
       (!IMAGE_ID.test(params.name) || params.name === name),
-}
+  'point.read':
+    (context, { name }) =>
+    ({ method, params }) =>
+      READERS.has(method) && meansVm(context, (params as { name: string }).name, name),
+} satisfies { readonly [M in RequestName]?: Rule<Params<M>> }
 
-export function demandOf(context: Context, from: PeerId, method: string, params: unknown): Demand {
-  const rule = RULES[method as RequestName] as Rule<unknown> | undefined
-  if (rule !== undefined) return rule(context, params, from)
-  if (harmless.has(method)) return undefined
-  if (!isMethod(method)) return 'inside'
-  return mayAsk('viewer', method) ? undefined : same(context, method, params as object)
-}
+/** Operations that read a point of the VM that they name, before any job. */
+const READERS: ReadonlySet<string> = new Set(['point.contents', 'vm.copy', 'vm.failover', 'vm.failover.plan'])
 
 /** The same request, except that its name may have become an id. `apart`: a parameter that the caller compares. */
-const same =
+export const sameRequest =
   (context: Context, method: Method, asked: { readonly name?: string }, apart = 'name'): Covers =>
   (typed) => {
     const [{ name = '' }, { name: id = '' }] = [typed.params as typeof asked, asked]
@@ -204,8 +123,6 @@ const same =
   }
 
 const isSame = (one: unknown, other: unknown): boolean => digestOf([one]) === digestOf([other])
-
-const insideUnless = (isAllowed: boolean): Demand => (isAllowed ? undefined : 'inside')
 
 /** `told`: its name, if this site has not heard of it. */
 function meansVm(context: Context, typed: string, id: VmId, told?: string): boolean {
@@ -227,11 +144,6 @@ const meansJob = (context: Context, typed: string, id: string): boolean =>
     .map((job) => job.id)
     .join() === id
 
-export function meansPeer(context: Context, typed: string, asked: string): boolean {
-  const [one, other] = [findPeer(context, typed), findPeer(context, asked)]
-  return one.ok && other.ok && one.value.id === other.value.id
-}
-
 /** A command that names no point leaves the choice to its peer. */
 function meansPoint({ points }: Context, typed: string | undefined, vm: VmId, id = ''): boolean {
   const name = points.holdings.of(vm).find(({ point }) => point.id === id)?.point.snapshot ?? ''
@@ -239,15 +151,4 @@ function meansPoint({ points }: Context, typed: string | undefined, vm: VmId, id
     typed === undefined ||
     [typed, typed.toUpperCase()].some((text) => findInMesh('point', text, [{ id, name }]).ok)
   )
-}
-
-const isAtHome = ({ agreement: { mesh }, config }: Context, vm: VmId, peer: PeerId): boolean =>
-  homeOf(mesh.state, vm).site === mesh.state.peers[peer]?.site &&
-  mesh.state.peers[peer].site !== config.identity.site
-
-/** The source of a move with checks takes its VM back. */
-function isWayBack(context: Context, { checks, name, to }: Params<'vm.move'>, from: PeerId): boolean {
-  const isChecked = invitationOf(context, name)?.checks !== undefined
-  const isSource = context.agreement.mesh.state.moves[name]?.source === from
-  return isChecked && isSource && checks === undefined && meansPeer(context, to, from)
 }

@@ -424,6 +424,18 @@ export const EVENTS = {
     'operator',
     ({ operator, rights }) => `${operator} is ${rights} from now on`,
   ),
+  'site-rights': row<{ site: string; change: string }>(
+    'info',
+    'operator',
+    'site',
+    ({ change, site }) => `${site}: ${change}`,
+  ),
+  'recovery-confirmed': row<{ generation: string; by: string }>(
+    'warn',
+    'operator',
+    'generation',
+    ({ by, generation }) => `this peer follows generation ${generation} of the mesh, of which ${by} has told`,
+  ),
   'project-set': row<{ project: string; quota: string }>(
     'info',
     'project',

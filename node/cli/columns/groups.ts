@@ -155,6 +155,10 @@ export const GROUPS: Views = {
     { key: 'member', wide: true, value: (v) => v.member },
     { key: 'level', wide: true, right: true, value: (v) => v.level ?? null },
   ]),
+  'raft-confirmation': view<NonNullable<StatusView['unconfirmedRecovery']>>('generation', [
+    'generation',
+    'by',
+  ]),
   'raft-transfer': view<TransferView>('to', ['group', 'from', 'to', 'term']),
   'raft-snapshot': view<SnapshotView>('path', [
     'group',

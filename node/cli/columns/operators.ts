@@ -14,6 +14,7 @@ export const OPERATORS: Views = {
     { key: 'role', value: (v) => v.role ?? 'admin' },
     { key: 'project', value: (v) => v.project ?? '', text: (v) => v.project ?? 'all' },
     { key: 'site', value: (v) => v.site ?? '', text: (v) => v.site ?? 'all' },
+    { ...time<OperatorView>('ends', (v) => v.endsAt ?? ''), wide: true, isSparse: true, usual: '' },
   ]),
   signer: view<SignerView>('fingerprint', [
     'site',

@@ -24,6 +24,7 @@ import {
   WIDE,
   yesNo,
 } from './column.ts'
+import type { RightsChange } from '../../rpc/operations/site-rights.ts'
 import type { SleepView } from '../../rpc/operations/sleep.ts'
 
 const memory: Column<PeerView | SiteView> = {
@@ -37,6 +38,12 @@ export const metered: Column<Pick<SiteView, 'budget' | 'metered'>> = {
   isSparse: true,
   value: (v) => v.metered ?? null,
   text: (v) => (v.budget ? budgetText(v.budget) : v.metered ? 'yes' : 'no'),
+}
+
+function rightsText({ limited }: Pick<SiteView, 'limited'>): string {
+  if (limited === undefined) return 'trusted'
+  const roles = limited.grants.map(({ role, site }) => `${role} of ${site}`)
+  return ['limited', ...roles, ...limited.networks.map((name) => `network ${name}`)].join(', ')
 }
 
 const peer = view<PeerView>(fullName, [
@@ -103,6 +110,17 @@ export const PEERS: Views = {
     { ...seen, text: (v) => (v.peers === 0 ? '-' : seen.text(v)) },
     { key: 'id', wide: true, value: (v) => v.id },
     metered,
+    {
+      key: 'rights',
+      wide: true,
+      isSparse: true,
+      value: (v) => (v.limited ? rightsText(v) : null),
+      text: rightsText,
+    },
+  ]),
+  'site-rights': view<RightsChange>('site', [
+    { key: 'site', value: (v) => v.site, text: (v) => v.site || '(new sites)' },
+    { key: 'rights', value: rightsText },
   ]),
   witness: view<Answer<'site.witnesses'>[number]>('peer', [
     'peer',

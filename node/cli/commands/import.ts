@@ -6,7 +6,7 @@ export const IMPORT: Command = {
   summary: 'Print the specs of containers for a Compose file',
   about:
     'It changes nothing, and needs no peer. Comments at the top list the commands to type before and after `godwit apply`, and what was left behind. ' +
-    'The specs hold the values of all variables, also passwords.',
+    'What looks like a password is only in the user data of its spec, which viewers cannot read.',
   arguments: [{ name: 'file', summary: 'Compose file, or - for standard input', file: 'read' }],
   options: [
     {

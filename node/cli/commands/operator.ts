@@ -5,7 +5,7 @@ import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
-import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
+import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
 export const OPERATOR_COMMANDS: readonly Command[] = [
   {
@@ -56,7 +56,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
   },
   {
     name: 'operator set',
-    summary: 'Change the role of an operator, or where it holds',
+    summary: 'Change the role of an operator, where it holds, or for how long',
     about:
       '--project, --site and --mesh replace the whole scope; without them it stays. A peer that is cut off learns of the change when it is back.',
     arguments: [{ name: 'operator', summary: 'name or id, as in operator list' }],
@@ -64,6 +64,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
       { flags: '--role <role>', summary: 'its new role', choices: ['viewer', 'operator', 'admin'] },
       { flags: '--site <name>', summary: 'the role holds at this site only', complete: 'site' },
       ...SCOPE_FLAGS,
+      FOR,
       DRY_RUN,
     ],
     examples: [
@@ -72,8 +73,16 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     timeout: '10s',
     async run(session) {
       const [role, scope, dryRun] = [session.text('role'), scopeOf(session), session.has('dryRun')]
-      if ((role ?? scope) === undefined) usage('nothing to change: add --role, --project, --site or --mesh')
-      await session.print('operator', 'operator.set', { name: session.word('operator'), role, scope, dryRun })
+      const forMs = lifetimeOf(session)
+      if ((role ?? scope ?? forMs) === undefined)
+        usage('nothing to change: add --role, --project, --site, --mesh or --for')
+      await session.print('operator', 'operator.set', {
+        name: session.word('operator'),
+        role,
+        scope,
+        forMs,
+        dryRun,
+      })
       if (dryRun) session.note('nothing was changed')
       return 0
     },

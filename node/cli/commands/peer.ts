@@ -7,6 +7,8 @@ import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
+import { parseDuration } from '../../base/duration.ts'
+import type { RemovalView } from '../../rpc/views.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { REPLACE } from './peer-offline.ts'
@@ -104,10 +106,24 @@ export const PEER_COMMANDS: readonly Command[] = [
       'copies that no other host takes, is not removed. A removed peer keeps its data folder, ' +
       'and can join again with a new token.',
     arguments: [PEER],
-    options: [FORCE, YES, DRY_RUN],
+    options: [
+      FORCE,
+      {
+        flags: '--stolen',
+        summary:
+          'by force, with the peers, operators and tokens that it has admitted; lists what it could read',
+      },
+      {
+        flags: '--since <duration>',
+        summary: 'with --stolen: only those that it has admitted in this time, such as 3d',
+      },
+      YES,
+      DRY_RUN,
+    ],
     examples: [
       ['peer remove heron --yes', 'a peer that is reachable and has no VMs'],
       ['peer remove heron --force --yes', 'a peer that is lost for good'],
+      ['peer remove heron --stolen --dry-run', 'show what would end with it, and which secrets to replace'],
     ],
     timeout: '90s',
     run: (session) => remove(session, session.word('peer')),
@@ -275,8 +291,8 @@ async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Pro
 }
 
 async function remove(session: Session, name: string): Promise<number> {
-  const params = { name, force: session.has('force') }
   const own = name === 'self'
+  const params = { name, force: session.has('force'), ...(!own && theftOf(session)) }
   const command = own ? 'leave' : `peer remove ${name}`
   if (session.has('dryRun')) {
     const removal = await session.print('peer-removal', 'peer.remove', { ...params, dryRun: true })
@@ -284,12 +300,16 @@ async function remove(session: Session, name: string): Promise<number> {
       session.note(
         `${params.force ? 'it would take along' : 'other hosts would have to take'} ${removal.copies.join(', ')}`,
       )
+    noteTheft(session, removal, 'would end')
     session.note(`${shownWithSites(removal).peer} would be removed from the mesh`)
     return 0
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
+  if (session.has('stolen') && !session.has('yes'))
+    noteEnded(session, await session.get('peer.remove', { ...params, dryRun: true }), 'would end')
   if (!(await confirmed(session, command, question))) return 1
   const {
+    stolen,
     copies = [],
     isComplete,
     leaderless,
@@ -317,10 +337,33 @@ async function remove(session: Session, name: string): Promise<number> {
     session.note(
       `warning: group ${group} has no quorum now. godwit raft health --group ${group} names the peers that have its log. On one of them: godwit raft recover --group ${group}`,
     )
+  noteTheft(session, { stolen }, 'ended')
   if (own) {
     // Waits, so that a `godwit join` on the next line of a script finds the data folder unlocked.
     const state = (await session.closesWithin(STOP_MS_MAX)) ? 'has stopped' : 'is still stopping'
     session.note(`this peer ${state}, and keeps its data folder. To come back: godwit join`)
-  } else session.note(`to admit it again: godwit token create, then godwit join on ${peer}`)
+  } else if (stolen === undefined)
+    session.note(`to admit it again: godwit token create, then godwit join on ${peer}`)
   return 0
+}
+
+function theftOf(session: Session): { stolenMs?: number } {
+  const since = session.text('since')
+  if (!session.has('stolen')) return since === undefined ? {} : usage('--since goes with --stolen')
+  if (since === undefined) return { stolenMs: 0 }
+  const agoMs = parseDuration(since) ?? usage(`--since ${since}: write a duration: 12h, 3d`)
+  return { stolenMs: Math.max(0, Math.floor(session.io.nowMs() - agoMs)) }
+}
+
+type Theft = Pick<RemovalView, 'stolen'>
+
+function noteEnded(session: Session, { stolen }: Theft, verb: string): void {
+  if (stolen?.peers.length) session.note(`peers that ${verb} with it: ${stolen.peers.join(', ')}`)
+  if (stolen?.operators.length) session.note(`operators that ${verb} with it: ${stolen.operators.join(', ')}`)
+}
+
+function noteTheft(session: Session, theft: Theft, verb: string): void {
+  noteEnded(session, theft, verb)
+  if (theft.stolen?.exposed.length) session.note('replace the secrets and keys that it could read:')
+  for (const line of theft.stolen?.exposed ?? []) session.note(`  ${line}`)
 }

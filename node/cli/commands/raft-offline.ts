@@ -10,7 +10,9 @@ import type { Begun, Place, Prepared } from '../../cluster/data-folder/offline.t
 export async function recoverGroup(session: Session): Promise<number> {
   const group = session.text('group') ?? 'mesh'
   const { prepareRecovery } = await import('../../cluster/data-folder/offline.ts')
-  return perform(session, `raft recover --group ${group}`, (config) => prepareRecovery(config, group))
+  return perform(session, `raft recover --group ${group}`, (config) =>
+    prepareRecovery(config, group, session.has('takeOver')),
+  )
 }
 
 export async function restoreGroup(session: Session): Promise<number> {
@@ -18,7 +20,9 @@ export async function restoreGroup(session: Session): Promise<number> {
   const path = resolve(session.io.cwd, typed)
   const bytes = readFileSync(path)
   const { prepareRestore } = await import('../../cluster/data-folder/offline.ts')
-  return perform(session, `raft snapshot restore ${typed}`, (config) => prepareRestore(config, bytes, path))
+  return perform(session, `raft snapshot restore ${typed}`, (config) =>
+    prepareRestore(config, bytes, path, session.has('takeOver')),
+  )
 }
 
 async function perform(
@@ -45,7 +49,10 @@ async function perform(
       session.note(
         `not started here: ${left.join(', ')}. If one runs on no other host: godwit ${command} --here ${left[0]}`,
       )
-    session.note('next: godwit up, on this peer first; the other peers join the new generation automatically')
+    const confirm = `on each peer of another site: godwit raft confirm ${begun.generationName}`
+    session.note(
+      `next: godwit up, on this peer first; ${prepared.takesOver ? confirm : 'the other peers join the new generation automatically'}`,
+    )
     return 0
   } finally {
     await prepared.close()

@@ -32,6 +32,12 @@ const HERE = {
   repeat: true,
 } as const
 
+const TAKE_OVER = {
+  flags: '--take-over',
+  summary:
+    'at a limited site, when all trusted ones are lost: this site becomes trusted, and root at each other peer has to confirm that',
+} as const
+
 export const RAFT_COMMANDS: readonly Command[] = [
   {
     name: 'raft list',
@@ -117,7 +123,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
       'Stop this peer first. The group gets a new generation, which the other members join with new logs. VMs and disks on the ' +
       'hosts stay, also if they are newer than the backup.',
     arguments: [{ name: 'file', summary: 'file from raft snapshot save', file: 'read' }],
-    options: [YES, DRY_RUN],
+    options: [TAKE_OVER, YES, DRY_RUN],
     examples: [
       ['raft snapshot restore mesh.snap --dry-run', 'show what the backup contains, and what would be lost'],
       ['raft snapshot restore mesh.snap --yes', 'without a question, for scripts'],
@@ -134,7 +140,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
       'knows to be committed. Later changes are lost. VMs keep running, and the other members join again with new logs. After ' +
       '`godwit peer replace`, the command asks which VMs run on no other host, and only these start. In scripts, name them with ' +
       '--here: without it, a folder that was moved starts all of them, and one from a backup none.',
-    options: [GROUP, HERE, YES, DRY_RUN],
+    options: [GROUP, HERE, TAKE_OVER, YES, DRY_RUN],
     examples: [
       ['raft recover --group mesh --dry-run', 'show what would be kept, and what would be lost'],
       ['raft recover --group site/hill --yes', 'without a question, for scripts'],
@@ -145,6 +151,23 @@ export const RAFT_COMMANDS: readonly Command[] = [
     ],
     timeout: '60s',
     run: recoverGroup,
+  },
+  {
+    name: 'raft confirm',
+    summary: "Let this peer follow a recovery of the mesh's group that it has declined",
+    about:
+      'A peer declines a recovery at a limited site, and one at any other site if its host names signers. The site that has recovered ' +
+      'the group decides from then on who may do what, so confirm only a recovery of which you know.',
+    arguments: [
+      { name: 'generation', summary: 'as godwit status names it, and as raft recover has printed it' },
+    ],
+    examples: [['raft confirm 1-3fa9', 'on each peer whose status asks for it']],
+    timeout: '10s',
+    async run(session) {
+      await session.print('raft-confirmation', 'raft.confirm', { generation: session.word('generation') })
+      session.note('this peer follows that generation as soon as it hears of it again: godwit raft list')
+      return 0
+    },
   },
 ]
 

@@ -1,4 +1,5 @@
-/** The flags that say where an operator's role holds. */
+/** The flags that say where an operator's role holds, and for how long. */
+import { parseDuration } from '../../base/duration.ts'
 import type { Scope } from '../../state/rights.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -14,4 +15,18 @@ export function scopeOf(session: Session): Scope | undefined {
   const [project, site] = [session.text('project'), session.text('site')]
   if ((project ?? site) === undefined) return session.has('mesh') ? {} : undefined
   return session.has('mesh') ? usage('--mesh excludes --project and --site') : { project, site }
+}
+
+export const FOR = {
+  flags: '--for <duration>',
+  summary: "the operator's rights end after this time, such as 90d; or ever",
+} as const
+
+/** 0: without end. */
+export function lifetimeOf(session: Session): number | undefined {
+  const typed = session.text('for')
+  if (typed === undefined) return undefined
+  return typed === 'ever'
+    ? 0
+    : parseDuration(typed) || usage(`--for ${typed}: write a duration such as 12h or 90d, or ever`)
 }

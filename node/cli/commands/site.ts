@@ -4,6 +4,7 @@ import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { SITE_RIGHTS_COMMANDS } from './site-rights.ts'
 import { showOrWatch } from '../output/watch.ts'
 
 export const SITE_COMMANDS: readonly Command[] = [
@@ -20,6 +21,7 @@ export const SITE_COMMANDS: readonly Command[] = [
     method: 'site.list',
     kind: 'site',
   },
+  ...SITE_RIGHTS_COMMANDS,
   {
     name: 'site witness',
     summary: 'Show the witnesses of a site, or make a peer of another site its witness',

@@ -22,13 +22,13 @@ async function status(session: Session): Promise<number> {
   const answered = await session.ask('status', {})
   const { io, output } = session
   // An older peer does not send them.
-  const { cutOffFrom = [], problems, survival } = answered.value as Partial<StatusView>
+  const { cutOffFrom = [], problems, survival, trust } = answered.value as Partial<StatusView>
   if (problems !== undefined && session.isText)
     io.out(
       problems.length === 0 ? noProblemText(cutOffFrom) : problemsText(problems, io.nowMs(), output.colour),
     )
-  if (survival !== undefined && session.isText)
-    io.out(`${survival.lines.map((line) => clean(line)).join('\n  ')}\n\n`)
+  for (const lines of session.isText ? [survival?.lines, trust] : [])
+    if (lines !== undefined) io.out(`${lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)
   return 0
 }

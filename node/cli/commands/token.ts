@@ -5,7 +5,7 @@ import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
+import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
 export const TOKEN_COMMANDS: readonly Command[] = [
   {
@@ -29,7 +29,10 @@ export const TOKEN_COMMANDS: readonly Command[] = [
         summary: 'the peer joins this site only, or the role holds there only',
         complete: 'site',
       },
+      { flags: '--limited', summary: 'the site that the peer founds reads and changes only itself' },
+      { flags: '--trusted', summary: 'that site has all rights, although new sites are limited' },
       ...SCOPE_FLAGS,
+      FOR,
       {
         flags: '--expiry <duration>',
         summary: 'how long the token is valid; default: 3h, for a viewer until it is revoked',
@@ -37,6 +40,7 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     ],
     examples: [
       ['token create', 'valid for any site, for three hours'],
+      ['token create --site shop-17 --limited', 'the new site commands only itself'],
       ['token create --site hill --expiry 10m > token', 'valid for site hill, for ten minutes'],
       [
         'token create --role operator --project retail --site hill > token',
@@ -50,8 +54,13 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     timeout: '10s',
     run(session) {
       const [role = 'peer', scope] = [session.text('role'), scopeOf(session)]
+      const isForPage = role === 'viewer' && scope === undefined
+      if (session.text('for') !== undefined && (role === 'peer' || isForPage))
+        usage("--for ends an operator's rights; --expiry ends this token")
       if (role === 'peer') return createForPeer(session)
-      if (role === 'viewer' && scope === undefined) return createForViewer(session)
+      if (session.has('limited') || session.has('trusted'))
+        usage('--limited and --trusted are for tokens of peers')
+      if (isForPage) return createForViewer(session)
       return createForOperator(session, scope && ({ role, ...scope } as Rights))
     },
   },
@@ -92,7 +101,9 @@ async function createForPeer(session: Session): Promise<number> {
     usage('--project and --mesh say where a role holds: add --role viewer, operator or admin')
   const site = session.text('site')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
-  const answered = await session.ask('token.create', { site, expiryMs })
+  if (session.has('limited') && session.has('trusted')) usage('--limited excludes --trusted')
+  const limited = session.has('trusted') ? false : session.has('limited') || undefined
+  const answered = await session.ask('token.create', { site, expiryMs, limited })
   const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one peer${site === undefined ? '' : ` to site ${site}`} until ${expiresAt}`,
@@ -104,7 +115,11 @@ async function createForOperator(session: Session, rights: Rights | undefined): 
   if (session.text('name') !== undefined)
     usage('this token has no --name: the machine names itself at godwit login')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
-  const answered = await session.ask('token.create-operator', { expiryMs, rights })
+  const answered = await session.ask('token.create-operator', {
+    expiryMs,
+    rights,
+    forMs: lifetimeOf(session),
+  })
   const { ALL_RIGHTS, describeRights } = await import('../../state/rights.ts')
   const { expiresAt, id } = answered.value
   return print(session, answered, [

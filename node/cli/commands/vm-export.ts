@@ -233,6 +233,7 @@ async function importVm(session: Session): Promise<number> {
     else await session.showItem('vm-import', { name: spec.name, spec, leftBehind: [] })
     return 0
   }
+  const { ofProject } = await import('../imports/new-images.ts')
   const disks = []
   for (const [index, disk] of spec.disks.entries()) {
     const [file, image] = [
@@ -244,7 +245,9 @@ async function importVm(session: Session): Promise<number> {
     // A guest may have written anything to the start of a raw disk, also what looks like another format.
     const format = /^\.(raw|iso)$/i.test(extname(file)) ? 'raw' : 'auto'
     const read = (path: string): Promise<number> =>
-      runStep(session, 'image.import', { name: image, path, format, replace: true }).then(exitOf)
+      ofProject(spec, (project) =>
+        runStep(session, 'image.import', { name: image, path, format, replace: true, project }),
+      ).then(exitOf)
     const exit = await readByPeer(session, file, read)
     if (exit !== 0) return exit
   }

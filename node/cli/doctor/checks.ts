@@ -22,6 +22,8 @@ export type Facts = {
   readonly dataDir: string
   /** `new`: it belongs to no mesh yet. */
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
+  /** The names of the sites with peers that are admins of the mesh. */
+  readonly trustedSites?: readonly string[] | undefined
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
   readonly missingForCopies: Facts['missingTools']
   readonly qemu: string
@@ -86,6 +88,8 @@ export const skipped = (found: string): Found => ({ state: 'skipped', found, nex
 export const warning = (found: string, next: string): Found => ({ state: 'warning', found, next })
 export const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
 
+/** Fewer are usually one person's own places. */
+const MANY_SITES = 5
 const GIB = 1024 ** 3
 const size = (bytes: number): string =>
   bytes < GIB ? `${Math.floor(bytes / 1024 ** 2)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`
@@ -144,6 +148,16 @@ export const CHECKS: readonly Check[] = [
       if (!ready)
         return [warning(`${site}/${name} runs, and is not ready`, 'godwit status; godwit raft health')]
       return [ok(`${site}/${name} is ready`)]
+    },
+  },
+  {
+    name: 'trust',
+    looksAt: 'whether the hosts of many sites can command all others',
+    judge({ trustedSites: sites }) {
+      if (sites === undefined) return [skipped('needs a running peer')]
+      if (sites.length < MANY_SITES) return [ok(`trusted: ${listed(sites)}`)]
+      const found = `${sites.length} sites are trusted: a host that is stolen at any of them commands all`
+      return [warning(found, 'godwit site limit --all --except SITE --dry-run; keep three sites trusted')]
     },
   },
   {

@@ -3,7 +3,7 @@ import { lookup } from 'node:dns/promises'
 import { existsSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
-import type { DialBack, PeerView, StatusView } from '../../rpc/views.ts'
+import type { DialBack, PeerView, SiteView, StatusView } from '../../rpc/views.ts'
 import type { Config } from '../../base/config/config.ts'
 import type { Facts } from './checks.ts'
 import { hostAbilities } from '../../drivers/qemu/abilities.ts'
@@ -49,6 +49,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   return {
     dataDir,
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
+    trustedSites: known?.sites.flatMap(({ limited, name, peers }) => (limited || peers === 0 ? [] : name)),
     missingTools: missing,
     missingForCopies: missingTools(COPY_TOOLS),
     qemu,
@@ -91,13 +92,15 @@ type Known = {
   readonly status: StatusView
   readonly dialBacks: readonly DialBack[]
   readonly peers: readonly PeerView[]
+  readonly sites: readonly SiteView[]
 }
 
 async function askPeer(session: Session): Promise<Known> {
   const status = await session.get('status')
   const peers = await session.get('peer.list')
+  const sites = await session.get('site.list')
   // A peer that was not restarted after an upgrade does not know the question.
-  return { status, peers, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
+  return { status, peers, sites, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
 }
 
 async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {

@@ -6,6 +6,7 @@
  */
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
+import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { START_MS } from '../commands/job.ts'
 import { envelopeOf, Refused } from '../failures.ts'
 import { exitOf, follow } from '../waits/job.ts'
@@ -19,6 +20,15 @@ echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
 
 /** How long to wait for a killed peer to start again. */
 const RESTART_MS = 60_000
+
+type Owner = { readonly project?: string | undefined }
+
+/** Imports a disk for the VM's project alone. A peer that was not restarted after an upgrade knows only shared images. */
+export const ofProject = <T>(vm: Owner, start: (project?: string) => Promise<T>): Promise<T> =>
+  start(vm.project ?? DEFAULT_PROJECT).catch((error: unknown) => {
+    if (!envelopeOf(error, '').message.includes('image.import with project')) throw error
+    return start()
+  })
 
 export class NewImages {
   readonly #session: Session
@@ -43,9 +53,11 @@ export class NewImages {
   }
 
   /** @param terms Of `image.import`. @returns The exit status, which is not 0 after Ctrl-C. */
-  add(name: string, file: string, terms: object): Promise<number> {
+  add(name: string, file: string, terms: object, vm: Owner): Promise<number> {
     return readByPeer(this.#session, file, async (path) => {
-      const { job } = await this.#session.get('image.import', { ...terms, name, path }, START_MS)
+      const { job } = await ofProject(vm, (project) =>
+        this.#session.get('image.import', { ...terms, name, path, project }, START_MS),
+      )
       this.#job = job
       this.#guard.write(`job cancel ${job}\nimage rm ${name} --yes\n`)
       // A job that fails with its peer may have named its image.

@@ -201,7 +201,7 @@ async function create(
   try {
     for (const [at, { image, key, path, terms }] of imports.entries()) {
       const exit = await images
-        .add(image, path, terms)
+        .add(image, path, terms, spec)
         .catch((error: unknown) => Promise.reject(withName(error, key)))
       if (exit !== 0 || isInterrupted) return INTERRUPTED
       if (imports.findLastIndex((each) => each.path === path) === at) await work.release(path)

@@ -52,7 +52,7 @@ type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
   /** The mesh's state did, by this command; undefined: by any. */
   agreed(command: MeshCommand | undefined): void
   /** Whether a peer may send Raft messages of a group. */
-  mayVote(from: PeerId, group: Proposed): boolean
+  mayVote(from: PeerId, group: Proposed, generation: number): boolean
   /**
    * Why another peer's request is refused; `passedOn` when it is not its own. @throws GodwitError when it cannot be
    * read
@@ -223,7 +223,7 @@ export class Agreement {
     if (peerOf(message.from) !== from)
       return this.#ports.transport.blame(from, `a raft message in the name of ${message.from}`)
     const group = this.#groups.get(message.group)
-    if (group === undefined || !this.#events.mayVote(from, group)) return
+    if (group === undefined || !this.#events.mayVote(from, group, message.generation)) return
     accepted(this.#headers, from, message)
     if (message.kind === 'MsgHeartbeat') {
       const ticks = message.restTicks ?? group.timing?.heartbeatTicks ?? HEARTBEAT_TICKS

@@ -25,7 +25,7 @@ export type Knowledge = {
   /** Peers that are admitted to the group. */
   peersOf(group: string): readonly Admitted[]
   isRemoved(peer: PeerId): boolean
-  /** Whether a peer belongs to another site than the group, and is not its witness. */
+  /** Whether a peer may have no vote: it is of a limited site, or of another site than the group and not its witness. */
   isOutsider(group: string, peer: PeerId): boolean
   witness(group: string, peer: PeerId): Candidate['witness']
   /** Whether it is asleep, or going to sleep. */
@@ -132,6 +132,8 @@ export class CandidateSurvey {
       (a, b) => Number(a.metered) - Number(b.metered),
     )) {
       if (metered && skipsMetered) continue
+      if (this.#group.level >= this.#group.known && this.#knowledge.isOutsider(this.#group.name, peer))
+        continue
       if (members.has(peer) || !this.#knowledge.reachability(peer).reachable) continue
       bySite.set(site, [...(bySite.get(site) ?? []), peer])
     }

@@ -14,7 +14,7 @@
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
-import { COPIES_KEPT_MAX, FOLLOW_ADRIFT_MS } from '../../../protocols/limits.ts'
+import { COPIES_KEPT_BY_TRUSTED_MAX, COPIES_KEPT_MAX, FOLLOW_ADRIFT_MS } from '../../../protocols/limits.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../../protocols/roles/copy-messages.ts'
@@ -33,6 +33,7 @@ import type { Own, VoterSelection } from './voter-selection.ts'
 type Dependencies = {
   readonly agreement: Pick<Agreement, 'open' | 'close'>
   readonly own: Own
+  hasLimitedSites(): boolean
   /** Whether a log of one generation replaces a log of another. */
   outranks(group: string, heard: number, own: number): boolean
   /** Whether a peer belongs to the site of a group. */
@@ -99,7 +100,7 @@ export class SiteCopies {
     const { noVote, uplink, power } = this.#deps.own
     return {
       keeps: this.#groups.has(group),
-      hasRoom: this.#groups.size < COPIES_KEPT_MAX,
+      hasRoom: this.#hasRoom(),
       uplink,
       uptimeMs: Math.floor(this.#ports.clock.nowMs() - this.#startedMs),
       power: power(),
@@ -108,9 +109,13 @@ export class SiteCopies {
     }
   }
 
+  #hasRoom(): boolean {
+    return this.#groups.size < (this.#deps.hasLimitedSites() ? COPIES_KEPT_BY_TRUSTED_MAX : COPIES_KEPT_MAX)
+  }
+
   #open(name: string): void {
     const isOwn = name === MESH_GROUP || name === siteGroupOf(this.#identity)
-    if (isOwn || this.#groups.has(name) || this.#groups.size >= COPIES_KEPT_MAX) return
+    if (isOwn || this.#groups.has(name) || !this.#hasRoom()) return
     const deps = this.#deps
     const outranks = (heard: number, own: number): boolean => deps.outranks(name, heard, own)
     const group = deps.agreement.open(name, SITE, { outranks }, () => {})

@@ -19,6 +19,7 @@ import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../../protocols/roles/
 import type { Transport } from '../../../protocols/transport.ts'
 import { type Admitted, admittedById, admittedBySite } from '../../state/mesh-index.ts'
 import { isRemoved } from '../../state/mesh.ts'
+import { isLimited, isTrusted } from '../../state/site-rights.ts'
 import { type Knowledge, uplinkOf } from './candidate-survey.ts'
 import type { Agreement } from './agreement.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
@@ -66,7 +67,9 @@ export class SiteCopyPlacement {
     const { copies = [], witness } = this.#agreement.site.state
     const { site } = this.#config.identity
     const admitted = admittedById(this.#agreement.mesh.state.peers)
-    const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
+    const current = copies.filter(
+      (peer) => (admitted.get(peer)?.site ?? site) !== site && isTrusted(this.#agreement.mesh.state, peer),
+    )
     const reachable = current.filter((peer) => this.#reachability(peer).reachable && !this.#isResting(peer))
     const asked = reachable.length < COPIES ? this.#nearest(reachable.length > 0) : []
     for (const peer of this.#answers.keys())
@@ -87,7 +90,8 @@ export class SiteCopyPlacement {
   /** A witness that was removed from the mesh may join again, in any site, and must not find its vote waiting. */
   #keepWitness(witness: PeerId, nowMs: number): void {
     const { state } = this.#agreement.mesh
-    if (isRemoved(state, witness) || state.peers[witness]?.site === this.#config.identity.site)
+    const site = state.peers[witness]?.site ?? ''
+    if (isRemoved(state, witness) || site === this.#config.identity.site || isLimited(state, site))
       this.#agreement.proposeSite({ kind: 'site-witness' }, () => {})
     else if (this.#reachability(witness).reachable) this.#ask(witness, true, nowMs)
   }
@@ -130,6 +134,7 @@ export class SiteCopyPlacement {
     for (const [site, peers] of ranked(sites, ([id]) => id)) {
       if (nearest.length === COPIES_ASKED_MAX) break
       if (site === this.#config.identity.site || peers[0]?.metered !== isMetered) continue
+      if (isLimited(this.#agreement.mesh.state, site)) continue
       const able = peers.filter(
         ({ peer, draining }) => !draining && !this.#isResting(peer) && this.#reachability(peer).reachable,
       )

@@ -17,6 +17,7 @@ import { decodeSnapshotFile } from '../../../storage/snapshot-file.ts'
 import type { Config } from '../../base/config/config.ts'
 import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 import type { MeshState } from '../../state/mesh.ts'
+import { isLimited } from '../../state/site-rights.ts'
 import type { SiteState } from '../../state/site.ts'
 import { checkStore } from './binding-check.ts'
 import { dice } from './dice.ts'
@@ -56,6 +57,8 @@ export type Prepared = {
   readonly begun: Begun
   /** Those `claims` that need no confirmation: the folder is as new as its mark, so it was moved, not restored. */
   readonly confirmedByMark: readonly string[]
+  /** This peer's site was limited, and trusts itself. */
+  readonly takesOver: boolean
   /** Starts the generation, synced, and writes an entry in the journal. @param here Names of confirmed VMs. */
   begin(here: readonly string[]): Promise<Outcome<void>>
   close(): Promise<void>
@@ -65,16 +68,25 @@ type Folder = { readonly store: LevelStore; readonly identity: Identity }
 export type Place = Pick<Config, 'dataDir' | 'markDir'>
 
 /** @param typed Name of a group; `site` stands for the group of this peer's site. */
-export const prepareRecovery = (config: Place, typed: string): Promise<Outcome<Prepared>> =>
-  prepare(config, 'recover', ({ store, identity }) => {
+export const prepareRecovery = (
+  config: Place,
+  typed: string,
+  mayTakeOver = false,
+): Promise<Outcome<Prepared>> =>
+  prepare(config, { kind: 'recover', mayTakeOver }, ({ store, identity }) => {
     const group = typed === 'site' ? siteGroupOf(identity) : typed
     requireGroup(group, identity, store)
     return { group, ...newestLog(store, group) }
   })
 
 /** @param path Names the snapshot in errors. */
-export const prepareRestore = (config: Place, bytes: Uint8Array, path: string): Promise<Outcome<Prepared>> =>
-  prepare(config, 'restore', ({ store, identity }) => {
+export const prepareRestore = (
+  config: Place,
+  bytes: Uint8Array,
+  path: string,
+  mayTakeOver = false,
+): Promise<Outcome<Prepared>> =>
+  prepare(config, { kind: 'restore', mayTakeOver }, ({ store, identity }) => {
     const file = decodeSnapshotFile(bytes, path)
     if (file.cluster !== identity.mesh) {
       throw new GodwitError({
@@ -101,7 +113,7 @@ function requireGroup(group: string, identity: Identity, store: Recoverable): vo
 
 function prepare(
   config: Place,
-  kind: string,
+  { kind, mayTakeOver }: { readonly kind: string; readonly mayTakeOver: boolean },
   findLog: (folder: Folder) => FoundLog & { readonly group: string },
 ): Promise<Outcome<Prepared>> {
   return withOwnFolder(config.dataDir, (store, identity) => {
@@ -115,6 +127,10 @@ function prepare(
       group === siteGroupOf(identity)
         ? vmsToConfirm(store, identity.peer, log.envelope.state as SiteState)
         : []
+    const takesOver =
+      group === MESH_GROUP && [mesh, names].some((each) => each && isLimited(each, identity.site))
+    if (takesOver && !mayTakeOver)
+      throw new GodwitError({ code: 'SITE_LIMITED', what: 'a recovery of the mesh', site: identity.siteName })
     const options = { ...found, mesh, kind, wallMs: Date.now() }
     const next = newGeneration(store, group, identity, log, options, dice)
     const begun: Begun = {
@@ -137,7 +153,7 @@ function prepare(
       return written
     }
     const confirmedByMark = replacedIn(store)?.newest === true ? begun.claims : []
-    return { begun, confirmedByMark, begin, close: () => store.close() }
+    return { begun, confirmedByMark, takesOver, begin, close: () => store.close() }
   })
 }
 

@@ -43,6 +43,7 @@ import { endingNothing, type TableMachine } from '../../state/commands.ts'
 import { recovered as startRecovery } from '../../state/recovery.ts'
 import type { SiteState } from '../../state/site.ts'
 import { MESH_GROUP } from '../../state/genesis.ts'
+import { setLimits } from '../../state/mesh-commands/site-rights.ts'
 import { committedIn, replay, replayed, firstLogOf, ifUndamaged, type Opened } from '../raft/open-log.ts'
 
 type State = MeshState | SiteState
@@ -213,6 +214,8 @@ function firstLogAfter(
     from,
   })
   if ('tokens' in state) revokeOpenTokens(state)
+  // A site that takes the mesh over has to vote.
+  if ('tokens' in state) setLimits(state, site, undefined)
   const owner = { member, generation }
   return { owner, first: firstLogOf(owner, log.term + 1, machineOf(group), envelope) }
 }

@@ -18,6 +18,7 @@ import type { Events } from '../../base/events/event-log.ts'
 import { type Identity, leftOp } from '../../../storage/records.ts'
 import type { Store } from '../../../storage/store.ts'
 import type { MeshState } from '../../state/mesh.ts'
+import type { MeshAuthority } from '../agreement/mesh-authority.ts'
 import type { Group } from '../raft/group.ts'
 import { nameOrId } from '../../state/peer-names.ts'
 
@@ -76,14 +77,21 @@ export class Removal {
   #isReported = false
 
   /** `left`: this peer has left by its own command, and that is on disk: it should stop. */
-  constructor(identity: Identity, ports: Ports, mesh: () => MeshLog, left: () => void) {
+  constructor(
+    identity: Identity,
+    ports: Ports,
+    mesh: () => MeshLog,
+    authority: Pick<MeshAuthority, 'trusts' | 'wouldAccept'>,
+    left: () => void,
+  ) {
     this.#identity = identity
     this.#ports = ports
     this.#mesh = mesh
     this.#left = left
     ports.transport.serve(PROTOCOL, {
-      frame: (_from, frame) => {
+      frame: (from, frame) => {
         const message = removedMessage.decode(frame)
+        if (!authority.trusts(from) || !authority.wouldAccept(from, message.generation)) return
         if (this.#message === undefined || isAhead(message, this.#message)) this.#message = message
         this.update()
       },

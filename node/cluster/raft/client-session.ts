@@ -66,6 +66,7 @@ const NOT_DONE = new Set<Failure['code']>([
   'UNSUPPORTED',
   'FORBIDDEN',
   'SIGNATURE_NEEDED',
+  'SITE_LIMITED',
 ])
 /** Failures after which another attempt may succeed. */
 const AGAIN = new Set<Failure['code']>([

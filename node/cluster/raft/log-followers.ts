@@ -37,6 +37,8 @@ export type Knowledge = {
   isQuiet(peer: PeerId): boolean
   /** Whether a peer may read the group's log from this peer. */
   mayFollow(group: string, peer: PeerId): boolean
+  /** Whether a snapshot of that generation may be taken from a peer. */
+  accepts?(group: string, peer: PeerId, generation: number): boolean
   /** Whether this peer leads the group with a log that is known not to be from a backup. */
   speaksFor(group: string): boolean
 }
@@ -216,11 +218,16 @@ class LogFollower {
       case 'entries':
         return this.#took(this.#group.learn(effect.entries))
       case 'snapshot':
-        if (this.#group.declines(effect.generation)) return this.#feed({ kind: 'declined' })
+        if (this.#declines(effect.generation)) return this.#feed({ kind: 'declined' })
         return this.#took(this.#group.install(effect.generation, effect.snapshot))
       case 'blame':
         return this.#ports.transport.blame(effect.peer, effect.why)
     }
+  }
+
+  #declines(generation: number): boolean {
+    const isRefused = this.#knowledge.accepts?.(this.#group.name, this.#follower.source, generation) === false
+    return isRefused || this.#group.declines(generation)
   }
 
   #took(why: string | undefined): void {

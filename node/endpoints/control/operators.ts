@@ -192,6 +192,8 @@ function refusal(
     }
   const { path } = { ...(params as object) } as { path?: unknown }
   if (typeof path !== 'string' || files.get(barePipePath(path)) === id) return undefined
+  // That path is one in the guest.
+  if (method === 'vm.files') return undefined
   if (method.startsWith('backup.') && path.startsWith('s3://')) return undefined
   if (method === 'image.import' && (isRegistry(path) || ['magnet', 'url'].includes(sourceKind(path))))
     return undefined

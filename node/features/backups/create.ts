@@ -16,6 +16,7 @@ import { findPoint } from '../points/catalog.ts'
 import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
+import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** How long the point of a backup stays in the mesh, unless it is the newest there. Another peer may be downloading it. */
@@ -65,8 +66,10 @@ function* captureAtHost(context: Context, job: Job, vm: VmId): Routine<Point> {
   if (host === config.identity.peer) refuse({ code: 'BUSY', vm: name, by: 'its arrival on this host' })
   job.phase('capturing')
   const made = yield* followCapture(context, job, host, vm)
+  if (made.vm !== vm) refuse({ code: 'FRAME_INVALID', at: 'point', expected: 'one of that VM' })
   const found = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
   const point = yield* fetchPoint(context, job, found)
+  yield* demandProof(context, host, point)
   if (!points.holdings.has(vm, point.id))
     yield* waitFor((done) => points.holdings.add({ point, role: 'own', keepMs: 0 }, done))
   return point

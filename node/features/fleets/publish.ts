@@ -19,6 +19,8 @@ import { ask } from '../../toolkit/ask.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkConverted } from '../images/converted.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
+import { offer } from '../../toolkit/relations.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
@@ -37,6 +39,7 @@ const BUSY: Failure = { code: 'RATE_LIMITED', what: 'new revisions', retryAfterM
 
 export const FLEET_PUBLISHING = {
   *'fleet.upload'(context, { params: { after, part } }) {
+    refuseIf(lacksRole(context, 'a new revision', 'operator'))
     const revisions = revisionsOf(context)
     const last = Buffer.from(part, 'base64')
     if (after.reduce((sum, { bytes }) => sum + bytes, last.length) > REVISION_BYTES_MAX)
@@ -121,7 +124,7 @@ function* publish(
 
   const own = yield* keepHere(context, file, revision)
   if (!own.isKept) return answer({ doneBytes: own.doneBytes })
-  const { doneBytes, isKept, refusals } = yield* keepAt(context, file, others)
+  const { doneBytes, isKept, refusals } = yield* keepAt(context, file, revision, others)
   if (!isKept) return answer({ doneBytes: own.doneBytes + doneBytes, refusals })
   yield* proposeMesh(context, command)
   ports.events.record('revision-published', { fleet: name, revision: number, waves })
@@ -161,10 +164,12 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
 }
 
 /** Has other peers fetch the revision from this one, and adds up their progress. */
-function* keepAt(context: Context, file: DiskImage, peers: readonly PeerId[]) {
+function* keepAt(context: Context, file: DiskImage, { images }: Revision, peers: readonly PeerId[]) {
   const { agreement, config } = context
   const params = { file, from: config.identity.peer }
   const replies = yield* parallel(peers, function* (id) {
+    // The mesh's log does not name them yet.
+    offer(context, id, [file, images])
     return { id, kept: yield* attempt(ask(context, id, 'fleet.keep', params, { timeoutMs: KEEP_MS })) }
   })
   return {

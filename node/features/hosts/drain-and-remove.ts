@@ -11,8 +11,13 @@
  * grants and disks (design.md, section 3), and may join again with a new token.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import {
+  MOVES_ACROSS_RECOVERIES,
+  REMOVED_TOKENS,
+  REMOVERS,
+  SITE_RIGHTS,
+} from '../../../protocols/features.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
@@ -33,6 +38,8 @@ import type { Answer } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 import { refusal } from '../../state/volumes.ts'
 import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } from './inventory.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
+import { showTheft } from './stolen.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
@@ -64,8 +71,12 @@ export const DRAIN_AND_REMOVE = {
     return moveTo === undefined ? drained : yield* moveVmsAway(context, drained, moveTo)
   },
 
-  *'peer.remove'(context, { params: { name, force, dryRun } }) {
+  *'peer.remove'(context, { params: { name, dryRun, stolenMs, ...params } }) {
     const peer = yield* findCurrentPeer(context, name)
+    const force = params.force || stolenMs !== undefined
+    if (peer.siteId !== context.config.identity.site)
+      refuseIf(lacksRole(context, 'peer remove', 'operator', peer.siteId))
+    if (stolenMs !== undefined) checkTheft(context, peer)
     const listed = yield* findListed(context, peer)
     if (!force) checkUnused(context, peer, listed)
     if (!force && !dryRun) return yield* drainAndRemove(context, peer, listed)
@@ -75,8 +86,9 @@ export const DRAIN_AND_REMOVE = {
     // A host that has joined the site since it lost its leader does not know its voters.
     const unled = listed.site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
     const view = removalView(context, peer, listed, stored)
-    if (!dryRun) yield* endAdmission(context, peer, { orphans: listed.vms.length, idle: false })
-    return { ...view, leaderless: [...new Set([...sole, ...unled])] }
+    const stolen = stolenMs !== undefined && { stolen: showTheft(context, peer.id, stolenMs) }
+    if (!dryRun) yield* endAdmission(context, peer, { orphans: listed.vms.length, idle: false, stolenMs })
+    return { ...view, leaderless: [...new Set([...sole, ...unled])], ...stolen }
   },
 
   /** Between peers: the votes of a peer, which only its site knows. */
@@ -86,6 +98,12 @@ export const DRAIN_AND_REMOVE = {
 function* findCurrentPeer(context: Context, typed: string): Routine<FoundPeer> {
   yield* tryToCatchUp(context, 'mesh')
   return must(findPeer(context, typed === 'self' ? context.config.identity.peer : typed))
+}
+
+function checkTheft(context: Context, { id, name }: FoundPeer): void {
+  refuseIf(context.agreement.mesh.lacks(SITE_RIGHTS) ?? lacksRole(context, 'peer remove --stolen', 'admin'))
+  if (id === context.config.identity.peer)
+    refuse({ code: 'USAGE', why: `${name} is this peer`, next: 'the same command on a host that you trust' })
 }
 
 /** A command asks this several times a second while VMs and volumes leave, so the stores are searched only after that. */
@@ -247,7 +265,11 @@ const removalView = (context: Context, peer: FoundPeer, listed: Listed, stored?:
 function* endAdmission(
   context: Context,
   peer: FoundPeer,
-  { orphans, idle }: { readonly orphans: number; readonly idle: boolean },
+  {
+    orphans,
+    idle,
+    stolenMs,
+  }: { readonly orphans: number; readonly idle: boolean; readonly stolenMs?: number | undefined },
 ): Routine {
   const { agreement, ports, removal } = context
   const { self } = ports.transport
@@ -259,6 +281,7 @@ function* endAdmission(
       peer: peer.id,
       nowMs: ports.clock.wallMs(),
       orphans,
+      ...(stolenMs !== undefined && { stolenMs }),
       ...(agreement.mesh.level >= REMOVERS && { by: self }),
       ...(agreement.mesh.level >= REMOVED_TOKENS && { revokes: true }),
       ...(idle && agreement.mesh.level >= MOVES_ACROSS_RECOVERIES && { idle: true }),

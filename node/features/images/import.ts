@@ -16,7 +16,7 @@ import type { Params } from '../../rpc/operations.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
-import { checkName } from './names.ts'
+import { checkName, ownedBy } from './names.ts'
 import { isFull } from './store/quota.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -58,7 +58,14 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
   const { container, manifest, dataBytes, newBytes, notes = [] } = must(stored)
   const { image, bytes } = manifest
   job.progress({ phase: 'naming', logicalBytes: bytes, dedupBytes: newBytes })
-  const entry = { name, image, bytes, dataBytes, ...(container && { container }) }
+  const entry = {
+    name,
+    image,
+    bytes,
+    dataBytes,
+    ...(container && { container }),
+    ...ownedBy(context, order.project),
+  }
   yield* proposeSite(context, { kind: 'image-name', ...entry, ...(replace && { replaces: true }) })
   directory.provide(image)
   return { image, name, ...(notes.length > 0 && { note: notes.join('; ') }) }

@@ -30,10 +30,10 @@ type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding,
 
 export const IMAGE_LOCATIONS = {
   *'image.search'(context, { params: { name } }) {
-    const { bytes, container, dataBytes, image, site } = yield* searchImage(context, name)
+    const { bytes, container, dataBytes, image, project, site } = yield* searchImage(context, name)
     // An id that no catalog has comes without its size.
     if (site === '') refuse({ code: 'NOT_FOUND', what: 'image', name })
-    return { image, bytes, dataBytes, ...(container && { container }) }
+    return { image, bytes, dataBytes, ...(container && { container }), ...(project && { project }) }
   },
 
   *'image.locations'(context, { params }) {

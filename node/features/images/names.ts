@@ -1,6 +1,6 @@
 /** `image rename` and `image rm`, and which names images can have. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { levelOf } from '../../../protocols/features.ts'
+import { levelOf, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
@@ -72,3 +72,7 @@ export const IMAGE_NAMES = {
     return { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
   },
 } satisfies Handlers
+
+/** The field of `image-name`. Beside an older peer all projects share the image. */
+export const ownedBy = ({ agreement }: Context, project: string | undefined): { project?: string } =>
+  project === undefined || agreement.site.level < SITE_RIGHTS ? {} : { project }

@@ -21,7 +21,8 @@ import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import { endInterrupted, type Job, type JobResult, resumeJob, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
-import { checkName } from './names.ts'
+import { readsAll } from '../../toolkit/relations.ts'
+import { checkName, ownedBy } from './names.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { isFull } from './store/quota.ts'
 import { isOlder } from './store/versions.ts'
@@ -31,7 +32,7 @@ export const IMAGE_PULL = {
   *'image.pull'(context, { params }) {
     const { agreement, config } = context
     const sources = sourcesOf(context, params.from)
-    const { container, image, name, site } = yield* searchImage(context, params.name)
+    const { container, image, name, project, site } = yield* searchImage(context, params.name)
     if (container !== undefined) refuseIf(agreement.site.lacks(RUNTIMES))
     const newName = params.as || name
     const isNamed =
@@ -45,6 +46,7 @@ export const IMAGE_PULL = {
       sources,
       bytesPerSecond: params.bwlimit,
       ...(container && { container }),
+      ...(project && { project }),
     }
     return yield* startJob(context, termsOf(order), (job) => pull(context, job, order))
   },
@@ -55,17 +57,25 @@ export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =
   from.map((typed) => findAwakePeer(context, typed, 'the download').id)
 
 /** The other peers of the mesh among these, as sources of an image. */
-export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerId>): Candidate[] {
+export function asCandidates(context: Context, ids: Iterable<PeerId>): Candidate[] {
+  const { agreement, config } = context
   const { peers, sites } = agreement.mesh.state
   return [...ids].flatMap((peer) => {
     const site = peers[peer]?.site
     if (site === undefined || peer === config.identity.peer) return []
-    return [{ peer, site: sites[site]?.name ?? site, isSameSite: site === config.identity.site }]
+    return [
+      {
+        peer,
+        site: sites[site]?.name ?? site,
+        isSameSite: site === config.identity.site,
+        ...(!readsAll(context, peer) && { isStranger: true as const }),
+      },
+    ]
   })
 }
 
 /** What the record of its job keeps of a pull. */
-type PullOrder = Pick<FoundImage, 'container' | 'image' | 'site'> & {
+type PullOrder = Pick<FoundImage, 'container' | 'image' | 'project' | 'site'> & {
   readonly newName: string
   readonly sources: readonly PeerId[]
   readonly bytesPerSecond: number | undefined
@@ -103,7 +113,13 @@ function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine
   // An older peer names the image of a container as a disk.
   const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
   if (name === '' || isOlder(name) || isNamed) return result
-  const entry = { name, image, bytes: manifest.bytes, dataBytes: dataBytesOf(manifest) }
+  const entry = {
+    name,
+    image,
+    bytes: manifest.bytes,
+    dataBytes: dataBytesOf(manifest),
+    ...ownedBy(context, order.project),
+  }
   const named = yield* attempt(
     proposeSite(context, { kind: 'image-name', ...entry, ...(container && { container }) }),
   )

@@ -4,7 +4,7 @@
  * only.
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { ContainerImage } from '../../../storage/images/container-settings.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -15,6 +15,8 @@ import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { fullNameOf, splitName, theOne } from '../../toolkit/lookup.ts'
+import { lacksRole, seesSite } from '../../toolkit/own-rights.ts'
+import { isLimited } from '../../state/site-rights.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
 import type { Context } from './context.ts'
 
@@ -27,6 +29,7 @@ export type FoundImage = {
   readonly bytes: number
   readonly dataBytes: number
   readonly container?: ContainerImage
+  readonly project?: string | undefined
 }
 
 /** An operator waits for the answers of other sites. */
@@ -51,9 +54,14 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
     includesOwn ? imagesNamed(agreement.site.state.images, name).map(foundAt(identity.siteName)) : []
   const own = searchOwn()
   if (own.length > 0) return choose(typed, own)
+  const sharesCatalog = (site: string): boolean =>
+    !isLimited(agreement.mesh.state, site) || seesSite(context, site)
   const otherSites = Object.values(agreement.mesh.state.sites).filter(
-    (site) => site.id !== identity.site && (siteName === undefined || site.name === siteName),
+    (site) =>
+      site.id !== identity.site && (siteName === undefined ? sharesCatalog(site.id) : site.name === siteName),
   )
+  for (const { id } of otherSites)
+    if (!sharesCatalog(id)) refuseIf(lacksRole(context, 'reading an image', 'viewer', id))
   const inCopies = otherSites.flatMap((site) => {
     const copy = copies.get(siteGroupOf({ siteName: site.name }))
     return copy === undefined ? [] : imagesNamed(copy.state.images, name).map(foundAt(site.name))

@@ -10,6 +10,7 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { showJobs } from '../mesh/show.ts'
 import { showPlans } from '../../toolkit/jobs/plan-view.ts'
 import { showQueued } from '../queue/jobs.ts'
+import { seesPeer } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** No further page is asked for after this time: the command waits 10 s. */
@@ -40,6 +41,7 @@ export function* gatherJobs(context: Context, subject?: string): Routine<Answer<
   const jobs = new Map(queued.map((job) => [job.id, job]))
   const silent: PeerId[] = []
   yield* parallel(new Set([self, ...context.observation.liveness.awake()]), function* (peer) {
+    if (!seesPeer(context, peer)) return
     let before: string | undefined
     while (connected.has(peer) && ports.clock.nowMs() <= endMs) {
       const ofSite = speakers.get(peers[peer]?.site ?? ownSite) === peer

@@ -26,6 +26,7 @@ const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
   'AMBIGUOUS',
   'SIGNATURE_NEEDED',
+  'SITE_LIMITED',
   'NOT_PENDING',
   'NO_LEADER',
   'NO_QUORUM',

@@ -13,6 +13,7 @@ import { ROUND_TRIPS } from './round-trips.ts'
 import { LINKS } from './show-links.ts'
 import { VIEWS } from './show.ts'
 import { SIGNER_HANDLERS } from './signers.ts'
+import { SITE_RIGHTS_HANDLERS } from './site-rights.ts'
 import { SITE_WITNESS } from './site-witness.ts'
 import { VIEWER_TOKENS } from './viewer-tokens.ts'
 import type { Context } from './context.ts'
@@ -25,6 +26,7 @@ export const FEATURE = {
     ...JOIN_TOKENS,
     ...OPERATORS,
     ...SITE_OVERDRAFT,
+    ...SITE_RIGHTS_HANDLERS,
     ...SITE_WITNESS,
     ...VIEWER_TOKENS,
     ...RAFT,

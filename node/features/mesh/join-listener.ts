@@ -80,12 +80,15 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
     meshId: admission.mesh,
     siteId: admission.site,
     founder: admission.founder,
-    peers: Object.values(peers).map(({ id, name, site, addresses }) => ({
-      id,
-      name,
-      site: sites[site]?.name ?? site,
-      addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
-    })),
+    // The new peer takes the mesh's log from these.
+    peers: Object.values(peers)
+      .filter(({ site }) => site === admission.site || !sites[site]?.limits)
+      .map(({ id, name, site, addresses }) => ({
+        id,
+        name,
+        site: sites[site]?.name ?? site,
+        addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
+      })),
   }
   const isClosed = Boolean(config.signers?.length) || namesSigners(state, admission.site)
   if (isClosed && admission.site === config.identity.site && agreement.site.level >= FLEETS)

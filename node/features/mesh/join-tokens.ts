@@ -1,14 +1,15 @@
 /** Join tokens. A token's secret is shown once and stored nowhere: the mesh's group has its hash, and admits one peer for it. */
-import { ENDED_TOKENS } from '../../../protocols/features.ts'
+import { ENDED_TOKENS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { refuse } from '../../../protocols/outcome.ts'
-import { attempt, waitFor } from '../../base/routine.ts'
-import { findCurrent, proposeMesh } from '../../toolkit/logs.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { findCurrent, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { listenForJoins } from './join-listener.ts'
 import { showTokens } from './show.ts'
 import { newToken } from './viewer-tokens.ts'
-import type { Handlers } from './context.ts'
+import { siteNamed } from '../../state/mesh.ts'
+import type { Context, Handlers } from './context.ts'
 
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
@@ -19,15 +20,17 @@ export const JOIN_TOKENS = {
   },
 
   *'token.create'(context, { params }) {
-    const { site, expiryMs } = params
+    const { limited, site } = params
     const { agreement, config, ports } = context
     const { mesh } = config.identity
-    const { secret, ...made } = newToken(context, expiryMs)
+    yield* checkTrust(context, site, limited)
+    const { secret, ...made } = newToken(context, params)
     const { expiresMs, id, issuer } = made
     yield* proposeMesh(context, {
       kind: 'token-create',
       ...made,
       siteName: site,
+      ...(limited !== undefined && agreement.mesh.level >= SITE_RIGHTS && { limited }),
       ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
     })
     // The token contains the join listener's addresses, which are known once it is open.
@@ -50,3 +53,15 @@ export const JOIN_TOKENS = {
     return { token, id, expiresAt: new Date(expiresMs).toISOString() }
   },
 } satisfies Handlers
+
+/** A peer has the rights of its site, so the token for a site that exists cannot choose. */
+function* checkTrust(context: Context, name: string, limited: boolean | undefined): Routine {
+  if (limited === undefined) return
+  const { mesh } = context.agreement
+  yield* tryToCatchUp(context, 'mesh')
+  if (limited) refuseIf(mesh.lacks(SITE_RIGHTS))
+  const site = siteNamed(mesh.state, name)
+  if (site === undefined || limited === (site.limits !== undefined)) return
+  const next = limited ? `godwit site limit ${name}` : `godwit site grant ${name} --trusted`
+  refuse({ code: 'USAGE', why: `site ${name} exists, and is ${limited ? 'trusted' : 'limited'}`, next })
+}

@@ -2,7 +2,7 @@
  * Operators at machines that run no peer: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
  * operator may use every peer.
  */
-import { FLEETS } from '../../../protocols/features.ts'
+import { FLEETS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -27,7 +27,8 @@ export type Place = Answer<'operator.places'>[number]
 export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
 
 export const OPERATORS = {
-  *'token.create-operator'(context, { params: { expiryMs, rights } }) {
+  *'token.create-operator'(context, { params }) {
+    const { rights } = params
     const { config } = context
     const { mesh } = config.identity
     if (config.operatorPort === 0)
@@ -36,7 +37,7 @@ export const OPERATORS = {
         why: 'operatorListen of this peer is off or has no fixed port: no operator can connect to it',
       })
     checkScope(context, rights)
-    const { secret, ...made } = newToken(context, expiryMs)
+    const { secret, ...made } = newToken(context, params)
     const { expiresMs, id, issuer } = made
     yield* proposeMesh(context, {
       kind: 'token-create',
@@ -45,6 +46,7 @@ export const OPERATORS = {
       makesRoom: true,
       operator: true,
       ...withRights(rights),
+      ...endOf(context, params),
     })
     const addresses = placesOf(context).find((place) => place.id === issuer)?.addresses ?? []
     const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
@@ -81,14 +83,35 @@ function* setRights(context: Context, asked: Params<'operator.set'>): Routine<Op
     role: asked.role ?? role,
     ...(asked.scope ?? { ...(project && { project }), ...(site && { site }) }),
   }
+  const end = asked.forMs === undefined ? {} : endOf(context, asked)
   if (asked.dryRun) refuseIf(mesh.lacks(FLEETS))
   else {
     const basis = basedOn(mesh, mesh.state.operators?.[known.id]?.rights)
-    yield* proposeMesh(context, { kind: 'operator-set', operator: known.id, ...withRights(rights), ...basis })
+    yield* proposeMesh(context, {
+      kind: 'operator-set',
+      operator: known.id,
+      ...withRights(rights),
+      ...end,
+      ...basis,
+    })
     context.ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
     yield* tryToCatchUp(context, 'mesh')
   }
-  return { ...known, ...rights }
+  const { endsAt, ...kept } = known
+  const ends = end.endsMs === undefined ? endsAt : expiryText(end.endsMs)
+  return { ...kept, ...rights, ...(ends && { endsAt: ends }) }
+}
+
+/** An operator whose own rights end gives none that last longer. */
+function endOf(
+  { agreement: { mesh }, ports }: Context,
+  { forMs, sponsor = '' }: Pick<Params<'operator.set'>, 'forMs' | 'sponsor'>,
+): { endsMs?: number } {
+  const ownMs = mesh.state.operators?.[sponsor]?.endsMs || Infinity
+  const endsMs = Math.min(ownMs, forMs ? Math.floor(ports.clock.wallMs()) + forMs : Infinity)
+  if (endsMs < Infinity) refuseIf(mesh.lacks(SITE_RIGHTS))
+  else if (forMs === undefined || mesh.level < SITE_RIGHTS) return {}
+  return { endsMs: endsMs < Infinity ? endsMs : 0 }
 }
 
 function* findOperator(context: Context, name: string): Routine<OperatorView> {
@@ -133,11 +156,12 @@ function showOperators(context: Context): OperatorView[] {
   const agreed = agreedAge(context, 'mesh')
   return Object.values(context.agreement.mesh.state.operators ?? {})
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    .map(({ id, issuer, name, rights = ALL_RIGHTS, sinceMs }) => ({
+    .map(({ endsMs, id, issuer, name, rights = ALL_RIGHTS, sinceMs }) => ({
       id,
       name,
       ...rights,
       since: new Date(sinceMs).toISOString(),
+      ...(endsMs ? { endsAt: expiryText(endsMs) } : {}),
       ...namingPeers(context, { admittedBy: issuer }),
       ...agreed,
     }))

@@ -22,7 +22,7 @@ import {
 import { countBy, totalsOf } from '../../observation/vm-facts.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
 import type { GroupName } from '../../state/genesis.ts'
-import { hasEnded, peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { hasEnded, type MeshState, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { reservedAt } from '../../state/pair-status.ts'
 import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
@@ -30,6 +30,7 @@ import { refreshLoad } from '../../toolkit/fresh-load.ts'
 import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
 import { showMetering } from './metering.ts'
 import { isUnaccepted } from './signers.ts'
+import type { Limits } from '../../state/site-rights.ts'
 import { accessWith, expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -179,7 +180,7 @@ export function showSites(context: Context): SiteView[] {
   const peers = Map.groupBy(Object.values(mesh.state.peers), ({ site }) => site)
   return Object.values(mesh.state.sites)
     .toSorted((a, b) => compare(a.name, b.name))
-    .map(({ id, name }) => {
+    .map(({ id, limits, name }) => {
       const own = peers.get(id) ?? []
       const self = id === config.identity.site
       const alive = own.filter(
@@ -195,6 +196,7 @@ export function showSites(context: Context): SiteView[] {
         peers: own.length,
         peersAlive: alive,
         ...(awake.length < own.length && { peersAsleep: own.length - awake.length }),
+        ...(limits && { limited: showLimits(mesh.state, limits) }),
         ...showMetering(context, id),
         outOfSightSince: isoOf(isOut ? Math.max(...silent) : undefined),
         missingVoters: self
@@ -229,6 +231,16 @@ export function showSites(context: Context): SiteView[] {
         stale: own.length > 0 && (seen?.stale ?? true),
       }
     })
+}
+
+/** Undefined for a trusted site. */
+export function showLimits({ networks }: MeshState, limits: Limits | undefined): SiteView['limited'] {
+  return (
+    limits && {
+      grants: [...limits.grants],
+      networks: limits.networks.flatMap((id) => networks?.[id]?.name ?? []),
+    }
+  )
 }
 
 /** Of this site. */
@@ -377,6 +389,7 @@ export function showTokens(context: Context): TokenView[] {
     name: '',
     site: token.rights?.site ?? token.siteName,
     ...(token.rights && { rights: token.rights }),
+    ...(token.limited !== undefined && { limited: token.limited }),
     expiresAt: new Date(token.expiresMs).toISOString(),
     state: token.state === 'open' && token.expiresMs < nowMs ? 'expired' : token.state,
     ...(token.operator === true
@@ -398,6 +411,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const peersAsleep = peers.filter(({ state }) => state === 'asleep').length
   const reachable = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
+  const [{ state: mesh }, { unconfirmed }] = [context.agreement.mesh, context.authority]
   const rootGuests = context.vms.rootGuests()
   const traffic = context.traffic.thisMonth()
   return {
@@ -407,6 +421,8 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     peerId: config.identity.peer,
     site: config.identity.siteName,
     ...showMetering(context, config.identity.site),
+    ...(mesh.newSites && { newSites: showLimits(mesh, mesh.newSites) }),
+    ...(unconfirmed && { unconfirmedRecovery: unconfirmed }),
     ready: context.isReady(),
     removed: context.removal.text() ?? '',
     folder: showFolder(context),

@@ -15,6 +15,7 @@ import { findSite } from '../../toolkit/ask-site.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer, type FoundPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { isLimited } from '../../state/site-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 type CopyAnswer = ReturnType<typeof copyAnswer.decode>
@@ -62,6 +63,8 @@ function* checkWitness(context: Context, peer: FoundPeer): Routine {
     refusePeer('is a peer of that site, and adds no vote to it', `${next}, of another site`)
   if (agreement.mesh.state.peers[peer.id]?.draining === true)
     refusePeer('is drained, and takes no vote', `godwit peer drain ${name} --undo`)
+  if (isLimited(agreement.mesh.state, peer.siteId))
+    refusePeer('is of a limited site', `${next}, of a trusted site`)
   refuseIf(agreement.site.lacks(PAIRS))
   const group = agreement.siteGroup
   const answer = yield* waitFor<CopyAnswer>((done) =>

@@ -3,6 +3,7 @@
  * text is shown once. A peer that is cut off decides by its copy of the log: it hears of a revocation when it is back.
  */
 import { timingSafeEqual } from 'node:crypto'
+import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
 import { hasEnded, type MeshState } from '../../state/mesh.ts'
@@ -15,7 +16,7 @@ const NAME_END = 6
 
 export const VIEWER_TOKENS = {
   *'token.create-viewer'(context, { params }) {
-    const { secret, ...made } = newToken(context, params.expiryMs)
+    const { secret, ...made } = newToken(context, params)
     const { expiresMs, id } = made
     const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
     yield* proposeMesh(context, { kind: 'viewer-token-create', ...made, name })
@@ -24,8 +25,10 @@ export const VIEWER_TOKENS = {
   },
 } satisfies Handlers
 
+type Order = { readonly expiryMs?: number | undefined; readonly sponsor?: string | undefined }
+
 /** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
-export function newToken({ config, ports }: Context, expiryMs: number | undefined) {
+export function newToken({ agreement, config, ports }: Context, { expiryMs, sponsor }: Order) {
   const nowMs = ports.clock.wallMs()
   const id = newUlid(nowMs, ports.dice)
   const secret = ports.secrets.make()
@@ -37,6 +40,7 @@ export function newToken({ config, ports }: Context, expiryMs: number | undefine
     expiresMs,
     nowMs,
     issuer: config.identity.peer,
+    ...(sponsor !== undefined && agreement.mesh.level >= SITE_RIGHTS && { sponsor }),
   }
 }
 

@@ -21,6 +21,8 @@ import { ask } from '../../toolkit/ask.ts'
 import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
 import { runSearch } from '../placement/search.ts'
 import { joined } from './history.ts'
+import { seesSite } from '../../toolkit/own-rights.ts'
+import { must } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from './context.ts'
 
 const MIB = 1024 ** 2
@@ -55,7 +57,7 @@ export const CAPACITY = {
   *capacity(context, { params }) {
     const sites =
       params.site === undefined
-        ? Object.values(context.agreement.mesh.state.sites)
+        ? Object.values(context.agreement.mesh.state.sites).filter(({ id }) => seesSite(context, id))
         : [findSite(context, params.site)]
     sites.sort((a, b) => compare(a.name, b.name))
     const rows = yield* parallel(sites, (site) => readSite(context, site), AT_ONCE)
@@ -72,6 +74,7 @@ export const CAPACITY = {
 function* readSite(context: Context, site: Site): Routine<CapacityView[]> {
   const rows = yield* attempt(askSite(context, site, 'capacity.read', {}, { timeoutMs: SITE_MS }))
   if (rows.ok) return rows.value
+  if (rows.failure.code === 'SITE_LIMITED') return must(rows)
   const finding = rows.failure.code === 'UNSUPPORTED' ? 'older' : 'no-answer'
   return [{ site: site.name, finding, name: site.name, next: `godwit peer list --filter site=${site.name}` }]
 }

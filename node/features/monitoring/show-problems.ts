@@ -14,6 +14,7 @@ import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
+import { trustLines } from './problems/trust.ts'
 import { addRemedyFacts } from './remedy-facts.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -22,7 +23,13 @@ export const STATUS = {
     const rooms = yield* findRooms(context)
     const known = yield* collectFacts(context)
     const survival = survivalOf(known, rooms)
-    return { ...known.status, problems: problemsOf(known), ...(survival && { survival }) }
+    const trust = trustLines(known)
+    return {
+      ...known.status,
+      problems: problemsOf(known),
+      ...(trust.length > 0 && { trust }),
+      ...(survival && { survival }),
+    }
   },
   *problems(context) {
     return problemsOf(yield* collectFacts(context))

@@ -32,6 +32,7 @@ import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { checkSecretsAt } from '../vms/secrets.ts'
 import { whyBound } from '../vms/fleet-locks.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
@@ -198,6 +199,10 @@ function warningsOf(
 }
 
 function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>): Routine<Target> {
+  const named = findTarget(context, params.to)
+  // A site that may not send the VM there learns that before any other obstacle.
+  if (named.ok && lacksRole(context, 'vm move', 'operator', named.value.site))
+    yield* permitMove(context, vm, named.value.site, params)
   const to = yield* check(context, vm, { ...params, opensSecrets: true })
   yield* permitMove(context, vm, to.site, params)
   return to
@@ -224,6 +229,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   function* checkSite(site: string): Routine<Target> {
     if (site !== target.site && namesSigners(agreement.mesh.state, site))
       refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'the site names signers, so --to has to name it' })
+    if (site !== target.site) refuseIf(lacksRole(context, 'vm move', 'operator', site))
     const moving = { ...vm, spec, running, along: params.along }
     const to = yield* preflight(context, moving, { ...target, site }, isLiveWanted)
     refuseIf(whyRefused(vm.name, knownOf(context, vm, params, to), params.to))

@@ -21,6 +21,7 @@ import { memory } from '../../toolkit/feature.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
+import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context } from './context.ts'
 
 /** After a failure. The mesh's log may be out of reach for hours. */
@@ -108,6 +109,7 @@ function blockCommand(
     )
     return { kind: 'blocks-report', ...terms, generation: pool.meshGeneration, blocks: [...new Set(used)] }
   }
+  if (!isOnNetwork(agreement.mesh.state, terms.site, network.id)) return undefined
   const free = freeAddresses(network, pool).length
   const offered = free === 0 ? freeBlocks(network) : spareBlocks(agreement.mesh.state, network)
   if (awaited.length > 0 || offered <= 0 || free >= network.blockSize) return undefined

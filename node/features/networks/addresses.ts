@@ -13,6 +13,7 @@ import type { SiteState } from '../../state/site.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { proposeSite, retryOutdated } from '../../toolkit/logs.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context } from './context.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
@@ -114,6 +115,8 @@ function nextIssue(context: Context, name: string): Outcome<Issue> {
   const [network, pool] = [networkNamed(mesh, name), openPool(agreement.site.state, mesh)]
   if (network === undefined)
     return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
+  if (!isOnNetwork(mesh, config.identity.site, network.id))
+    return failed({ code: 'SITE_LIMITED', what: 'a card', site: config.identity.siteName, network: name })
   const held = pool && freeAddresses(network, pool).find(({ address }) => !proposedBy(context).has(address))
   if (held) return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
   return failed({

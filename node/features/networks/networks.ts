@@ -22,6 +22,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { networksIn } from './addresses.ts'
+import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** Most hosts that are asked need a dial first. */
@@ -124,7 +125,9 @@ function* checkLans(context: Context, subnet: string): Routine<string[]> {
 function* untilServed(context: Context, network: () => MeshNetwork): Routine<string[]> {
   const unserved = (): Site[] => {
     const served = new Set(Object.values(network().blocks).map(({ site }) => site))
-    return sitesWithPeers(context).filter(({ id }) => !served.has(id))
+    return sitesWithPeers(context).filter(
+      ({ id }) => !served.has(id) && isOnNetwork(context.agreement.mesh.state, id, network().id),
+    )
   }
   const isAway = ({ id }: Site): boolean =>
     id !== context.config.identity.site && connectedOf(context, id).length === 0

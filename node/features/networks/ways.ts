@@ -39,6 +39,7 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NOT_FOUND',
   'PORT_IN_USE',
   'SIGNATURE_NEEDED',
+  'SITE_LIMITED',
 ])
 
 export const NETWORK_WAYS = {

@@ -2,7 +2,7 @@
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { POINTS_LISTED_MAX, POINTS_PAGE } from '../../../protocols/limits.ts'
-import { failed, must, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { comparePoints, lineageAfter, type Point } from '../../../protocols/points.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../base/routine.ts'
@@ -23,6 +23,8 @@ import {
 import { requireVm } from '../../toolkit/resolver.ts'
 import type { Holding } from './host/holdings.ts'
 import { askFreed } from './room.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 export type Found = Summary & {
@@ -38,6 +40,9 @@ export type Catalog = {
   /** Names of the peers that did not answer. */
   readonly missing: readonly string[]
 }
+
+/** The holder has the point, and keeps it from this site. */
+const DENIALS: ReadonlySet<string> = new Set(['GUESTS_CLOSED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
 type OfVm = Catalog & { readonly vm: string }
 
@@ -91,6 +96,9 @@ export function* findPoints(context: Context, typed: string, snapshots: boolean)
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') refuse(vm.failure)
   const asked = vm.ok ? vm.value.id : splitName(typed).name
   const { missing, points } = yield* askHolders(context, { name: asked, snapshots })
+  // Holders list nothing to a site without a role.
+  if (vm.ok && points.length === 0)
+    refuseIf(lacksRole(context, 'reading recovery points', 'operator', vm.value.siteId))
   const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
   if (!owner.ok) refuse(!vm.ok && owner.failure.code === 'NOT_FOUND' ? vm.failure : owner.failure)
   const { id, name } = owner.value
@@ -169,8 +177,13 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
 
 /** The whole point, from any of its holders. */
 export function* readPoint(context: Context, { holders, id, name, vm }: Found): Routine<Point> {
-  const point = yield* firstOf(holders, ({ peer }) => ask(context, peer, 'point.read', { name: vm, id }))
-  return point ?? refuse({ code: 'NO_POINT', vm: name, which: `named ${id}` })
+  const refusals: Failure[] = []
+  const point = yield* firstOf(holders, function* ({ peer }) {
+    const read = yield* attempt(ask(context, peer, 'point.read', { name: vm, id }))
+    if (!read.ok && DENIALS.has(read.failure.code)) refusals.push(read.failure)
+    return must(read)
+  })
+  return point ?? refuse(refusals[0] ?? { code: 'NO_POINT', vm: name, which: `named ${id}` })
 }
 
 export const otherHolders = ({ config }: Context, { holders }: Found): PeerId[] =>

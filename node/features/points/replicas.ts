@@ -7,11 +7,15 @@ import type { Params } from '../../rpc/operations.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import { demandProof, PROOFS } from './proofs.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const REPLICAS = {
-  *'replica.offer'({ points }, { params }) {
-    return { isStored: yield* points.receiver.offer(params) }
+  ...PROOFS,
+
+  *'replica.offer'(context, { params }) {
+    const check = () => demandProof(context, params.host, params.point)
+    return { isStored: yield* context.points.receiver.offer(params, check) }
   },
 
   'replica.list': (context) => viewsOf(context),

@@ -7,6 +7,7 @@ import type { UsageView } from '../../rpc/operations/projects.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { canAsk } from '../../toolkit/lookup.ts'
+import { seesSite } from '../../toolkit/own-rights.ts'
 import type { Handlers } from './context.ts'
 
 /** The timeout allows for a dial over a slow link, and for two years of records. */
@@ -56,7 +57,9 @@ export const USAGE = {
       if (rows?.ok) for (const row of rows.value) take(site, row)
       else missing.push(`${site}/${peer.name}`)
     }
-    const hosts = Object.values(peers).filter(({ site }) => site === (only ?? site))
+    const hosts = Object.values(peers).filter(
+      ({ site }) => site === (only ?? site) && seesSite(context, site),
+    )
     yield* parallel(hosts, readHost, HOSTS_AT_ONCE)
     return {
       since: new Date(span.sinceMs).toISOString(),

@@ -19,7 +19,7 @@ import {
   findSite,
   type Site,
   SITES_AT_ONCE,
-  sitesWithPeers,
+  sitesInSight,
 } from '../../toolkit/ask-site.ts'
 import { imageNamed } from '../vms/creation.ts'
 import { addUse, measureUse, namesIn, showRecord, showVolume } from './views.ts'
@@ -33,7 +33,7 @@ const MEASURED_AT_ONCE = 4
 
 export const VOLUME_HANDLERS = {
   *'volume.list'(context, { params }) {
-    const sites = params.site === undefined ? sitesWithPeers(context) : [findSite(context, params.site)]
+    const sites = params.site === undefined ? sitesInSight(context) : [findSite(context, params.site)]
     sites.sort((a, b) => compare(a.name, b.name))
     const lists = yield* parallel(sites, (site) => attempt(readPages(context, site)), SITES_AT_ONCE)
     return {

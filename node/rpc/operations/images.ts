@@ -33,6 +33,7 @@ export const IMAGES = {
       bytes: z.number(),
       dataBytes: z.number(),
       container: imageView.shape.container,
+      project: z.string().optional(),
     }),
     kind: 'image-found',
     changes: false,
@@ -50,6 +51,12 @@ export const IMAGES = {
         .describe('raw takes any bytes'),
       file: z.string().max(4096).default('').describe('which file of a torrent or archive that has several'),
       replace: flag.describe('make a new version of an image that has the name'),
+      project: z
+        .string()
+        .min(1)
+        .max(NAME_LENGTH_MAX)
+        .optional()
+        .describe('it is a disk of a VM of this project, and for no other'),
       peers: z.array(z.string().max(64)).max(TORRENT_PEERS_NAMED_MAX).default([]),
       dht: flag,
       checksum: z

@@ -16,7 +16,17 @@ import {
   tokenView,
 } from '../views.ts'
 import { historyParams } from '../history-params.ts'
-import { createdToken, flag, listOf, named, nothing, type Rows, tokenOrder, typedName } from './row.ts'
+import {
+  createdToken,
+  flag,
+  listOf,
+  named,
+  nothing,
+  type Rows,
+  sponsor,
+  tokenOrder,
+  typedName,
+} from './row.ts'
 
 export const MESH = {
   status: {
@@ -99,7 +109,11 @@ export const MESH = {
     changes: true,
   },
   'peer.remove': {
-    params: named.extend({ force: flag, dryRun: flag }),
+    params: named.extend({
+      force: flag,
+      dryRun: flag,
+      stolenMs: z.int().min(0).optional().describe('by force, with all that it has admitted since then'),
+    }),
     answer: removalView,
     kind: 'peer-removal',
     changes: true,
@@ -132,7 +146,11 @@ export const MESH = {
   },
 
   'token.create': {
-    params: z.strictObject({ site: z.string().max(63).default(''), ...tokenOrder }),
+    params: z.strictObject({
+      site: z.string().max(63).default(''),
+      limited: z.boolean().optional().describe('of the site that it founds; absent: as for new sites'),
+      ...tokenOrder,
+    }),
     answer: createdToken,
     kind: 'token-created',
     changes: true,
@@ -150,6 +168,7 @@ export const MESH = {
         .max(10 * 366 * 86_400_000)
         .optional()
         .describe('absent: until it is revoked'),
+      sponsor,
     }),
     answer: z.object({ token: z.string(), id: z.string(), name: z.string(), expiresAt: z.string() }),
     kind: 'token-created',

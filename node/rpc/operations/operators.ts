@@ -1,6 +1,6 @@
 /** Operations on operators at other machines (operations.ts). */
 import { z } from 'zod'
-import { createdToken, flag, listOf, named, type Rows, tokenOrder } from './row.ts'
+import { createdToken, flag, listOf, named, type Rows, sponsor, tokenOrder } from './row.ts'
 import { rightsView, withSite } from '../views.ts'
 
 const operatorView = z.object({
@@ -8,12 +8,20 @@ const operatorView = z.object({
   name: z.string(),
   ...rightsView.shape,
   since: z.string(),
+  endsAt: z.string().optional().describe('when its rights end; absent: never'),
   admittedBy: z.string().describe('the peer that made its token'),
   withSite,
   ageMs: z.number(),
   stale: z.boolean(),
 })
 export type OperatorView = z.infer<typeof operatorView>
+
+const forMs = z
+  .int()
+  .min(0)
+  .max(10 * 366 * 86_400_000)
+  .optional()
+  .describe('for how long from now its rights last; 0: without end')
 
 const place = z.object({
   id: z.string(),
@@ -24,7 +32,11 @@ const place = z.object({
 
 export const OPERATORS = {
   'token.create-operator': {
-    params: z.strictObject({ ...tokenOrder, rights: rightsView.optional().describe('all when absent') }),
+    params: z.strictObject({
+      ...tokenOrder,
+      rights: rightsView.optional().describe('all when absent'),
+      forMs,
+    }),
     answer: createdToken,
     kind: 'token-created',
     foundIn: ['mesh'],
@@ -35,6 +47,8 @@ export const OPERATORS = {
     params: named.extend({
       role: rightsView.shape.role.optional(),
       scope: rightsView.omit({ role: true }).optional(),
+      forMs,
+      sponsor,
       dryRun: flag,
     }),
     answer: operatorView,

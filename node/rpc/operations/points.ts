@@ -168,6 +168,7 @@ export const POINT_QUESTIONS = {
     params: z.strictObject({ name: vm, id: z.ulid() }),
     answer: shaped(point),
     askers: 'mesh',
+    secret: true,
   },
   /** Lets a VM's part of a shared snapshot go on after `passed` stages (shared-moment.ts). `guest`: as in the point, once that is made. */
   'point.meet': {

@@ -2,7 +2,10 @@
 import { z } from 'zod'
 import { point } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
-import { listOf, named, type Rows, typedName, VM_ID } from './row.ts'
+import { IMAGE_ID, listOf, named, type Rows, typedName, VM_ID } from './row.ts'
+
+/** Its disks, their origins, and the state of its machine. */
+const POINT_IMAGES_MAX = 256
 
 const replicaView = z.object({
   vm: z.string().describe('id of the VM'),
@@ -32,6 +35,12 @@ export const REPLICAS = {
 
 export const REPLICA_QUESTIONS = {
   /** Repeated until the point is stored. `keep` and `everyMs`: as for `lifetimeMs` (node/vm/protection.ts). */
+  /** From a host that has fetched a point of a limited site (node/features/points/proofs.ts). */
+  'point.prove': {
+    params: z.strictObject({ images: z.array(z.string().regex(IMAGE_ID)).max(POINT_IMAGES_MAX) }),
+    answer: z.object({ proofs: z.array(z.string().max(64)).max(POINT_IMAGES_MAX) }),
+    askers: 'mesh',
+  },
   'replica.offer': {
     params: z.strictObject({
       vm: z.string().regex(VM_ID),

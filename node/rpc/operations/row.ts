@@ -48,8 +48,14 @@ export const typedName = z.string().min(1).max(256)
 export const named = z.strictObject({ name: typedName })
 /** Off unless it is given. */
 export const flag = z.boolean().default(false)
+export const sponsor = z
+  .string()
+  .max(64)
+  .optional()
+  .describe('set by the peer: the operator at another machine that asks')
 /** Of a token that is used once. */
 export const tokenOrder = {
+  sponsor,
   expiryMs: z
     .int()
     .min(1_000)

@@ -44,11 +44,11 @@ export const SIGNERS = {
 } as const satisfies Rows
 
 export const SIGNER_QUESTIONS = {
-  /** Before a VM moves to a site that names signers. */
+  /** Before a VM moves to a site that names signers, or from one that has no role there. */
   'move.permit': {
     params: z.strictObject({ vm: z.string().regex(VM_ID), name: typedName, checks: checkTexts.optional() }),
     answer: z.unknown(),
-    askers: 'home',
+    askers: 'mesh',
     changes: true,
   },
   /** For a host whose copy of the site's log is from before others joined. */

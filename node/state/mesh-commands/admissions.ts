@@ -1,14 +1,16 @@
 /** Commands by which peers enter the mesh: its founding, join tokens, and admissions. */
-import { ENDED_TOKENS, OPERATORS, REPEATED_JOINS } from '../../../protocols/features.ts'
+import { ENDED_TOKENS, OPERATORS, REPEATED_JOINS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, ulid } from '../../../protocols/ids.ts'
 import { PEERS_MAX, SITES_MAX, TOKENS_MAX, VOTERS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { boolean, list, optional, record, type RecordOf, since, text } from '../../../protocols/shape.ts'
 import { type At, meshRow } from '../commands.ts'
-import { addresses, including, type MeshState, secretHash, siteNamed, wallMs } from '../mesh.ts'
+import { addresses, including, type MeshState, secretHash, siteNamed, tokenTerms, wallMs } from '../mesh.ts'
 import { ISSUER, itself, OPERATOR } from '../proposers.ts'
 import { rights } from '../rights.ts'
+import { NO_GRANTS } from '../site-rights.ts'
+import { sponsorOf } from '../sponsors.ts'
 import { removedSiteOf } from '../site-removal.ts'
 
 export type Admission = { site: string; founder: boolean; mesh: string }
@@ -73,6 +75,7 @@ export const ADMISSIONS = {
     /** It admits an operator, and no peer. */
     operator: since(OPERATORS, optional(boolean)),
     rights,
+    ...tokenTerms,
   })({
     by: itself('issuer'),
     uncommitted: 'applied',
@@ -125,7 +128,7 @@ function forgetEnded(tokens: MeshState['tokens'], nowMs: number, room: number): 
 function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level }: At): Outcome<Admission> {
   const { peer, peerName, siteName } = command
   const token = state.tokens[command.tokenId]
-  const refuse = (why: 'unknown' | 'used' | 'expired' | 'revoked' | 'site'): Outcome<Admission> =>
+  const refuse = (why: 'unknown' | 'used' | 'expired' | 'revoked' | 'site' | 'not-new'): Outcome<Admission> =>
     failed({ code: 'TOKEN_REFUSED', why })
 
   if (token === undefined || token.secretHash !== command.secretHash || token.operator === true)
@@ -158,6 +161,10 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
   if (Object.keys(state.peers).length >= PEERS_MAX) return failed(tooMany({ say: 'peers' }))
 
   const site = siteNamed(state, siteName)
+  const isLimited = token.limited ?? state.newSites !== undefined
+  // The joining peer chooses the site's name, and would get the rights of that site.
+  if (site !== undefined && isLimited && (token.siteName === '' || (token.limited === true && !site.limits)))
+    return refuse('not-new')
   // It may hold VMs of a removed site. They belong to the id of that site, which only this peer can bring back.
   const own = removedSiteOf(state, peer)
   const newSite = own ?? command.newSite
@@ -173,7 +180,8 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
         found: newSite,
       })
     }
-    state.sites = including(state.sites, { id: newSite, name: siteName, founder: peer })
+    const limits = isLimited && { limits: state.newSites ?? NO_GRANTS }
+    state.sites = including(state.sites, { id: newSite, name: siteName, founder: peer, ...limits })
   } else if (hasPeer(state, site.id, (each) => each.name === peerName && each.id !== peer)) {
     return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${siteName}/${peerName}` })
   } else if (!hasPeer(state, site.id) && state.removed?.[peer]?.site !== site.id) {
@@ -189,7 +197,8 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
   token.state = 'used'
   token.usedBy = peer
   if (state.removed !== undefined) delete state.removed[peer]
-  const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses }
+  const origin = level >= SITE_RIGHTS && { admitted: { by: sponsorOf(token), atMs: command.nowMs } }
+  const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses, ...origin }
   state.peers = including(state.peers, admitted)
   const founder = isAlone(state, admitted)
   if (founder && level >= REPEATED_JOINS) token.founds = true

@@ -8,7 +8,7 @@ import { OPERATORS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { basis, whyOutdated } from '../basis.ts'
 import { meshRow } from '../commands.ts'
-import { secretHash, wallMs } from '../mesh.ts'
+import { endsMs, secretHash, wallMs } from '../mesh.ts'
 import { ISSUER, OPERATOR } from '../proposers.ts'
 import { rights, withRights } from '../rights.ts'
 
@@ -39,12 +39,15 @@ export const OPERATOR_KEYS = {
         sinceMs: nowMs,
         issuer: token.issuer,
         ...withRights(token.rights),
+        ...(token.sponsor !== undefined && { sponsor: token.sponsor }),
+        ...(token.endsMs !== undefined && { endsMs: token.endsMs }),
       }
       return ok(undefined)
     },
   }),
 
-  'operator-set': meshRow({ operator: peerId, rights, basis })({
+  /** `endsMs` 0: never; absent: as before. */
+  'operator-set': meshRow({ operator: peerId, rights, basis, endsMs })({
     level: FLEETS,
     by: OPERATOR,
     uncommitted: 'applied',

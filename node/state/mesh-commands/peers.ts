@@ -5,19 +5,21 @@ import {
   REMOVED_TOKENS,
   REMOVERS,
   SITE_REMOVALS,
+  SITE_RIGHTS,
   PLACEMENT,
   FLEETS,
   TRANSITIONS,
 } from '../../../protocols/features.ts'
 import { givenUpFields, signers } from '../signers.ts'
 import { peerId, siteId } from '../../../protocols/ids.ts'
-import { REMOVED_MAX } from '../../../protocols/limits.ts'
+import { FORMER_SIGNERS_MS, REMOVED_MAX, SIGNERS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
-import { addresses, budget, including, metered, wallMs, without, sleep } from '../mesh.ts'
+import { addresses, budget, including, type MeshState, metered, wallMs, without, sleep } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { networksOf } from '../networks.ts'
+import { sponsorOf, withAdmitted } from '../sponsors.ts'
 import { closeEntry } from './network-access.ts'
 import { cancelMovesFrom, refusesSiteRemoval } from '../site-removal.ts'
 
@@ -28,10 +30,19 @@ export const PEERS = {
   'peer-update': meshRow({ peer: peerId, addresses, metered, budget, signers })({
     by: itself('peer'),
     uncommitted: 'applied',
-    apply(state, command) {
+    apply(state, command, { level, nowMs }) {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      const { metered: _, budget: __, signers: ___, ...kept } = peer
+      const { metered: _, budget: __, signers: named = [], ...kept } = peer
+      const dropped = named.filter((key) => !command.signers?.includes(key))
+      if (dropped.length > 0 && level >= SITE_RIGHTS) {
+        const { keys = [], untilMs = 0 } = peer.formerSigners ?? {}
+        const all = new Set([...(nowMs <= untilMs ? keys : []), ...dropped])
+        kept.formerSigners = {
+          keys: [...all].slice(0, SIGNERS_MAX),
+          untilMs: Math.floor(nowMs) + FORMER_SIGNERS_MS,
+        }
+      }
       state.peers = including(state.peers, {
         ...kept,
         addresses: command.addresses,
@@ -83,10 +94,12 @@ export const PEERS = {
     revokes: since(REMOVED_TOKENS, optional(boolean)),
     /** Refused while a VM is moving to the peer. */
     idle: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
+    /** Also ends the peers, operators and tokens that it has admitted since then. */
+    stolenMs: since(SITE_RIGHTS, optional(wallMs)),
   })({
     by: { role: 'operator', allows: ({ by }, { from }) => (by ?? from) === from },
     uncommitted: 'dropped',
-    apply(state, { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false }) {
+    apply(state, { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false, stolenMs }) {
       const peer = state.peers[id]
       // Repeated: the first removal stands.
       if (peer === undefined)
@@ -108,20 +121,17 @@ export const PEERS = {
         const vms = coming.map(({ name }) => name).toSorted()
         return failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, COMING_NAMED) })
       }
-      state.peers = without(state.peers, id)
-      for (const network of networksOf(state)) closeEntry(network, id)
-      for (const token of Object.values(state.tokens))
-        if (revokes && token.issuer === id && token.state === 'open') token.state = 'revoked'
-      const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)
-      state.removed = Object.fromEntries(removed.slice(0, REMOVED_MAX - 1).map((each) => [each.id, each]))
-      state.removed[id] = {
-        id,
-        name: peer.name,
-        site: peer.site,
-        atMs,
-        orphans,
-        ...(by !== undefined && { by }),
-      }
+      const ended = stolenMs === undefined ? new Set([id]) : withAdmitted(state, id, stolenMs)
+      // The peer that asks stays, so the mesh keeps one.
+      if (by !== id) ended.delete(by ?? '')
+      for (const each of ended)
+        remove(state, each, { atMs, orphans: each === id ? orphans : 0, ...(by !== undefined && { by }) })
+      const isOfEnded = (token: { issuer: string }): boolean =>
+        ended.has(token.issuer) || ended.has(sponsorOf(token))
+      for (const token of Object.values(state.tokens).filter(isOfEnded))
+        if (revokes && token.state === 'open') token.state = 'revoked'
+      for (const token of Object.values(state.viewerTokens ?? {}).filter(isOfEnded))
+        if (stolenMs !== undefined) token.isRevoked = true
       return ok(undefined)
     },
   }),
@@ -167,4 +177,15 @@ export const PEERS = {
       return ok(undefined)
     },
   }),
+}
+
+/** Of a peer or an operator. */
+function remove(state: MeshState, id: string, terms: { atMs: number; orphans: number; by?: string }): void {
+  const peer = state.peers[id]
+  if (peer === undefined) return void delete state.operators?.[id]
+  state.peers = without(state.peers, id)
+  for (const network of networksOf(state)) closeEntry(network, id)
+  const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)
+  state.removed = Object.fromEntries(removed.slice(0, REMOVED_MAX - 1).map((each) => [each.id, each]))
+  state.removed[id] = { id, name: peer.name, site: peer.site, ...terms }
 }

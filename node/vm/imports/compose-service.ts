@@ -3,6 +3,7 @@ import { FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { variablesIn } from '../env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
 import { readEnvFile, secondsIn, shellLine, type Variables, wordsIn } from './compose-text.ts'
+import { forCommand, forShell, type Passwords, SECRET_NAME } from './compose-passwords.ts'
 import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
 
@@ -19,12 +20,16 @@ export type Project = {
   readonly leave: (value: { key: string }, why: string) => undefined
 }
 
-export function programOf(service: Value): Keys {
-  const words = (value: Value): string[] | undefined =>
-    value.kind === 'list' ? value.texts() : value.as(wordsIn)
+export function programOf(service: Value, passwords: Passwords): Keys {
+  const [entrypoint, command] = ['entrypoint', 'command'].map((key) => {
+    const value = service.at(key)
+    const words = value.kind === 'list' ? value.texts() : value.as(wordsIn)
+    return words && passwords.marked(words)
+  })
   return {
-    entrypoint: words(service.at('entrypoint')),
-    command: words(service.at('command')),
+    entrypoint: entrypoint?.map(forCommand),
+    command: command?.map(forCommand),
+    expand: [entrypoint, command].join().includes('\0') || undefined,
     user: service.at('user').text() || undefined,
     workdir: service.at('working_dir').text() || undefined,
   }
@@ -43,15 +48,12 @@ export function limitsOf({ leave }: Project, service: Value): Keys {
 }
 
 export const NO_FILES = 'no file is passed in: use a variable, or put it into the image'
-const SECRET_NAME = /pass|pwd|secret|token|key|credential/i
 const URL_WITH_LOGIN = /:\/\/[^/@:]*:[^/@]*@/
 
-/** Every peer may read `env`. So what looks secret, and what is in an env file, goes into the user data. */
-export function environmentOf(
-  project: Project,
-  service: Value,
-): Record<'cloudInit' | 'env' | 'secrets', Keys | undefined> {
-  const { files, leave, variables } = project
+/** `ofFiles`: the names that an env file has. */
+type Environment = { readonly all: Map<string, string | undefined>; readonly ofFiles: ReadonlySet<string> }
+
+export function variablesOf({ files, leave, variables }: Project, service: Value): Environment {
   const all = new Map<string, string | undefined>()
   for (const item of service.at('env_file').items()) {
     const option = (key: string): string | undefined =>
@@ -75,12 +77,24 @@ export function environmentOf(
       : written.texts().map((text) => text.split(/=(.*)/s))
   for (const [name = '', value = variables.get(name)] of pairs)
     all.set(name, value ?? leave(written, `${name} has no value here`))
+  return { all, ofFiles }
+}
+
+/** Every peer may read `env`. So what looks secret, and what is in an env file, goes into the user data. */
+export function environmentOf(
+  project: Project,
+  service: Value,
+  { all, ofFiles }: Environment,
+  passwords: Passwords,
+): Record<'cloudInit' | 'env' | 'secrets', Keys | undefined> {
+  const [{ leave }, written] = [project, service.at('environment')]
   const env: [string, string][] = []
   const secrets = secretsOf(project, service, all)
   let userData = ''
-  for (const [name, value] of all) {
+  for (const [name, value] of new Map([...all, ...passwords.used])) {
     if (value === undefined || secrets.some(({ variable }) => name === `${variable}_FILE`)) continue
-    const isSecret = ofFiles.has(name) || SECRET_NAME.test(name) || URL_WITH_LOGIN.test(value)
+    const isSecret =
+      ofFiles.has(name) || SECRET_NAME.test(name) || URL_WITH_LOGIN.test(value) || passwords.has(value)
     const isLine = /^[\w.-]+$/.test(name) && !/[\r\n\0]|\$\{secret\./.test(value)
     if (isSecret && isLine) userData += `${name}=${value}\n`
     else env.push([name, value])
@@ -233,7 +247,12 @@ function mountIn(item: Value): { type: string; source: string; target: string; i
 }
 
 /** With the defaults of Docker, which also restarts no container for its health. */
-export function healthOf({ leave }: Project, key: string, check: Value): Keys | undefined {
+export function healthOf(
+  { leave }: Project,
+  key: string,
+  check: Value,
+  passwords: Passwords,
+): Keys | undefined {
   const test = check.at('test')
   const [form = 'NONE', ...words] = test.kind === 'text' ? ['CMD-SHELL', ...test.texts()] : test.texts()
   if (check.at('disable').isOn() || form === 'NONE') return undefined
@@ -243,7 +262,8 @@ export function healthOf({ leave }: Project, key: string, check: Value): Keys | 
     return isAllowed(setting, text) ? text : (leave(value, `it is cut to ${longest}`) ?? longest)
   }
   // The name of a service answers only once its check has passed.
-  const line = (form === 'CMD' ? shellLine(...words) : words.join(' ')).replaceAll(
+  const marked = passwords.marked(words)
+  const line = forShell(form === 'CMD' ? shellLine(...marked) : marked.join(' ')).replaceAll(
     /(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g,
     (host) => (host === key ? 'localhost' : host),
   )

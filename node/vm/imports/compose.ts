@@ -12,9 +12,11 @@ import {
   NO_FILES,
   programOf,
   type Project,
+  variablesOf,
   volumesOf,
 } from './compose-service.ts'
 import { shellLine } from './compose-text.ts'
+import { Passwords } from './compose-passwords.ts'
 import { Value } from './compose-value.ts'
 import {
   checkedSpec,
@@ -55,7 +57,9 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
 ]
 
 export function translateCompose(document: YamlDocument, terms: ComposeTerms): Composed {
-  const root = new Value({ document, variables: terms.variables })
+  const interpolated = new Map<string, string | undefined>()
+  const get = (key: string): string | undefined => interpolated.set(key, terms.variables.get(key)).get(key)
+  const root = new Value({ document, variables: { ...terms.variables, get } })
   if (root.kind === 'map' && root.at('include').kind !== 'absent') root.at('include').fail(RESOLVE)
   if (root.kind !== 'map' || root.at('services').kind !== 'map')
     root.fail('has no `services`, so it is no Compose file; godwit vm import takes VMs')
@@ -72,13 +76,20 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
   const project: Project = { ...terms, name, network, root, leave, after: [] }
   const images = new Map<string, { name: string; command: string }>()
   const volumes = volumesOf(project, services)
-  const specs = services.map(([key, service]) => {
+  const environments = services.map(([, service]) => variablesOf(project, service))
+  const specs = services.map(([key, service], at) => {
     const vm = names.get(key) ?? ''
     const source = sourceOf(project, key, service)
     const image = images.get(source('')) ?? { name: vm, command: source(vm) }
     images.set(source(''), image)
-    const { cloudInit, env, secrets } = environmentOf(project, service)
-    const container = withoutUndefined({ ...programOf(service), env })
+    const own = environments[at] as (typeof environments)[number]
+    const others = environments.flatMap(({ all }) => [...all])
+    const harmless = [...names.keys(), ...source('').split(/\W+/)]
+    const passwords = new Passwords(() => [...own.all, ...others, ...interpolated], own.all, harmless)
+    const program = programOf(service, passwords)
+    const health = healthOf(project, key, service.at('healthcheck'), passwords)
+    const { cloudInit, env, secrets } = environmentOf(project, service, own, passwords)
+    const container = withoutUndefined({ ...program, env })
     const spec = withoutUndefined({
       name: vm,
       runtime: 'container',
@@ -88,7 +99,7 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
       nics: cardsOf(project, vm, service),
       services: aliasesOf(project, key, service),
       dependsOn: dependenciesOf(project, service, names),
-      health: healthOf(project, key, service.at('healthcheck')),
+      health,
       cloudInit,
     })
     if (service.at('restart').text() !== undefined)

@@ -102,8 +102,37 @@ export function log({ quick }: Options): Row[] {
   ]
 }
 
+/** The same mesh twice: with all sites trusted, and with three. */
+export function limited({ print, quick }: Options): Row[] {
+  const [count, idleMs, rounds] = quick ? [6, 30_000, 1] : [40, 300_000, 8]
+  const [before = [], after = []] = [count, 3].map((trusted) => {
+    const { rollouts, scene } = withFleet(count, count, trusted)
+    const { links } = scene.cluster.network
+    const sent = (work: () => void): number[] => {
+      const read = (): number[] => scene.plan.sites.map(({ name }) => links.carried(name).upBytes)
+      const first = read()
+      work()
+      const bytes = read().map((each, at) => each - (first[at] ?? 0))
+      return [bytes.reduce((sum, each) => sum + each), bytes[0] ?? 0]
+    }
+    scene.rest(idleMs)
+    const [idle = 0] = sent(() => scene.rest(idleMs))
+    // The bytes of a single one vary by a third.
+    const rollAll = (): void => Array.from({ length: rounds }).forEach(() => roll(rollouts, {}, 256))
+    const figures = [idle, ...sent(rollAll)]
+    print(`${trusted} trusted: ${figures.join(' ')} bytes`)
+    return figures
+  })
+  return ['idle_bytes', 'rollout_bytes', 'rollout_bytes_of_office'].map((metric, at) =>
+    lower(`limited, ${count} sites, over trusted ones`, metric, (after[at] ?? 0) / (before[at] ?? 1), 'x', {
+      must: 1.05,
+      aim: 1,
+    }),
+  )
+}
+
 /** A quiet mesh whose sites have one host each, and run the first revision. */
-function withFleet(count: number, rows = count): { scene: Scene; rollouts: Rollouts } {
+function withFleet(count: number, rows = count, trusted = count): { scene: Scene; rollouts: Rollouts } {
   const names = Array.from({ length: rows }, (_, n) => `shop-${n}`)
   const sites = names
     .slice(0, count)
@@ -112,14 +141,24 @@ function withFleet(count: number, rows = count): { scene: Scene; rollouts: Rollo
   const links = { roundTripMs: between(40), loss: between(0.001), jitter: 0.1, lines: [] }
   const scene = new Scene({ name: 'shops', sites, ...links, images: [], vms: [], events: [] }, 1)
   scene.form(['mesh'])
+  for (const name of names.slice(trusted, count)) {
+    let isDone = false
+    scene.cluster.ask(
+      scene.cluster.hosts[0] as SimHost,
+      'site.limit',
+      { name, dryRun: false },
+      ({ ok }) => (isDone = ok),
+    )
+    assert(scene.until(() => isDone, 90_000) !== undefined, `${name} is not limited`)
+  }
   const rollouts = new Rollouts(scene, names.slice(count))
   roll(rollouts, { waves: ['100%'] })
   scene.fallQuiet()
   return { scene, rollouts }
 }
 
-function roll(rollouts: Rollouts, update = {}): void {
-  rollouts.publish({ update })
+function roll(rollouts: Rollouts, update = {}, chunks = 0): void {
+  rollouts.publish({ update, chunks })
   assert(rollouts.finish() !== undefined, 'the rollout does not end')
 }
 

@@ -100,13 +100,13 @@ function cutLink(chain: Chain, dice: Random): Promise<void> {
 async function drain(chain: Chain, shop: Shop, dice: Random): Promise<void> {
   const { name, port } = chain.hostOf(shop)
   const { boot } = chain.lastSale(shop)
-  await chain.type(`peer drain ${name} --move-vms`, anyHost(chain, dice))
+  await chain.type(`peer drain ${name} --move-vms`, anyHost(chain, shop, dice))
   await chain.untilSale(shop, `without ${name}`, (sale) => sale.port !== port)
   assert.equal(chain.lastSale(shop).boot, boot, 'the drain has restarted the guest')
-  await chain.type(`peer drain ${name} --undo`, anyHost(chain, dice))
+  await chain.type(`peer drain ${name} --undo`, anyHost(chain, shop, dice))
   await chain.until(() => harmsOf(chain, shop))
   const mode = dice.pick(['live', 'cold'])
-  await chain.type(`vm move ${shop}/till --to ${name} --mode ${mode}`, anyHost(chain, dice))
+  await chain.type(`vm move ${shop}/till --to ${name} --mode ${mode}`, anyHost(chain, shop, dice))
   await chain.untilSale(shop, `on ${name}`, (sale) => sale.port === port)
 }
 
@@ -114,7 +114,7 @@ async function drain(chain: Chain, shop: Shop, dice: Random): Promise<void> {
 async function restoreSnapshot(chain: Chain, shop: Shop, dice: Random): Promise<void> {
   const moment = await saveAll(chain, shop, (vm) => `vm snapshot create ${vm} noon`)
   const { boot } = chain.lastSale(shop)
-  await chain.type(`vm snapshot restore ${shop}/till noon --yes`, anyHost(chain, dice))
+  await chain.type(`vm snapshot restore ${shop}/till noon --yes`, anyHost(chain, shop, dice))
   await untilBack(chain, shop, moment, boot)
   for (const each of SHOPS) await chain.type(`vm snapshot delete ${each}/till noon --yes`)
 }
@@ -193,4 +193,6 @@ async function untilTakenFrom(chain: Chain, shop: Shop, { name, port }: Host): P
 
 const othersOf = (shop: Shop): Shop[] => SHOPS.filter((other) => other !== shop)
 
-const anyHost = (chain: Chain, dice: Random): Host => dice.pick(chain.hosts.running())
+/** Other shops are limited. */
+const anyHost = ({ hosts }: Chain, shop: Shop, dice: Random): Host =>
+  dice.pick([hosts.office, ...hosts.running(shop)])

@@ -44,7 +44,9 @@ update:
 const DEADLINES = { good: '3m', broken: '30s' }
 
 export async function openShops(chain: Chain): Promise<void> {
+  await chain.type('site limit --all --yes')
   await chain.type('network create tills --subnet 10.77.0.0/16')
+  await chain.type('site grant --all --network tills')
   await chain.type('site witness harbour office-1')
   const release = await publish(chain, 'good')
   await chain.untilSale(PILOT)

@@ -10,82 +10,7 @@ import { ask, ASK, HOPS_MAX } from '../../../protocols/ask/messages.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Service, Transport } from '../../../protocols/transport.ts'
 import { Mesh } from '../mesh.ts'
-import { sampleOf, ULID } from './samples.ts'
-
-const VM = `harbour1-${ULID}`
-const CARD = { kind: 'user', mac: '52:54:00:11:22:33', forwards: ['8022:22'] }
-const SPEC = {
-  name: 'web',
-  cpus: 2,
-  memoryMiB: 64,
-  disks: [{ image: 'base' }],
-  nics: [CARD],
-  labels: { rack: 'a' },
-}
-const GIVEN = {
-  name: VM,
-  path: '/etc',
-  keep: '7d',
-  spec: JSON.stringify(SPEC),
-  positions: undefined,
-  until: undefined,
-}
-const EPOCH = [0, 1, 0, 2]
-const DISKS = [{ image: 'a'.repeat(64), bytes: 512 }]
-const POINT = {
-  id: ULID,
-  vm: VM,
-  name: 'web',
-  epoch: EPOCH,
-  number: 1,
-  atMs: 1,
-  cause: 'schedule',
-  lineage: [],
-  guest: 'off',
-  spec: GIVEN.spec,
-  disks: DISKS,
-}
-const POLICY = {
-  mode: 'recommend',
-  thresholds: { move: '75%' },
-  spare: false,
-  prices: { unit: 'ct', hourly: Array<number>(168).fill(0) },
-}
-const EXCEPT: Readonly<Record<string, object>> = {
-  'point.delete': { takenUnder: EPOCH },
-  'vm.snapshot.group': { names: ['web', 'db'] },
-  'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
-  'backup.revive': { point: POINT },
-  'replica.offer': { point: POINT },
-  'policy.apply': { policy: POLICY },
-  'policy.test': { policy: POLICY },
-  'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },
-  'sleep.inherit': { what: { point: POINT, role: 'replica', keepMs: 1 } },
-  'fleet.upload': { part: 'AAAA' },
-  'pair.renew': { epoch: EPOCH },
-  'pair.waive': { epoch: EPOCH, holds: EPOCH },
-  'pair.open': { epoch: EPOCH, point: POINT },
-  'failover.place': { point: POINT },
-  'vm.create': { spec: SPEC },
-  'spec.explain': { spec: SPEC },
-  'vm.import': { spec: SPEC },
-  'backup.exists': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
-  'backup.tend': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
-  'vm.move': { window: { from: 60, until: 120 } },
-  'vm.move-batch': { window: { from: 60, until: 120 } },
-  'vm.forecast': { window: { from: 60, until: 120 } },
-  'vm.rehearse': { window: { from: 60, until: 120 } },
-  'vm.create-here': { spec: SPEC },
-  'project.create': { name: 'retail' },
-  'volume.create': { name: 'data' },
-  'project.set': { name: 'retail' },
-  'network.create': { name: 'shop' },
-  'network.overlaps': { subnet: '10.77.0.0/16' },
-  'site.offer': { rules: { prefer: [{ if: 'site = hill', weight: 10 }], otherSites: true } },
-  'image.pin': { name: 'a'.repeat(64), peer: undefined },
-  events: { after: undefined },
-  'token.create-viewer': { name: 'anna' },
-}
+import { CARD, requestOf, VM } from './samples.ts'
 
 /** Two peers on one wire. The second passes each request on to itself once more, and then answers with what it got. */
 function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
@@ -101,7 +26,7 @@ function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
   const rpc: PeerRequests = new PeerRequests(
     transport,
     { [method]: handler },
-    (_from, _method, _params, done) => done(undefined),
+    (request, send, done) => send(request.params, done),
     (failure) => failure,
   )
   let answer: Outcome<unknown> | undefined
@@ -111,7 +36,7 @@ function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
 
 test('every request with every option arrives whole after two hops, and so does an answer', (t) => {
   for (const [method, { askers, params }] of Object.entries({ ...OPERATIONS, ...PEER_QUESTIONS })) {
-    const sample = sampleOf(params, { ...GIVEN, ...EXCEPT[method] })
+    const sample = requestOf(method, params)
     const meant = params.parse(sample)
     // A command does this for an older peer on its own host.
     t.deepEqual(params.parse(omitDefaults(params, meant)), meant, method)

@@ -60,3 +60,82 @@ export function leastOf(schema: z.ZodType, given: Readonly<Record<string, unknow
   const { required = [] } = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' })
   return Object.fromEntries(Object.entries(sampleOf(schema, given)).filter(([key]) => required.includes(key)))
 }
+
+export const VM = `harbour1-${ULID}`
+export const CARD = { kind: 'user', mac: '52:54:00:11:22:33', forwards: ['8022:22'] }
+const SPEC = {
+  name: 'web',
+  cpus: 2,
+  memoryMiB: 64,
+  disks: [{ image: 'base' }],
+  nics: [CARD],
+  labels: { rack: 'a' },
+}
+const GIVEN = {
+  name: VM,
+  path: '/etc',
+  keep: '7d',
+  spec: JSON.stringify(SPEC),
+  positions: undefined,
+  until: undefined,
+}
+const EPOCH = [0, 1, 0, 2]
+const DISKS = [{ image: 'a'.repeat(64), bytes: 512 }]
+export const POINT = {
+  id: ULID,
+  vm: VM,
+  name: 'web',
+  epoch: EPOCH,
+  number: 1,
+  atMs: 1,
+  cause: 'schedule',
+  lineage: [],
+  guest: 'off',
+  spec: GIVEN.spec,
+  disks: DISKS,
+}
+const POLICY = {
+  mode: 'recommend',
+  thresholds: { move: '75%' },
+  spare: false,
+  prices: { unit: 'ct', hourly: Array<number>(168).fill(0) },
+}
+const EXCEPT: Readonly<Record<string, object>> = {
+  'point.delete': { takenUnder: EPOCH },
+  'vm.snapshot.group': { names: ['web', 'db'] },
+  'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
+  'backup.revive': { point: POINT },
+  'replica.offer': { point: POINT },
+  'policy.apply': { policy: POLICY },
+  'policy.test': { policy: POLICY },
+  'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },
+  'sleep.inherit': { what: { point: POINT, role: 'replica', keepMs: 1 } },
+  'fleet.upload': { part: 'AAAA' },
+  'pair.renew': { epoch: EPOCH },
+  'pair.waive': { epoch: EPOCH, holds: EPOCH },
+  'pair.open': { epoch: EPOCH, point: POINT },
+  'failover.place': { point: POINT },
+  'vm.create': { spec: SPEC },
+  'spec.explain': { spec: SPEC },
+  'vm.import': { spec: SPEC },
+  'backup.exists': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
+  'backup.tend': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
+  'vm.move': { window: { from: 60, until: 120 } },
+  'vm.move-batch': { window: { from: 60, until: 120 } },
+  'vm.forecast': { window: { from: 60, until: 120 } },
+  'vm.rehearse': { window: { from: 60, until: 120 } },
+  'vm.create-here': { spec: SPEC },
+  'project.create': { name: 'retail' },
+  'volume.create': { name: 'data' },
+  'project.set': { name: 'retail' },
+  'network.create': { name: 'shop' },
+  'network.overlaps': { subnet: '10.77.0.0/16' },
+  'site.offer': { rules: { prefer: [{ if: 'site = hill', weight: 10 }], otherSites: true } },
+  'image.pin': { name: 'a'.repeat(64), peer: undefined },
+  events: { after: undefined },
+  'token.create-viewer': { name: 'anna' },
+}
+
+/** Valid parameters of an operation or a question. `given` goes before the usual values, unless only those are valid. */
+export const requestOf = (method: string, schema: z.ZodType, given: object = {}): Record<string, unknown> =>
+  sampleOf(schema, { ...GIVEN, ...given, ...EXCEPT[method] })

@@ -4,6 +4,7 @@ import { operatorsOf } from '../../../node/api/operators.ts'
 import { askWith } from '../../../node/api/scopes/gate.ts'
 import { RULES } from '../../../node/api/scopes/table.ts'
 import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
+import { PEER_QUESTIONS } from '../../../node/rpc/peer-questions.ts'
 import type { Rights } from '../../../node/state/rights.ts'
 import { applySite } from '../../../node/state/site-machine.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
@@ -61,10 +62,13 @@ must(ask(RETAIL, 'vm.create', { spec: spec('stock') }))
 must(ask(SHOP, 'vm.create', { spec: spec('till'), site: 'bb' }))
 mesh.until('aa knows it', () => names(ask(SHOP, 'vm.list')).length > 0)
 
-test('each operation is in exactly one rule of node/api/scopes/table.ts', (t) => {
+test('each operation, and each question of other sites, is in exactly one rule of node/api/scopes/table.ts', (t) => {
   t.deepEqual(
     RULES.flatMap(({ methods }): readonly string[] => methods).sort(),
-    Object.keys(OPERATIONS).sort(),
+    [
+      ...Object.keys(OPERATIONS),
+      ...Object.entries(PEER_QUESTIONS).flatMap(([name, { askers }]) => (askers === 'site' ? [] : name)),
+    ].sort(),
   )
 })
 

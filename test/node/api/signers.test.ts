@@ -5,14 +5,14 @@ import { join } from 'node:path'
 import test from 'ava'
 import { refusesOperator } from '../../../node/toolkit/closed-guests.ts'
 import { GUARDED } from '../../../node/api/signers/mesh-commands.ts'
-import { demandOf, HARMLESS, RULES } from '../../../node/api/signers/requests.ts'
+import { demandOf } from '../../../node/api/scopes/gate.ts'
+import { ruleOf } from '../../../node/api/scopes/table.ts'
 import { askSigned } from '../../../node/cli/credentials/signed-request.ts'
 import { createKey, signed } from '../../../node/cli/credentials/signing-key.ts'
 import type { Answered, ControlClient } from '../../../node/endpoints/control/client.ts'
 import { refusesUnsigned } from '../../../node/features/fleets/rules/signed.ts'
 import { type Answer, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import type { Challenge } from '../../../node/rpc/operations/signers.ts'
-import { PEER_QUESTIONS } from '../../../node/rpc/peer-questions.ts'
 import { mayAsk } from '../../../node/rpc/roles.ts'
 import { MESH, type MeshCommand, meshCommand } from '../../../node/state/mesh-machine.ts'
 import { CONVERSATIONS } from '../../../protocols/catalogue.ts'
@@ -33,6 +33,7 @@ const OPEN_COMMANDS = {
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
   'operators at other machines need signatures': 'operator-admit operator-remove operator-set',
   'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke',
+  'a site that gets a role still needs signatures': 'site-grant',
   'the site has no peers': 'site-remove',
   'networks belong to the mesh: threats.md':
     'network-create network-delete rule-add rule-remove rule-default',
@@ -129,18 +130,10 @@ const ULID = '01JQ0000000000000000000000'
 const shared = sitesOf(1, 2).close('bb')
 
 test('all that reaches a site is guarded, or listed with a reason', (t) => {
-  const listed = new Set([...Object.values(HARMLESS).flat(), ...Object.keys(RULES)])
-  const questions = Object.entries(PEER_QUESTIONS).filter(
-    ([name, { askers }]) => askers !== 'site' && !listed.has(name),
-  )
-  t.deepEqual(
-    questions.map(([name]) => name),
-    [],
-  )
   for (const method of Object.keys(OPERATIONS) as Method[])
-    if (!listed.has(method) && !mayAsk('viewer', method))
+    if (ruleOf(method)?.signed === undefined && !mayAsk('viewer', method))
       t.truthy(demandOf(shared.context('bb-1'), '', method, {}), method)
-  t.is(demandOf(shared.context('bb-1'), '', 'new.question', {}), 'inside')
+  t.is(demandOf(shared.context('bb-1'), '', 'new.question' as Method, {}), 'inside')
   t.deepEqual([...Object.keys(GUARDED), ...wordsOf(OPEN_COMMANDS)].sort(), Object.keys(MESH.rows).sort())
   t.deepEqual(
     wordsOf(PROTOCOLS).sort(),

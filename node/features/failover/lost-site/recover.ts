@@ -29,6 +29,7 @@ import { originOf } from '../../points/restore.ts'
 import { drillSite } from './drill.ts'
 import { type Order, type Plan, planRecovery, type Step } from './plan.ts'
 import { Report } from './report.ts'
+import { lacksRole } from '../../../toolkit/own-rights.ts'
 import type { Context, Handlers } from '../context.ts'
 
 /** For a plan, which waits for peers that do not answer. */
@@ -44,6 +45,7 @@ export const SITE_RECOVERY = {
     const { agreement, jobs } = context
     const order = yield* atTarget(context, call)
     const { drill, site } = order
+    refuseIf(lacksRole(context, 'site recover', 'operator', site.id))
     const plan = yield* planRecovery(context, order)
     refuseIf(plan.first)
     if (!drill) refuseIf(agreement.mesh.lacks(PAIRS))

@@ -57,3 +57,17 @@ export const forMissingPool = (on: PeerView): Remedy => ({
   next: ['godwit', 'df'],
   does: 'see its pools',
 })
+
+/** Undefined unless a site was refused because it is limited. */
+export function forGrant(why: string | undefined, { peers, sites }: Known): Remedy | undefined {
+  const [, site, other] = /site (\S+) is limited, and this concerns site ([\w-]+)/.exec(why ?? '') ?? []
+  const on = peers.find(
+    (peer) => !isOut(peer) && sites.some(({ limited, name }) => name === peer.site && !limited),
+  )
+  if (site === undefined || other === undefined) return undefined
+  return {
+    ...(on && { on }),
+    next: ['godwit', 'site', 'grant', site, '--role', 'operator', '--site', other],
+    does: `let ${site} command ${other}, unless you name a trusted site in the rule`,
+  }
+}

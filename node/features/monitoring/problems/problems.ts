@@ -240,6 +240,16 @@ const rows = {
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
   }),
+  'unconfirmed-recovery': row<NonNullable<Known['status']['unconfirmedRecovery']>>({
+    level: 'act',
+    of: ({ status }) => (status.unconfirmedRecovery ? [status.unconfirmedRecovery] : []),
+    title: ([{ by }]) => `${by} has a recovered log of the mesh, which this peer does not follow`,
+    text: ([{ by }]) =>
+      `Whoever has recovered it would decide who may do what. If that was not you, remove the peer: godwit peer remove ${by} --stolen.`,
+    on: thisPeer,
+    next: ([{ generation }]) => ['godwit', 'raft', 'confirm', generation],
+    does: () => 'follow it, only if you have made this recovery',
+  }),
   'signers-differ': row<Place>({
     level: 'act',
     of: ({ signers = [] }) =>

@@ -4,7 +4,7 @@
  * Invariant: less protection is advised only where no host can give more, and never for a cause that passes.
  */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { forHosts, makeRoom } from './host-remedies.ts'
+import { forHosts, makeRoom, forGrant } from './host-remedies.ts'
 import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
 import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
@@ -50,6 +50,8 @@ export function forLateReplica(vm: VmView, known: Known): Remedy {
   const [, name = ''] = /^(\S+) has no room/.exec(vm.unprotected?.why ?? '') ?? []
   const full = peerNamed(known.peers, name, vm.site)
   if (full !== undefined) return makeRoom(full)
+  const grant = forGrant(vm.unprotected?.why, known)
+  if (grant !== undefined) return grant
   const targets = targetsOf(vm, known)
   if (targets === undefined || !lacksHolder(vm))
     return { next: vmCommand('points', [vm]), does: 'see which peer has which point' }

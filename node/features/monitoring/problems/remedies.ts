@@ -5,7 +5,14 @@ import { copyFaultOf } from '../../../vm/copy-advice.ts'
 import { DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
 import { hostPort } from '../../../vm/forwards.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
-import { forHosts, forMissingPool, forUnknownFolder, lastResort, makeRoom } from './host-remedies.ts'
+import {
+  forGrant,
+  forHosts,
+  forMissingPool,
+  forUnknownFolder,
+  lastResort,
+  makeRoom,
+} from './host-remedies.ts'
 import { forRefusedFailover } from './refusals.ts'
 import {
   hasFailed,
@@ -264,7 +271,9 @@ function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
   }
 }
 
-export function forBackup(vm: VmView, { peers }: Known): Remedy {
+export function forBackup(vm: VmView, known: Known): Remedy {
+  const [{ peers }, grant] = [known, forGrant(vm.backupFault?.why, known)]
+  if (grant !== undefined) return grant
   const { kind, to, via } = vm.backupFault ?? {}
   if (to === undefined || via === undefined)
     return {

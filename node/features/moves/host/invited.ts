@@ -1,7 +1,8 @@
-/** Which moves a host that names signers takes part in. Its site's log decides: other sites write the mesh's. */
+/** Which moves a host takes part in, if it names signers or the source has no role here. Its site's log decides: other sites write the mesh's. */
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { homeOf, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
+import { hasRole } from '../../../state/site-rights.ts'
 import type { Dependencies } from './outcome.ts'
 
 type Move = { readonly m: string; readonly vm: VmId }
@@ -9,9 +10,9 @@ type Move = { readonly m: string; readonly vm: VmId }
 /** Whether this host, as a destination, listens to that peer. */
 export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): boolean {
   const { agreement, border, site } = deps
-  if (!border.isClosed) return true
   const { state } = agreement.mesh
   const [move, theirs = site] = [state.moves[vm], state.peers[from]?.site]
+  if (!border.isClosed && hasRole(state, theirs, 'operator', site)) return true
   if (theirs === site) return !border.disowns(from)
   if (move?.m === m && move.state === 'taken') return move.source === from && mayAdopt(deps, move)
   return homeOf(state, vm).site === theirs && isAwaited(deps, { m, vm }, deps.clock.wallMs())

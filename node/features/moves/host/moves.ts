@@ -63,6 +63,14 @@ export class Moves {
     for (const inbound of this.#inbound.values()) inbound.stop()
   }
 
+  /** What the moves from this host have told their destinations to fetch. */
+  sent(): { readonly vm: VmId; readonly images: readonly string[] }[] {
+    return [...this.#outbound.values()].map(({ source: { base, images, seeds, vm } }) => ({
+      vm,
+      images: [...base, ...images, ...seeds].map(({ image }) => image),
+    }))
+  }
+
   /** Starts a move of a VM of this host. */
   begin(m: string, vm: SiteVm, order: Order): void {
     this.#begin(new Outbound(this.#deps, m, vm, order))

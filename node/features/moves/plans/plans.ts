@@ -5,6 +5,7 @@
  * where it was typed.
  */
 import { parseJson } from '../../../../protocols/ask/answers.ts'
+import { needsInvitation } from '../../../toolkit/invitations.ts'
 import { namesSigners } from '../../../state/signers.ts'
 import { type Failure, failureOf } from '../../../../protocols/errors.ts'
 import { PLANS } from '../../../../protocols/features.ts'
@@ -185,7 +186,7 @@ const passingOn = (context: Context): Asker => ({
   },
 })
 
-/** Whether a step enters a site that names signers. Only the command can sign it. `from`: the names of the sites of the VMs. */
+/** Whether a step enters a site by invitation. Only the command can sign it, or has the role. `from`: the names of the sites of the VMs. */
 function crossesBorder(context: Context, from: readonly string[], to: string): boolean {
   const { state } = context.agreement.mesh
   const target = findTarget(context, to)
@@ -194,7 +195,7 @@ function crossesBorder(context: Context, from: readonly string[], to: string): b
     const there = to !== 'auto' && target.ok ? target.value.site : home
     return (
       (home !== context.config.identity.site && namesSigners(state, home)) ||
-      (there !== home && namesSigners(state, there))
+      needsInvitation(context, home, there)
     )
   })
 }

@@ -31,6 +31,8 @@ import { Directory } from './directory.ts'
 import { HandOver, type MoveTunnels } from './hand-over.ts'
 import { claimsOf, leftBehind } from './own-claims.ts'
 import { planOf } from './plans.ts'
+import { hasLimitedSites, isOnNetwork } from '../../../state/site-rights.ts'
+import type { HeldPage } from './pages.ts'
 import { StoredCards } from './stored-cards.ts'
 
 /** Ending a namespace takes a fraction of a second. */
@@ -213,9 +215,24 @@ export class Routing {
     const counted = [...pages.values()].filter(
       ({ host }) => host === this.#identity.peer || !this.#deps.removal.isOut(),
     )
-    const all = this.#networks().map((network) => [network.id, knownOf(network, counted)] as const)
+    const all = this.#networks().map(
+      (network) => [network.id, knownOf(network, this.#ofMembers(network, counted))] as const,
+    )
     this.#cache = { stamp, byId: new Map(all) }
     return this.#cache.byId
+  }
+
+  /** No packet goes to a limited site that is not on the network, or comes from one. Its own VMs still reach each other. */
+  #ofMembers({ id }: MeshNetwork, pages: readonly HeldPage[]): readonly HeldPage[] {
+    const [{ state }, { site: own }] = [this.#deps.agreement.mesh, this.#identity]
+    if (!hasLimitedSites(state.sites)) return pages
+    const counts = (peer: PeerId): boolean => {
+      const site = state.peers[peer]?.site ?? own
+      return site === own || (isOnNetwork(state, site, id) && isOnNetwork(state, own, id))
+    }
+    return pages
+      .filter(({ host }) => counts(host))
+      .map((page) => ({ ...page, claims: page.claims.filter(({ to }) => to === undefined || counts(to)) }))
   }
 
   /** Changes with the pages, and with the mesh's log. */

@@ -32,6 +32,8 @@ export type ReceiverPorts = Pick<CapturerPorts, 'use'> & {
 }
 
 type Offer = Params<'replica.offer'>
+/** Runs between the download and the record. */
+type Check = () => Routine
 /** One that has failed stays until an offer has got its failure. */
 type Arrival = { readonly point: Point; readonly cancellation: AbortController; readonly work: Branch<void> }
 
@@ -53,7 +55,7 @@ export class ReplicaReceiver {
   }
 
   /** Returns whether the point is stored, after REPLICA_ANSWER_MS at the latest. The host repeats its offer until it is. */
-  *offer(offer: Offer): Routine<boolean> {
+  *offer(offer: Offer, check: Check): Routine<boolean> {
     const { point, vm } = offer
     const held = this.#holdings.of(vm).find((each) => each.point.id === point.id)
     if (held?.role === 'replica') return true
@@ -64,7 +66,7 @@ export class ReplicaReceiver {
       known.cancellation.abort()
       return false
     }
-    const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer)
+    const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer, check)
     const outcome = yield* arrival.work.outcomeWithin(REPLICA_ANSWER_MS)
     if (outcome === undefined) return false
     if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
@@ -100,18 +102,18 @@ export class ReplicaReceiver {
     return { code: 'PEER_BUSY', peer: 'the holder', what: `replicas of ${point.name}` }
   }
 
-  *#begin(offer: Offer): Routine<Arrival> {
+  *#begin(offer: Offer, check: Check): Routine<Arrival> {
     const cancellation = new AbortController()
     const arrival = {
       point: offer.point,
       cancellation,
-      work: yield* spawn(this.#receive(offer, cancellation)),
+      work: yield* spawn(this.#receive(offer, check, cancellation)),
     }
     this.#arrivals.set(offer.vm, arrival)
     return arrival
   }
 
-  *#receive(offer: Offer, { signal }: AbortController): Routine {
+  *#receive(offer: Offer, check: Check, { signal }: AbortController): Routine {
     const { host, point, vm } = offer
     const { discard, pull, use } = this.#ports
     const earlier = this.#holdings.of(vm).at(-1)?.point.disks ?? []
@@ -122,6 +124,7 @@ export class ReplicaReceiver {
     this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
     using _use = use(...imagesIn(point))
     yield* cancellable(signal, (done) => pull(wanted, () => {}, done))
+    yield* check()
     yield* this.#store(offer)
     this.#arrivals.delete(vm)
     this.#abandoned.delete(vm)

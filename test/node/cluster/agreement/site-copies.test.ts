@@ -56,6 +56,7 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     own: { uplink: '', noVote: false, power: () => 'mains' },
     outranks: (_group, heard, own) => heard > own,
     isOfGroup: () => true,
+    hasLimitedSites: () => false,
     following: {
       add: () => {},
       drop: () => {},

@@ -121,10 +121,12 @@ test('a machine logs in, gives commands, and is refused once it was removed', as
   t.regex(JSON.stringify(saved), /cannot name a file of the peer/)
   const deleted = await client.value.ask('replica.delete', { name: 'web' }, 5_000)
   t.regex(JSON.stringify(deleted), /another machine cannot do this/)
+  const inGuest = await client.value.ask('vm.files', { name: 'web', action: 'ls', path: '/etc' }, 5_000)
+  t.notRegex(JSON.stringify(inGuest), /cannot name a file of the peer/)
   client.value.close()
   known.clear()
   t.like(await type(['--peer', 'crane', 'status']), { exit: 3 })
-  t.is(peer.asked.length, asked)
+  t.is(peer.asked.length, asked + 1)
 })
 
 test('a port that opens a moment after the token was made is waited for, and a closed one is named', async (t) => {

@@ -93,7 +93,7 @@ export class Scene {
     const rpc = new PeerRequests(
       transport,
       handlers,
-      (_from, _method, _params, judged) => judged(undefined),
+      (request, send, done) => send(request.params, done),
       (failure) => failure,
     )
     const remoteCopies: RemoteCopies = new RemoteCopies({ clock: life.clock, chunks, manifests }, rpc)

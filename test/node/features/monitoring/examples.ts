@@ -61,6 +61,7 @@ function lostDisk(): Known {
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
   'removed-peer': status({ removed: 'this peer was removed from the mesh by crane' }),
+  'unconfirmed-recovery': status({ unconfirmedRecovery: { generation: '1-3fa9', by: 'arlon/crane' } }),
   'signers-differ': known(
     {},
     { signers: [{ site: 'arlon', fingerprint: 'SHA256:x', key: 'x', missingOn: ['crane'] }] },

@@ -1,6 +1,7 @@
 import test from 'ava'
 import { must } from '../../../../protocols/outcome.ts'
 import { readYaml, type YamlDocument } from '../../../../node/base/config/yaml.ts'
+import { processOf } from '../../../../node/vm/container-process.ts'
 import { type Composed, translateCompose } from '../../../../node/vm/imports/compose.ts'
 import {
   interpolate,
@@ -239,4 +240,42 @@ test('a single service forwards its ports, and a mistake has its line', (t) => {
     'working_dir: a',
   ])
     t.throws(() => service(keys), { message: /^c:2:/ }, keys)
+})
+
+test('a password of a Compose file is only in the user data, and its command still gets it', (t) => {
+  const [, cache, app] = composed(`services:
+  cache:
+    image: redis
+    environment: { REDIS_PASSWORD: "it's me", DSN: "host=db pw=it's me", LOG: info }
+    command: [redis-server, --requirepass, "it's me", --masterpassword=literal1]
+    healthcheck: { test: [CMD, redis-cli, -a, "it's me", ping] }
+  app:
+    image: app
+    environment: { APP_KEY: swordfish, DB_PASSWORD: cache }
+    healthcheck: { test: "mysql -h cache -pswordfish && echo 'a swordfish' \\"swordfish\\"" }
+`).documents as {
+    container: { env: object }
+    cloudInit: { userData: string }
+    health: { checks: string[] }
+  }[]
+  t.notRegex(
+    JSON.stringify([cache, app].map((each) => ({ ...each, cloudInit: undefined }))),
+    /it.*s me|literal1|swordfish/,
+  )
+  t.deepEqual(cache?.container.env, { LOG: 'info' })
+  t.deepEqual(cache?.health.checks, [`redis-cli -a ''"$REDIS_PASSWORD"'' ping`])
+  t.deepEqual(app?.health.checks, [`mysql -h cache -p"$APP_KEY" && echo 'a '"$APP_KEY"'' "\${APP_KEY}"`])
+  const settings = {
+    entrypoint: [],
+    command: [],
+    env: [],
+    user: '',
+    workdir: '',
+    system: false,
+    stopSignal: '',
+    users: [],
+    groups: [],
+  }
+  const { argv } = must(processOf(settings as never, cache as never, cache?.cloudInit.userData))
+  t.deepEqual(argv, ['redis-server', '--requirepass', "it's me", '--masterpassword=literal1'])
 })

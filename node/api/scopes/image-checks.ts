@@ -1,0 +1,60 @@
+/** Checks of requests that name an image. All projects share images, except the disks of an imported VM. */
+import { attempt, type Routine } from '../../base/routine.ts'
+import { imagesNamed } from '../../features/images/catalog.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { isLimited } from '../../state/site-rights.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import type { NewSpec } from '../../vm/spec.ts'
+import { allProjects, type Check, demandProject, deny, thisSite, type Request } from './request.ts'
+
+type Named = { name: string }
+
+/** @param site Where it is used. That site's catalog goes first there, and this one's here. */
+function* check(request: Request, typed: string, site?: string): Routine {
+  if (request.rights.project === undefined) return
+  for (const name of site === undefined || typed.includes('/') ? [typed] : [typed, `${site}/${typed}`]) {
+    const found = yield* attempt(askHere(request.context, 'image.search', { name }))
+    if (found.ok && found.value.project !== undefined) demandProject(request, found.value)
+  }
+}
+
+export const named: Check<Named> = (request) => check(request, request.params.name)
+
+export function* ofVolume(request: Request<Params<'volume.create'>>): Routine {
+  const { image, site } = request.params
+  if (image !== undefined) yield* check(request, image, site)
+}
+
+type Placed = { spec: NewSpec; site?: string | undefined }
+
+/** @param before The images that it has may stay. */
+export function* ofSpec(request: Request<Placed>, before?: NewSpec): Routine {
+  const { site, spec } = request.params
+  for (const { image } of spec.disks)
+    if (image !== undefined && !before?.disks.some((disk) => disk.image === image))
+      yield* check(request, image, site)
+}
+
+const known = ({ context, params }: Request<Named>) =>
+  imagesNamed(context.agreement.site.state.images, params.name)[0]
+
+/** An operator replaces only the disk of an earlier import into its project. */
+export const imported: Check<Params<'image.import'>> = (request) => {
+  const [{ project, replace }, earlier] = [request.params, known(request)]
+  if (project !== undefined) demandProject(request, { project })
+  if (!replace || earlier === undefined) return
+  if (earlier.project === undefined) deny(request, 'with replace it needs a role in the whole mesh')
+  demandProject(request, earlier)
+}
+
+export const removed: Check<Named> = (request) => {
+  const found = known(request)
+  if (found?.project === undefined) allProjects(request)
+  else demandProject(request, found)
+}
+
+/** A trusted site shares its catalog. */
+export const catalog: Check = (request) => {
+  const { agreement, config } = request.context
+  return isLimited(agreement.mesh.state, config.identity.site) ? thisSite(request) : undefined
+}

@@ -1,0 +1,97 @@
+/** Which commands of the mesh's log a peer of a limited site may propose. One without a row is for trusted sites. */
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { MeshCommand } from '../../state/mesh-machine.ts'
+import { type MeshState, siteNamed } from '../../state/mesh.ts'
+import type { Rights } from '../../state/rights.ts'
+import { hasRole, isOnNetwork, isTrusted } from '../../state/site-rights.ts'
+import { guardedSite } from '../signers/mesh-commands.ts'
+
+/** A role at a site, by its id; without one in the whole mesh. `network`: it must be on that too. Undefined: nothing. */
+type Need =
+  | { readonly role: Rights['role']; readonly at: string | undefined; readonly network?: string }
+  | undefined
+type Row<Command> = (mesh: MeshState, command: Command, asker: { site: string; wallMs: number }) => Need
+
+const operator = (at: string | undefined, network?: string): Need => ({
+  role: 'operator',
+  at,
+  ...(network && { network }),
+})
+const adminOf = (mesh: MeshState, site: string | undefined): Need => ({
+  role: 'admin',
+  at: siteNamed(mesh, site ?? '')?.id,
+})
+/** The command's own row lets a peer speak only of itself, its site or its VMs. */
+const own: Row<unknown> = () => undefined
+const ofPeer: Row<{ peer: PeerId }> = ({ peers, removed }, { peer }) =>
+  operator((peers[peer] ?? removed?.[peer])?.site)
+const ofSite: Row<{ site: string }> = (_, { site }) => operator(site)
+const ofEntry: Row<{ host: PeerId; network: string }> = ({ peers }, { host, network }) =>
+  operator(peers[host]?.site, network)
+/** It takes a VM from the site that the rule for signers names, if from any. */
+const taking: Row<MeshCommand> = (mesh, command, { wallMs }) => {
+  const from = guardedSite(mesh, command, wallMs)
+  return from === undefined ? undefined : operator(from)
+}
+
+export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & { kind: K }> } = {
+  'peer-update': own,
+  'peer-sleep': own,
+  presented: own,
+  // Both use a token, whose rights were checked.
+  admit: own,
+  'operator-admit': own,
+  // The destination decides whether it takes the VM.
+  'move-intend': own,
+  'move-take': own,
+  'move-cancel': own,
+  'vm-deleted': own,
+  'vm-withhold': own,
+  'vm-ties': own,
+  'queue-take': own,
+  'queue-end': own,
+  'move-wish': ({ moves }, { m, vm }) => operator(moves[vm]?.m === m ? moves[vm].from : moves[vm]?.to),
+  'present-grant': taking,
+  'vm-recover': taking,
+  'peer-drain': ofPeer,
+  'peer-remove': (mesh, command, asker) =>
+    command.stolenMs === undefined ? ofPeer(mesh, command, asker) : operator(undefined),
+  'site-overdraw': ofSite,
+  'site-give-up': ofSite,
+  'site-generation': ofSite,
+  'queue-add': ofSite,
+  'queue-drop': ({ queue }, { id }) => operator(queue?.find((each) => each.id === id)?.site),
+  'token-create': (mesh, { operator: isOperator, rights, siteName }) =>
+    adminOf(mesh, isOperator === true ? rights?.site : siteName),
+  'token-revoke': (mesh, { id }) => adminOf(mesh, mesh.tokens[id]?.rights?.site ?? mesh.tokens[id]?.siteName),
+  'operator-remove': (mesh, { operator: id }) => adminOf(mesh, mesh.operators?.[id]?.rights?.site),
+  'operator-set': (mesh, { operator: id, rights }) =>
+    adminOf(mesh, rights?.site === mesh.operators?.[id]?.rights?.site ? rights?.site : undefined),
+  'blocks-grant': (_, { network, site }) => operator(site, network),
+  // All sites report after a recovery.
+  'blocks-report': (_, { blocks, network, site }) => operator(site, blocks.length > 0 ? network : undefined),
+  'address-return': (_, { held, site }) => operator(site, held.network),
+  'way-open': ofEntry,
+  'way-close': ({ peers }, { host }) => operator(peers[host]?.site),
+}
+
+export function refusesLimited(
+  mesh: MeshState,
+  from: PeerId,
+  command: MeshCommand,
+  wallMs: number,
+): Failure | undefined {
+  // A removed peer is refused by the row of its command, unless it repeats its own removal.
+  if (isTrusted(mesh, from) || mesh.removed?.[from] !== undefined) return undefined
+  const site = mesh.peers[from]?.site ?? ''
+  const row = OF_LIMITED[command.kind] as Row<MeshCommand> | undefined
+  const need = row === undefined ? operator(undefined) : row(mesh, command, { site, wallMs })
+  if (need === undefined) return undefined
+  const { at, network, role } = need
+  const refusal = { code: 'SITE_LIMITED', what: command.kind, site: mesh.sites[site]?.name ?? from } as const
+  if (!hasRole(mesh, site, role, at))
+    return { ...refusal, ...(at && { role, at: mesh.sites[at]?.name ?? at }) }
+  if (network === undefined || isOnNetwork(mesh, site, network)) return undefined
+  return { ...refusal, network: mesh.networks?.[network]?.name ?? network }
+}

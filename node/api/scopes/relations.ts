@@ -1,0 +1,85 @@
+/** Relations by which a peer of another site needs neither a role nor a signature: it continues what this site has begun or agreed to. */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { digestOf } from '../../../protocols/signatures.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { homeOf } from '../../state/mesh.ts'
+import { isLimited } from '../../state/site-rights.ts'
+import { isWriterOf } from '../../toolkit/closed-guests.ts'
+import { invitationOf, isInvited } from '../../toolkit/invitations.ts'
+import { meansPeer } from '../../toolkit/lookup.ts'
+import { isOffered, isRelated, mayReadVm } from '../../toolkit/relations.ts'
+import { type Check, deny } from './request.ts'
+import type { Context } from '../../features/context.ts'
+
+export type Relation<P = unknown> = (context: Context, params: P, from: PeerId) => boolean
+
+export const always: Relation = () => true
+
+const isAtHome = ({ agreement: { mesh } }: Context, vm: VmId, peer: PeerId): boolean =>
+  homeOf(mesh.state, vm).site === mesh.state.peers[peer]?.site
+
+export const destination: Relation<{ name: string }> = ({ agreement }, { name }, from) =>
+  agreement.site.state.vms[name]?.move?.host === from
+
+export const invited: Relation<Params<'move.permit'>> = (context, { checks, vm }) =>
+  isInvited(context, vm, checks)
+
+export const expected: Relation<Params<'move.reserve'>> = (context, { m, vm }) =>
+  context.agreement.site.state.reservations[vm]?.m === m || isInvited(context, vm)
+
+export const invitedCheck: Relation<Params<'guest.check'>> = (context, { checks, name }) =>
+  invitationOf(context, name)?.checks === digestOf(checks)
+
+/** The source of a move with checks takes its VM back. */
+export const wayBack: Relation<Params<'vm.move'>> = (context, { checks, name, to }, from) => {
+  const isChecked = invitationOf(context, name)?.checks !== undefined
+  const isSource = context.agreement.mesh.state.moves[name]?.source === from
+  return isChecked && isSource && checks === undefined && meansPeer(context, to, from)
+}
+
+/** A snapshot has followed its VM. */
+export const followed: Relation<Params<'point.delete'>> = (context, { name, takenUnder }, from) =>
+  takenUnder !== undefined && isAtHome(context, name, from)
+
+export const formerHost: Relation<Params<'point.follow'>> = (
+  { agreement: { mesh } },
+  { holder, name },
+  from,
+) => {
+  const move = mesh.state.moves[name]
+  return holder === from && move?.state === 'taken' && move.from === mesh.state.peers[from]?.site
+}
+
+export const writer: Relation<{ name: string }> = (context, { name }, from) => isWriterOf(context, name, from)
+
+/** Signers guard the points of their own site's VMs. */
+export const reader: Relation<Params<'point.read'>> = (context, { id, name }, from) => {
+  const isOwn = homeOf(context.agreement.mesh.state, name).site === context.config.identity.site
+  return isOffered(context, from, id) || (isOwn ? isRelated : mayReadVm)(context, from, name)
+}
+
+export const offered: Relation<Params<'point.prove'>> = (context, { images }, from) =>
+  images.every((image) => isOffered(context, from, image))
+
+export const givenUp: Relation<{ site: string }> = ({ agreement: { mesh } }, { site }, from) =>
+  [site, mesh.state.sites[site]?.givenUp?.to].includes(mesh.state.peers[from]?.site)
+
+export const readVm: Check<{ name: string }> = (request) => {
+  if (!mayReadVm(request.context, request.from ?? '', request.params.name))
+    deny(request, 'it concerns a VM of others')
+}
+
+/** A limited site may use the storage of a trusted one, and that of another limited one with a role there. */
+export const mayStore: Check<{ vm: VmId; host: PeerId } | { name: string }> = (request) => {
+  const { context, from = '', params, rights } = request
+  const { site, siteName } = context.config.identity
+  const isOpen = rights.site === siteName || !isLimited(context.agreement.mesh.state, site)
+  const [vm, host] = 'vm' in params ? [params.vm, params.host] : [params.name, from]
+  if (!isOpen || !isAtHome(context, vm, from) || !isAtHome(context, vm, host))
+    deny(request, 'it concerns the storage of others')
+}
+
+/** For a secret that is asked too often for the journal to name each request. */
+export const notViewer: Check = (request) => {
+  if (request.rights.role === 'viewer') deny(request, 'its answer is a secret')
+}

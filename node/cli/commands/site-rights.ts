@@ -1,0 +1,134 @@
+/** Commands for the rights of sites: limit and grant. */
+import type { Params } from '../../rpc/operations.ts'
+import type { RightsChange } from '../../rpc/operations/site-rights.ts'
+import type { Command } from '../command.ts'
+import { usage } from '../failures.ts'
+import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import type { Session } from '../session.ts'
+
+const SITE = { name: 'site', summary: 'name or id', optional: true, complete: 'site' } as const
+const NEW = { flags: '--new', summary: 'the sites that join later' } as const
+
+export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
+  {
+    name: 'site limit',
+    summary: 'Let the hosts of a site read and change only that site',
+    about:
+      "The site loses its votes in the mesh's group, and the tokens that it has made. Its operators keep their roles only there. " +
+      'It stays on the networks of which it has addresses. Type this at a trusted site.',
+    arguments: [SITE],
+    options: [
+      { flags: '--all', summary: 'all sites but that of this peer, and those that join later' },
+      {
+        flags: '--except <site>',
+        summary: 'with --all: this site stays trusted',
+        repeat: true,
+        complete: 'site',
+      },
+      NEW,
+      YES,
+      DRY_RUN,
+    ],
+    examples: [
+      ['site limit hill --dry-run', 'show what it would lose'],
+      ['site limit --all --except quay --yes', 'only quay and the site of this peer stay trusted'],
+    ],
+    timeout: '90s',
+    run: limit,
+  },
+  {
+    name: 'site grant',
+    summary: 'Give a limited site a role at another site, a network, or all rights',
+    arguments: [SITE],
+    options: [
+      {
+        flags: '--role <role>',
+        summary: 'its role at --site; default: operator',
+        choices: ['viewer', 'operator', 'admin'],
+      },
+      { flags: '--site <name>', summary: 'the other site', complete: 'site' },
+      { flags: '--network <name>', summary: 'its VMs may be on this network', complete: 'network' },
+      { flags: '--trusted', summary: 'it is an admin of the whole mesh, and may vote' },
+      { flags: '--undo', summary: 'take the role or the network away' },
+      { flags: '--all', summary: 'all limited sites, and those that join later' },
+      NEW,
+      DRY_RUN,
+    ],
+    examples: [
+      [
+        'site grant hill --role operator --site quay',
+        'hill may command quay, and send VMs and replicas there',
+      ],
+      ['site grant --all --network tills', 'all shops may use that network'],
+      ['site grant hill --trusted', 'hill is no longer limited'],
+    ],
+    timeout: '10s',
+    run: grant,
+  },
+]
+
+/** Undefined stands for the sites that join later. */
+async function subjects(session: Session, which: 'trusted' | 'limited'): Promise<(string | undefined)[]> {
+  const [name = '', except] = [session.words['site'], which === 'trusted' ? session.list('except') : []]
+  if ([name !== '', session.has('all'), session.has('new')].filter(Boolean).length !== 1)
+    usage('name one site, or add --all or --new', 'godwit site list')
+  if (except.length > 0 && !session.has('all')) usage('--except goes with --all')
+  if (!session.has('all')) return [name || undefined]
+  const sites = await session.get('site.list')
+  const unknown = except.find((typed) => !sites.some((site) => site.name === typed))
+  if (unknown !== undefined) usage(`--except ${unknown}: there is no such site`, 'godwit site list')
+  const names = sites
+    .filter(
+      (site) => !except.includes(site.name) && !site.self && (which === 'limited') === Boolean(site.limited),
+    )
+    .map((site) => site.name)
+  const hasNew = which === 'trusted' || (await session.get('status')).newSites !== undefined
+  return hasNew ? [...names, undefined] : names
+}
+
+async function limit(session: Session): Promise<number> {
+  const [names, dryRun] = [await subjects(session, 'trusted'), session.has('dryRun')]
+  const question = `Limit ${names.map((name) => name ?? 'the sites that join later').join(', ')}?`
+  const typed = session.has('all') ? '--all' : (names[0] ?? '--new')
+  if (!(await confirmed(session, `site limit ${typed}`, question))) return 1
+  return change(session, names, (name) => session.ask('site.limit', { name, dryRun }))
+}
+
+async function grant(session: Session): Promise<number> {
+  const params = { grant: grantOf(session), undo: session.has('undo'), dryRun: session.has('dryRun') }
+  const names = await subjects(session, 'limited')
+  if (names.length === 0) usage('no site is limited', 'godwit site limit --all')
+  return change(session, names, (name) => session.ask('site.grant', { name, ...params }))
+}
+
+function grantOf(session: Session): Params<'site.grant'>['grant'] {
+  const [role, site, network] = [session.text('role'), session.text('site'), session.text('network')]
+  if ([site, network, session.has('trusted')].filter(Boolean).length !== 1 || (role && !site))
+    usage('give one of --site with its --role, --network and --trusted')
+  if (site !== undefined) return { kind: 'role', site, role: (role ?? 'operator') as 'operator' }
+  if (network !== undefined) return { kind: 'network', network }
+  return session.has('undo')
+    ? usage('--trusted takes no --undo', 'godwit site limit SITE')
+    : { kind: 'trust' }
+}
+
+type Changed = Awaited<ReturnType<Session['ask']>> & { readonly value: RightsChange }
+
+/** One after the other: a site that names signers needs a signature of its own. The same command goes on after a failure. */
+async function change(
+  session: Session,
+  names: readonly (string | undefined)[],
+  ask: (name: string | undefined) => Promise<Changed>,
+): Promise<number> {
+  const answers: Changed[] = []
+  for (const name of names) answers.push(await ask(name))
+  await session.show('site-rights', {
+    ...(answers.at(-1) as Changed),
+    value: answers.map(({ value }) => value),
+  })
+  for (const { loses = [], site } of answers.map(({ value }) => value))
+    if (loses.length > 0)
+      session.note(`${site} ${session.has('dryRun') ? 'would lose' : 'has lost'} ${loses.join('; ')}`)
+  if (session.has('dryRun')) session.note('nothing was changed')
+  return 0
+}

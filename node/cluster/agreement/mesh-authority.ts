@@ -1,0 +1,85 @@
+/**
+ * From which peers this one takes the mesh's log, and a new generation of it. Whoever writes that log decides who may do what.
+ *
+ *   entries, votes      from its own site and from trusted ones
+ *   a new generation    the same; but from no other site if this host names signers. Any other waits for `raft confirm`
+ *
+ * Invariant: the log that is replaced decides, also while its successor is still empty.
+ */
+import { printGeneration } from '../../../protocols/epoch.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { isRemoved, type MeshState } from '../../state/mesh.ts'
+import { fullName } from '../../state/peer-names.ts'
+import { isTrusted } from '../../state/site-rights.ts'
+
+type Log = { readonly state: MeshState; readonly generation: number }
+type Border = { readonly isClosed: boolean; disowns(peer: PeerId): boolean }
+
+export class MeshAuthority {
+  readonly #site: string
+  readonly #log: () => Log
+  readonly #border: Border
+  /** The log that gave way, and the peer from which its successor was accepted. */
+  #before: { readonly state: MeshState; readonly from: PeerId } | undefined
+  #declined: { readonly generation: number; readonly from: PeerId; readonly by: string } | undefined
+  #confirmed: string | undefined
+
+  constructor(site: string, log: () => Log, border: Border) {
+    this.#site = site
+    this.#log = log
+    this.#border = border
+  }
+
+  /** A recovery that waits for a confirmation. `by`: the first peer that has told of it. */
+  get unconfirmed(): { readonly generation: string; readonly by: string } | undefined {
+    const { generation, state } = this.#log()
+    if (
+      this.#declined === undefined ||
+      this.#declined.generation <= generation ||
+      isRemoved(state, this.#declined.from)
+    )
+      return undefined
+    return { generation: printGeneration(this.#declined.generation), by: this.#declined.by }
+  }
+
+  /** Until this peer restarts. */
+  confirm(generation: string): void {
+    this.#confirmed = generation
+  }
+
+  trusts(peer: PeerId): boolean {
+    const { state } = this.#log()
+    const before = state.mesh === '' ? this.#before : undefined
+    return peer === before?.from || this.#isOwn(peer) || isTrusted(before?.state ?? state, peer)
+  }
+
+  /** Whether a message of that generation may be heard, which replaces this log if it is higher. */
+  accepts(from: PeerId, generation: number): boolean {
+    if (!this.#isNew(generation)) return true
+    const isAccepted = this.wouldAccept(from, generation)
+    if (isAccepted) this.#before = { state: this.#known(), from }
+    else if (generation !== this.#declined?.generation)
+      this.#declined = { generation, from, by: fullName(this.#known(), from) ?? from }
+    return isAccepted
+  }
+
+  wouldAccept(from: PeerId, generation: number): boolean {
+    if (!this.#isNew(generation) || this.#confirmed === printGeneration(generation)) return true
+    return this.#border.isClosed ? this.#isOwn(from) && !this.#border.disowns(from) : this.trusts(from)
+  }
+
+  /** A peer that has just joined has no log to keep. */
+  #isNew(generation: number): boolean {
+    const { generation: own, state } = this.#log()
+    return generation > own && (state.mesh !== '' || this.#before !== undefined)
+  }
+
+  #isOwn(peer: PeerId): boolean {
+    return this.#known().peers[peer]?.site === this.#site
+  }
+
+  #known(): MeshState {
+    const { state } = this.#log()
+    return state.mesh === '' ? (this.#before?.state ?? state) : state
+  }
+}

@@ -1,0 +1,119 @@
+/** `site limit` and `site grant` (node/state/site-rights.ts), and `raft confirm`, by which root follows a recovery that this peer has declined. */
+import { SITE_RIGHTS } from '../../../protocols/features.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { poll, type Routine } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { RightsChange } from '../../rpc/operations/site-rights.ts'
+import type { Grant } from '../../state/mesh-commands/site-rights.ts'
+import { type MeshState, peersOfSite } from '../../state/mesh.ts'
+import { networksOf } from '../../state/networks.ts'
+import { isLimited, type Limits } from '../../state/site-rights.ts'
+import type { Site } from '../../toolkit/ask-site.ts'
+import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
+import { votesOf } from './raft-handlers.ts'
+import { showLimits } from './show.ts'
+import type { Context, Handlers } from './context.ts'
+
+/** As for a drain: new voters may need a snapshot over a slow link. */
+const HAND_OFF_MS = 60_000
+const POLL_MS = 200
+
+export const SITE_RIGHTS_HANDLERS = {
+  *'site.limit'(context, { params: { dryRun, name } }) {
+    const site = yield* findSubject(context, 'site limit', name)
+    const loses = site === undefined ? [] : lossesOf(context, site)
+    if (dryRun) return { ...changeOf(context, site), loses }
+    yield* proposeMesh(context, { kind: 'site-limit', ...(site && { site: site.id }) })
+    yield* tryToCatchUp(context, 'mesh')
+    context.ports.events.record('site-rights', { site: site?.name ?? NEW_SITES, change: 'limited' })
+    const voters = (): string[] => votersAt(context, site?.id ?? '')
+    if (!(yield* poll(HAND_OFF_MS, () => voters().length === 0, POLL_MS))) {
+      const why = `the site is limited, but no trusted peer took them over in ${HAND_OFF_MS / 1_000} s`
+      refuse({ code: 'VOTES_HELD', peer: voters().join(', '), groups: ['mesh'], why })
+    }
+    return { ...changeOf(context, site), loses }
+  },
+
+  *'site.grant'(context, { params }) {
+    const site = yield* findSubject(context, 'site grant', params.name)
+    const { grant, change } = grantOf(context.agreement.mesh.state, params)
+    if (grant.kind !== 'trust' && limitsOf(context, site) === undefined) {
+      const why = `${site ? `site ${site.name} is` : 'new sites are'} trusted, with all rights`
+      refuse({ code: 'USAGE', why, next: `godwit site limit ${site?.name ?? '--new'}` })
+    }
+    if (params.dryRun) return changeOf(context, site)
+    yield* proposeMesh(context, { kind: 'site-grant', ...(site && { site: site.id }), grant })
+    yield* tryToCatchUp(context, 'mesh')
+    context.ports.events.record('site-rights', { site: site?.name ?? NEW_SITES, change })
+    return changeOf(context, site)
+  },
+
+  'raft.confirm'({ authority, ports }, { params: { generation } }) {
+    const waiting = authority.unconfirmed
+    if (waiting?.generation !== generation)
+      refuse({ code: 'NOT_FOUND', what: 'unconfirmed recovery', name: generation })
+    authority.confirm(generation)
+    ports.events.record('recovery-confirmed', waiting)
+    return waiting
+  },
+} satisfies Handlers
+
+const NEW_SITES = 'new sites'
+
+/** Undefined stands for the sites that join later. */
+function* findSubject(context: Context, what: string, name: string | undefined): Routine<Site | undefined> {
+  const { mesh } = context.agreement
+  yield* tryToCatchUp(context, 'mesh')
+  refuseIf(mesh.lacks(SITE_RIGHTS) ?? lacksRole(context, what, 'admin'))
+  return name === undefined ? undefined : siteOf(mesh.state, name)
+}
+
+const siteOf = (mesh: MeshState, name: string): Site =>
+  must(findInMesh('site', name, Object.values(mesh.sites)))
+
+const limitsOf = ({ agreement: { mesh } }: Context, site: Site | undefined): Limits | undefined =>
+  site === undefined ? mesh.state.newSites : mesh.state.sites[site.id]?.limits
+
+function changeOf(context: Context, site: Site | undefined): RightsChange {
+  const limited = showLimits(context.agreement.mesh.state, limitsOf(context, site))
+  return { site: site?.name ?? '', ...(limited && { limited }) }
+}
+
+function grantOf(mesh: MeshState, { grant, undo }: Params<'site.grant'>): { grant: Grant; change: string } {
+  const verb = undo ? 'no longer' : 'now'
+  if (grant.kind === 'trust') return { grant, change: 'trusted' }
+  if (grant.kind === 'network') {
+    const { id, name } = must(findInMesh('network', grant.network, networksOf(mesh)))
+    return { grant: { kind: 'network', id, isMember: !undo }, change: `${verb} on network ${name}` }
+  }
+  // A role at a site that has been removed can be taken back.
+  const site = undo ? (mesh.sites[grant.site]?.name ?? grant.site) : siteOf(mesh, grant.site).name
+  const change = undo ? `without a role at ${site}` : `${grant.role} of ${site}`
+  return { grant: { kind: 'role', site, ...(!undo && { role: grant.role }) }, change }
+}
+
+const votersAt = (context: Context, site: string): string[] =>
+  peersOfSite(context.agreement.mesh.state, site)
+    .filter((peer) => votesOf(context, peer).votes.includes('mesh'))
+    .map((peer) => uniqueNameOf(context, peer))
+
+/** What ends with the site's trust, in words. */
+function lossesOf(context: Context, { id, name }: Site): string[] {
+  const { state } = context.agreement.mesh
+  if (isLimited(state, id)) return []
+  if (Object.values(state.peers).every(({ site }) => site === id || isLimited(state, site)))
+    refuse({ code: 'LAST_TRUSTED', site: name })
+  const isOfSite = ({ issuer }: { readonly issuer: string }): boolean => state.peers[issuer]?.site === id
+  const open = Object.values(state.tokens).filter((each) => isOfSite(each) && each.state === 'open')
+  const viewers = Object.values(state.viewerTokens ?? {}).filter((each) => isOfSite(each) && !each.isRevoked)
+  return [
+    ...votersAt(context, id).map((peer) => `the vote of ${peer} in the mesh`),
+    ...Object.values(state.operators ?? {})
+      .filter((each) => isOfSite(each) && each.rights?.site !== name)
+      .map((each) => `the rights of operator ${each.name} at other sites`),
+    ...open.map((each) => `token ${each.id}`),
+    ...viewers.map((each) => `token ${each.name}`),
+  ]
+}

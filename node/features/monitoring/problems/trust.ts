@@ -1,0 +1,26 @@
+/** In a mesh with limited sites: what the loss of a trusted site stops, and what to add. Pure. */
+import { listed } from '../../../base/text.ts'
+import type { Known } from './row.ts'
+
+export function trustLines({ peers, sites, status }: Known): string[] {
+  const trusted = sites.filter((site) => site.limited === undefined && site.peers > 0).map(({ name }) => name)
+  if (sites.every(({ limited }) => limited === undefined)) return []
+  const voters = peers.filter(({ roles }) => roles.includes('voter mesh') || roles.includes('leader mesh'))
+  const needed = trusted.filter(
+    (name) => 2 * voters.filter(({ site }) => site === name).length >= voters.length,
+  )
+  const own = trusted.includes(status.site)
+    ? []
+    : [`Site ${status.site} is limited: type commands for other sites at a trusted one.`]
+  const headline = `${trusted.length === 1 ? 'The only trusted site is' : 'The trusted sites are'} ${listed(trusted)}.`
+  if (needed.length === 0)
+    return [`${headline} The mesh can change after the loss of any one of them.`, ...own]
+  return [
+    headline,
+    `Without ${needed.join(' or ')}: no joins, rollouts or moves between sites. Guests, failover inside a site and local commands go on.`,
+    trusted.length < 3
+      ? 'Add trusted sites until there are three; a small witness will do: godwit token create --site NAME --trusted'
+      : 'Too few of them vote so far: godwit raft health',
+    ...own,
+  ]
+}

@@ -1,0 +1,96 @@
+/** Commands that change what sites may do (../site-rights.ts). Without `site` they are about the sites that join later. */
+import { SITE_RIGHTS } from '../../../protocols/features.ts'
+import { name, siteId, ulid } from '../../../protocols/ids.ts'
+import { SITE_GRANTS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { boolean, type Of, oneOf, optional, record, tagged } from '../../../protocols/shape.ts'
+import { meshRow } from '../commands.ts'
+import { including, type MeshState } from '../mesh.ts'
+import { networksOf } from '../networks.ts'
+import { OPERATOR } from '../proposers.ts'
+import { ALL_RIGHTS, ROLES } from '../rights.ts'
+import { isLimited, type Limits, NO_GRANTS } from '../site-rights.ts'
+
+const grant = tagged({
+  trust: record({}),
+  /** Without `role` it has none there. */
+  role: record({ site: name, role: optional(oneOf(...ROLES)) }),
+  network: record({ id: ulid, isMember: boolean }),
+})
+export type Grant = Of<typeof grant>
+
+/** A command that takes rights away must not be lost in a recovery. */
+const OF_ADMIN = { level: SITE_RIGHTS, by: OPERATOR, uncommitted: 'applied' } as const
+
+export const SITE_RIGHTS_COMMANDS = {
+  /** The site stays on the networks that it uses. Its tokens are revoked, and its operators keep their roles only there. */
+  'site-limit': meshRow({ site: optional(siteId) })({
+    ...OF_ADMIN,
+    apply(state, { site: id }) {
+      if (id === undefined) return ok(void (state.newSites ??= NO_GRANTS))
+      const site = state.sites[id]
+      if (site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: id })
+      if (site.limits !== undefined) return ok(undefined)
+      if (Object.values(state.peers).every((peer) => peer.site === id || isLimited(state, peer.site)))
+        return failed({ code: 'LAST_TRUSTED', site: site.name })
+      const networks = networksOf(state).flatMap(({ blocks, entries = {}, id: network }) =>
+        Object.values(blocks).some((block) => block.site === id) ||
+        Object.keys(entries).some((host) => state.peers[host]?.site === id)
+          ? network
+          : [],
+      )
+      setLimits(state, id, { grants: [], networks: networks.toSorted() })
+      narrowAdmitted(state, id, site.name)
+      return ok(undefined)
+    },
+  }),
+
+  'site-grant': meshRow({ site: optional(siteId), grant })({
+    ...OF_ADMIN,
+    apply(state, { site: id, grant: given }) {
+      const site = state.sites[id ?? '']
+      if (id !== undefined && site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: id })
+      const changed = granted(state, site === undefined ? state.newSites : site.limits, given)
+      if (!changed.ok) return changed
+      if (site !== undefined) setLimits(state, site.id, changed.value)
+      else if (changed.value === undefined) delete state.newSites
+      else state.newSites = changed.value
+      return ok(undefined)
+    },
+  }),
+}
+
+/** Without limits the site is trusted. */
+export function setLimits(state: MeshState, id: string, limits: Limits | undefined): void {
+  const known = state.sites[id]
+  if (known === undefined) return
+  const { limits: _, ...site } = known
+  state.sites = including(state.sites, { ...site, ...(limits && { limits }) })
+}
+
+function granted(state: MeshState, limits: Limits | undefined, given: Grant): Outcome<Limits | undefined> {
+  if (limits === undefined || given.kind === 'trust') return ok(undefined)
+  if (given.kind === 'network') {
+    const others = limits.networks.filter((id) => id !== given.id && state.networks?.[id] !== undefined)
+    const isMember = given.isMember && state.networks?.[given.id] !== undefined
+    return ok({ ...limits, networks: isMember ? [...others, given.id] : others })
+  }
+  const { role, site } = given
+  const others = limits.grants.filter((each) => each.site !== site)
+  if (role !== undefined && others.length >= SITE_GRANTS_MAX)
+    return failed({ code: 'RATE_LIMITED', what: 'grants of a site', retryAfterMs: 0 })
+  return ok({ ...limits, grants: role === undefined ? others : [...others, { role, site }] })
+}
+
+/** Nobody keeps more than the site that has admitted it. */
+function narrowAdmitted(state: MeshState, site: string, siteName: string): void {
+  const isOfSite = ({ issuer }: { readonly issuer: string }): boolean => state.peers[issuer]?.site === site
+  for (const token of Object.values(state.tokens).filter(isOfSite))
+    if (token.state === 'open') token.state = 'revoked'
+  for (const token of Object.values(state.viewerTokens ?? {}).filter(isOfSite)) token.isRevoked = true
+  for (const operator of Object.values(state.operators ?? {}).filter(isOfSite)) {
+    const { rights = ALL_RIGHTS } = operator
+    if ((rights.site ?? siteName) === siteName) operator.rights = { ...rights, site: siteName }
+    else delete state.operators?.[operator.id]
+  }
+}

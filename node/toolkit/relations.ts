@@ -1,0 +1,95 @@
+/**
+ * What other sites may have of the data on this host, if they are limited or this host is closed to them. Data follows a relation: a site
+ * gets the points and disks of its own VMs, of those that are coming to it, and what this host has offered it.
+ */
+import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
+import { OFFERS_MAX } from '../../protocols/limits.ts'
+import { fleetsOf } from '../state/mesh-fleets.ts'
+import { homeOf } from '../state/mesh.ts'
+import { hasRole, isLimited, isTrusted } from '../state/site-rights.ts'
+import type { Context as OfPeer } from './context.ts'
+import { memory } from './feature.ts'
+
+type Context = Pick<OfPeer, 'agreement' | 'config' | 'memories'> & {
+  readonly ports: Pick<OfPeer['ports'], 'clock'>
+}
+
+/** Requests that ask their receiver to fetch the images that they name, and questions whose answers name such images. */
+export const OFFERING: Readonly<Record<'requests' | 'answers', ReadonlySet<string>>> = {
+  requests: new Set(['replica.offer', 'move.cost', 'backup.revive', 'vm.create-here', 'image.pin']),
+  answers: new Set(['point.read', 'backup.capture', 'image.find']),
+}
+
+/** A request is repeated until it has its effect, so a restart loses nothing. */
+const offersAt = memory<Set<string>, Context>(() => new Set())
+
+const siteOf = ({ agreement }: Context, peer: PeerId): string => agreement.mesh.state.peers[peer]?.site ?? ''
+
+const isClosed = ({ config }: Context): boolean =>
+  config.guestAccess === 'site' || Boolean(config.signers?.length)
+
+/** Whether a peer may have all that this host has. */
+export function readsAll(context: Context, peer: PeerId): boolean {
+  const [{ state }, { site: here }] = [context.agreement.mesh, context.config.identity]
+  const site = siteOf(context, peer)
+  if (site === here || (site === '' && context.agreement.site.isMember(peer))) return true
+  return !isClosed(context) && (isTrusted(state, peer) || hasRole(state, site, 'operator', here))
+}
+
+/** Lets the site of that peer fetch the images and points that a message names. */
+export function offer(context: Context, peer: PeerId, message: unknown): void {
+  if (readsAll(context, peer)) return
+  const offers = offersAt(context)
+  for (const [, id] of JSON.stringify(message).matchAll(/"([0-9a-f]{64}|[0-9A-HJKMNP-TV-Z]{26})"/g)) {
+    const key = `${siteOf(context, peer)} ${id}`
+    offers.delete(key)
+    offers.add(key)
+    if (offers.size > OFFERS_MAX) offers.delete(offers.values().next().value ?? '')
+  }
+}
+
+export const isOffered = (context: Context, peer: PeerId, id: string): boolean =>
+  offersAt(context).has(`${siteOf(context, peer)} ${id}`)
+
+/** Whether the VM is of that peer's site, is moving there, or was given up for it. */
+export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
+  const { mesh, site: own } = context.agreement
+  const [site, home, move] = [siteOf(context, peer), homeOf(mesh.state, vm).site, mesh.state.moves[vm]]
+  const { givenUp } = mesh.state.sites[home] ?? {}
+  return (
+    home === site ||
+    own.state.vms[vm]?.move?.to === site ||
+    (move?.state === 'intended' && move.to === site && own.state.vms[vm] === undefined) ||
+    (givenUp?.to === site && context.ports.clock.wallMs() <= givenUp.untilMs)
+  )
+}
+
+/** Whether the rights or the relation of that peer's site reach the points of a VM. */
+export function mayReadVm(context: Context, peer: PeerId, vm: VmId): boolean {
+  const { state } = context.agreement.mesh
+  return (
+    isRelated(context, peer, vm) || hasRole(state, siteOf(context, peer), 'operator', homeOf(state, vm).site)
+  )
+}
+
+/** @param imagesOf By VM, the images of its disks, points and moves on this host. */
+export function mayFetch(
+  context: Context,
+  peer: PeerId,
+  image: ImageId,
+  imagesOf: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>,
+): boolean {
+  if (readsAll(context, peer) || isOffered(context, peer, image) || isShared(context, image)) return true
+  return Iterator.from(imagesOf((vm) => isRelated(context, peer, vm))).some((each) => each === image)
+}
+
+/** The images of fleets, and those that a trusted site has named for all projects. */
+function isShared({ agreement: { mesh, site }, config }: Context, image: ImageId): boolean {
+  const revisions = fleetsOf(mesh.state).flatMap((fleet) => fleet.revisions)
+  if (revisions.some(({ file, images }) => file.image === image || images.includes(image))) return true
+  const versions = Object.values(site.state.images).flatMap((each) => [each, ...(each.older ?? [])])
+  return (
+    !isLimited(mesh.state, config.identity.site) &&
+    versions.some((each) => each.image === image && each.project === undefined)
+  )
+}

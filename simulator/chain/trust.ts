@@ -1,0 +1,61 @@
+/** In half of the seeds the shops are limited. What they must not have got, and how the mesh goes on without its only trusted site. */
+import { MESH_GROUP } from '../../node/state/genesis.ts'
+import type { StatusView } from '../../node/rpc/views.ts'
+import type { Chain } from './chain.ts'
+import { recoverLog } from './faults.ts'
+import { OFFICE } from './shops.ts'
+
+/** For peers to connect, and to read a new log. */
+const SETTLE_MS = 20_000
+
+/** A host of a limited site holds points and disks only of VMs that its site has had, was given, or was to hold. */
+export function checkStrangers({ flag, orders, shops }: Chain): void {
+  for (const host of shops.up()) {
+    const { name, site } = host.terms
+    const held = [
+      ...(host.node?.context.points.holdings.vms() ?? []),
+      ...host.disks.keptCopies().map(({ vm }) => vm),
+    ]
+    for (const vm of orders.formerVms().filter(({ id }) => held.includes(id))) {
+      const isNamed = orders.all.some(
+        ({ at, text }) => shops.mayCommand(at, vm.site) && (text.includes(site) || text.includes('auto')),
+      )
+      const isOwn = orders.formerVms().some((each) => each.id === vm.id && each.site === site)
+      if (!shops.mayCommand(host, vm.site) && !isOwn && !isNamed)
+        flag('stranger', name, `holds data of ${vm.address}`)
+    }
+  }
+}
+
+/** The office is stolen. A shop takes the mesh over, root at each other host does what `status` advises, and the office is removed. */
+export async function loseOffice(chain: Chain): Promise<void> {
+  const { flag, shops, terminals } = chain
+  const [office, heir] = [
+    shops.cluster.host(`${OFFICE}-1`),
+    shops.up().find(({ terms }) => terms.site !== OFFICE),
+  ]
+  if (heir === undefined) return
+  for (const host of shops.up(OFFICE)) host.cutPower()
+  recoverLog(shops, heir, MESH_GROUP)
+  await terminals.sleep(2 * SETTLE_MS)
+  const generationAt = ({ node }: typeof heir): number | undefined => node?.context.agreement.mesh.generation
+  const type = async (at: typeof heir, line: string): Promise<string> => {
+    const { code, err, exchanges, out } = await terminals.type(at, line.split(' '))
+    chain.coverage.typed(exchanges, code)
+    if (code !== 0) flag('no way out', at.terms.name, `${line}: ${err}`)
+    return out
+  }
+  for (const host of shops.up().filter(({ terms }) => terms.site !== heir.terms.site)) {
+    if (generationAt(host) === generationAt(heir) && host === shops.up(host.terms.site)[0])
+      flag('stranger', host.terms.name, 'follows the recovery of a limited site unasked')
+    const { problems = [] } =
+      (JSON.parse((await type(host, 'status --json')) || '{}') as { item?: StatusView }).item ?? {}
+    const advice = problems.find(({ kind }) => kind === 'unconfirmed-recovery')?.next
+    if (advice !== undefined) await type(host, advice.slice(1).join(' '))
+  }
+  await terminals.sleep(2 * SETTLE_MS)
+  for (const host of shops.up())
+    if (generationAt(host) !== generationAt(heir))
+      flag('no way out', host.terms.name, 'does not follow the confirmed recovery')
+  await type(heir, `peer remove ${office.terms.name} --stolen --since 1s --yes`)
+}
