@@ -10,6 +10,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { findAwakePeer } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 import { allVersions } from './store/versions.ts'
+import { peersOfSite } from '../../state/mesh.ts'
 
 type Row = Answer<'df'>[number]
 type Item = Pick<Row, 'kind' | 'name' | 'next'> & { readonly bytes: number }
@@ -60,8 +61,9 @@ function rowsOf(pool: string, { freeBytes, totalBytes }: FolderUsage, items: rea
   return all.map((item) => ({ pool, ...item, share: totalBytes === 0 ? null : item.bytes / totalBytes }))
 }
 
-function diskItems({ agreement, ports, vms }: Context, { items }: FolderUsage): Item[] {
+function diskItems({ agreement, config, ports, vms }: Context, { items }: FolderUsage): Item[] {
   const { mesh, site } = agreement
+  const isAlone = peersOfSite(mesh.state, config.identity.site).length === 1
   return items.map(({ bytes, kind, name: folder }): Item => {
     const [id = ''] = folder.split('.')
     if (kind === 'bases') {
@@ -76,7 +78,7 @@ function diskItems({ agreement, ports, vms }: Context, { items }: FolderUsage): 
     const name = known?.name || id
     if (kind === 'kept') return { kind, name, bytes, next: `godwit image kept --delete ${folder}` }
     if (kind === 'copies') return { kind: 'standby', name, bytes, next: `godwit vm protect ${name} --off` }
-    return { kind: 'vm', name, bytes, next: `godwit vm move ${name} --to auto` }
+    return { kind: 'vm', name, bytes, next: `godwit vm move ${name} --to ${isAlone ? 'SITE' : 'auto'}` }
   })
 }
 
@@ -103,7 +105,7 @@ function* storeItems({ config, ports, retention }: Context): Routine<(pool: stri
         kind: 'points',
         name: '',
         bytes: freed - unused,
-        next: 'godwit vm snapshot list, godwit replica list',
+        next: 'godwit vm replica list, godwit vm points NAME',
       },
       imagesItem(bytes - freed),
     ]

@@ -161,7 +161,8 @@ export class Retention {
       const download = pull(
         wanted,
         (cost) => {
-          watch.check()
+          // What is all here needs no room, as for an export from a full disk.
+          if (cost.compressedBytes > 0) watch.check()
           onCost(cost)
         },
         (outcome) => {
