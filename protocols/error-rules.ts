@@ -535,7 +535,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   OPERATOR_UNKNOWN: {
     retry: false,
     exit: 3,
-    say: () => 'this machine is no operator of the mesh: it has not logged in, or was removed',
+    say: () =>
+      'this machine is no operator of the mesh: it has not logged in, was removed, or its rights have ended',
     next: () => 'godwit token create --role operator on a peer, then godwit login here',
   },
   PEER_STRANGE: {

@@ -10,10 +10,10 @@ import type { Context } from './context.ts'
 /** `site`: where to show it. */
 export type ArrivingVm = { readonly move: MeshMove; readonly site: string; readonly isHere: boolean }
 
-/** The moves that have brought their VM to the site that is its home now. */
+/** The moves that have brought their VM to the site that is its home now. The VMs of a removed site were given up. */
 export const movesHome = (state: MeshState): MeshMove[] =>
   Object.values(state.moves).filter(
-    (move) => move.state === 'taken' && homeOf(state, move.vm).site === move.to,
+    (move) => move.state === 'taken' && homeOf(state, move.vm).site === move.to && move.to in state.sites,
   )
 
 /** @param isListed Whether a site has reported the VM, old or new. */

@@ -50,6 +50,8 @@ function exposedBy(context: Context, host: PeerId): string[] {
         (vms.get(site.name) ?? []).map((vm) => vm.name),
       ),
     ),
+    ...some('the disks that it may have kept of', formerVms(state, own)),
+    ...some('the replicas of', replicatedTo(context, name)),
     ...(logOf(context, name)
       ? []
       : [`no copy of the log of ${name} is here, so its rules for backups are not listed`]),
@@ -64,6 +66,23 @@ function exposedBy(context: Context, host: PeerId): string[] {
 
 const logOf = ({ agreement, config, copies }: Context, siteName: string): SiteState | undefined =>
   siteName === config.identity.siteName ? agreement.site.state : copies.get(siteGroupOf({ siteName }))?.state
+
+/** The mesh's log has the last move of each VM. */
+const formerVms = ({ moves, sites }: MeshState, site: string): string[] =>
+  Object.values(moves).flatMap(({ from, name, to }) =>
+    from === site ? `${sites[to]?.name ?? to}/${name}` : [],
+  )
+
+/** VMs of other sites, by the rules in the logs that this peer has. */
+const replicatedTo = (context: Context, holder: string): string[] =>
+  Object.values(context.agreement.mesh.state.sites).flatMap(({ name }) => {
+    const { protect, vms = {} } = (name === holder ? undefined : logOf(context, name)) ?? {}
+    return Object.values(vms)
+      .filter((vm) =>
+        (specOf(vm).protect ?? siteRule(protect))?.replicas?.some((to) => to.split('/')[0] === holder),
+      )
+      .map((vm) => `${name}/${vm.name}`)
+  })
 
 /** Those that the host writes, by the rules in the logs that this peer has. */
 function placesOf(context: Context, host: PeerId): string[] {

@@ -1,7 +1,7 @@
 /**
  * Finds an image by name or id in the catalogs of all sites: first that of the own site, then those in the copies of
  * other sites' logs that this peer keeps, then those of other sites, whose peers it asks. `site/name` searches one site
- * only.
+ * only. A bare name never means the image of another site that is limited: a thief could offer one under a name that others expect.
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -56,9 +56,11 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
   if (own.length > 0) return choose(typed, own)
   const sharesCatalog = (site: string): boolean =>
     !isLimited(agreement.mesh.state, site) || seesSite(context, site)
+  const isSearched = (site: string): boolean =>
+    IMAGE_ID.test(name) ? sharesCatalog(site) : !isLimited(agreement.mesh.state, site)
   const otherSites = Object.values(agreement.mesh.state.sites).filter(
     (site) =>
-      site.id !== identity.site && (siteName === undefined ? sharesCatalog(site.id) : site.name === siteName),
+      site.id !== identity.site && (siteName === undefined ? isSearched(site.id) : site.name === siteName),
   )
   for (const { id } of otherSites)
     if (!sharesCatalog(id)) refuseIf(lacksRole(context, 'reading an image', 'viewer', id))

@@ -53,7 +53,7 @@ export const SITE_RIGHTS_HANDLERS = {
   'raft.confirm'({ authority, ports }, { params: { generation } }) {
     const waiting = authority.unconfirmed
     if (waiting?.generation !== generation)
-      refuse({ code: 'NOT_FOUND', what: 'unconfirmed recovery', name: generation })
+      refuse({ code: 'NOT_FOUND', what: 'unconfirmed recovery', name: generation, check: 'godwit status' })
     authority.confirm(generation)
     ports.events.record('recovery-confirmed', waiting)
     return waiting

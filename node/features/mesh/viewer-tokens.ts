@@ -27,12 +27,17 @@ export const VIEWER_TOKENS = {
 
 type Order = { readonly expiryMs?: number | undefined; readonly sponsor?: string | undefined }
 
-/** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
+/**
+ * A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. It never
+ * outlasts the rights of its sponsor.
+ */
 export function newToken({ agreement, config, ports }: Context, { expiryMs, sponsor }: Order) {
   const nowMs = ports.clock.wallMs()
   const id = newUlid(nowMs, ports.dice)
   const secret = ports.secrets.make()
-  const expiresMs = expiryMs === undefined ? 0 : nowMs + expiryMs
+  const sponsorMs = agreement.mesh.state.operators?.[sponsor ?? '']?.endsMs || Infinity
+  const endsMs = Math.min(nowMs + (expiryMs ?? Infinity), sponsorMs)
+  const expiresMs = endsMs === Infinity ? 0 : endsMs
   return {
     secret,
     id,

@@ -16,6 +16,7 @@ import { long } from '../../tier.ts'
 import { publish } from '../features/fleets/publish.ts'
 import { Mesh } from '../mesh.ts'
 import { POINT, requestOf, ULID } from './samples.ts'
+import { proposeSite } from '../../../node/toolkit/logs.ts'
 
 const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 
@@ -311,6 +312,8 @@ test.serial('nobody gives more than they have, and operators expire', (t) => {
     ),
   )
   t.truthy(operators.nameOf(other))
+  const { expiresAt } = mesh.done('aa-1', 'token.create', { site: 'late', sponsor: other })
+  t.is(expiresAt, mesh.done('aa-1', 'operator.list').find(({ id }) => id === other)?.endsAt ?? '')
   mesh.run(60_000)
   t.is(operators.nameOf(other), undefined)
 })
@@ -332,6 +335,35 @@ test.serial('a stolen peer ends with all that it has admitted, and its secrets a
     mesh.done('aa-1', 'token.list').filter(({ site, state }) => site === 'bb' && state === 'open'),
     [],
   )
+})
+
+long("a shop's image needs its site's name, and a VM that was there is listed as exposed", (t) => {
+  const mesh = new Shops()
+  const vm = mesh.till('aa')
+  t.is(mesh.ended('aa-1', 'vm.move', { name: vm, to: 'bb' }), 'ok')
+  t.is(mesh.ended('aa-1', 'vm.move', { name: vm, to: 'aa' }), 'ok')
+  const { image } = mesh.done('aa-1', 'image.search', { name: 'base' })
+  const named = { kind: 'image-name', name: 'planted', image, bytes: 1, dataBytes: 1 } as const
+  must(
+    mesh.wait('a name', (done) =>
+      new Runner(mesh.context('bb-1').ports.clock).run(proposeSite(mesh.context('bb-1'), named), done),
+    ),
+  )
+  t.is(codeOf(mesh.typed('aa-1', 'image.search', { name: 'planted' })), 'NOT_FOUND')
+  t.like(mesh.done('aa-1', 'image.search', { name: 'bb/planted' }), { image })
+  const { stolen } = mesh.done('aa-1', 'peer.remove', { name: 'bb-1', stolenMs: 0, dryRun: true })
+  t.regex(stolen?.exposed.join() ?? '', /may have kept of aa\/till/)
+})
+
+long('the VMs that had moved to a site are given up with it', (t) => {
+  const mesh = new Shops()
+  t.is(mesh.ended('aa-1', 'vm.move', { name: mesh.till('aa'), to: 'bb' }), 'ok')
+  mesh.host('bb-1').cutPower()
+  mesh.run(30_000)
+  mesh.done('aa-1', 'peer.remove', { name: 'bb-1', force: true })
+  mesh.done('aa-1', 'site.remove', { name: 'bb', force: true })
+  mesh.run(10_000)
+  t.deepEqual(mesh.done('aa-1', 'vm.list'), [])
 })
 
 long('no peer follows the recovery of a limited site until its root confirms it', (t) => {
