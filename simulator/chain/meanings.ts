@@ -71,6 +71,7 @@ const balanced = ({ flag }: Args): Meaning => ({
 const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>> = {
   cpus: (cpus) => ({ sets: { cpus } }),
   pool: (pool) => ({ sets: { pool } }),
+  policy: (policy) => ({ sets: { policy } }),
   tag: (tag) => ({ sets: { [`tag ${tag}`]: 'yes' }, touches: /^tag / }),
   forward: () => ({ touches: /^nics/ }),
   require: () => ({ touches: /^placement/ }),
