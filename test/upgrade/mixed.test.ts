@@ -92,6 +92,9 @@ function questions(
     'network.check': { params: { from: 'none', to: 'nor', protocol: 'icmp' }, refused: ['NOT_FOUND'] },
     'policy.apply': { params: { policy: {} }, refused: ['FEATURE_OFF'] },
     'policy.rollback': { params: {}, refused: ['FEATURE_OFF'] },
+    'site.limit': { params: {}, refused: ['FEATURE_OFF'] },
+    'site.grant': { params: { grant: { kind: 'trust' } }, refused: ['FEATURE_OFF'] },
+    'raft.confirm': { params: { generation: 'x' }, refused: ['NOT_FOUND'] },
     'site.prices': { params: {}, refused: ['USAGE'] },
     'vm.seal': { params: { name: 'none', envelope: 'a', secrets: [] }, refused: ['NOT_FOUND'] },
     'queue.add': {
