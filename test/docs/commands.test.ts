@@ -222,6 +222,8 @@ async function perform({ page, text }: PageCommand): Promise<string | undefined>
   if (/guides\/(apply|fleets)\.md$/.test(page)) return undefined
   // They need a container and Debian's packages. test/drills/small-vm.test.ts and containers.test.ts run them.
   if (page === 'docs/guides/containers.md') return undefined
+  // They need more sites, and take their rights away. test/drills/limited-sites.test.ts runs them.
+  if (page === 'docs/guides/limited-sites.md') return undefined
   const command = withoutComment(text)
   const service = SERVICE.exec(command)?.groups
   if (service !== undefined) {

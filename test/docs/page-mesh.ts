@@ -60,7 +60,10 @@ export class PageMesh {
       ['heron', 'harbour'],
       ['mast', 'hill'],
     ] as const)
-      this.#peers.set(name, await this.mesh.peer(name, site, { driver: 'tcg', memoryMiB: 8_192 }))
+      this.#peers.set(
+        name,
+        await this.mesh.peer(name, site, { driver: 'tcg', memoryMiB: 8_192, pools: ['bulk'] }),
+      )
     mkdirSync(this.#bin)
     mkdirSync(this.#cwd)
     symlinkSync(LAUNCHER, join(this.#bin, 'godwit'))
