@@ -103,10 +103,13 @@ export class Images {
     }
     this.blocks = blocks
     this.whenIndexed = (done) => (blocks ? afterListing(blocks, ports.clock, done, INDEXED_MS) : done())
+    // Containers have the disks of QEMU, so one driver has all bases.
+    const [bases] = ports.drivers.all.flatMap((driver) => driver.chunks ?? [])
     this.downloads = new Downloads(
       {
         ...ports,
         ...(this.blocks && { blocks: this.blocks }),
+        ...(bases && { bases }),
         imageStored: (image) => listing?.imageStored(image),
         reserveRoom: (image, contentBytes, done) => this.retention.reserveFor(image, contentBytes, done),
         reportBug: (error) => deps.bugs.report('a download', error),
