@@ -4,7 +4,7 @@
  * Invariant: less protection is advised only where no host can give more, and never for a cause that passes.
  */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { forHosts, makeRoom, forGrant } from './host-remedies.ts'
+import { forHosts, makeRoom, forGrant, undoDrain } from './host-remedies.ts'
 import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
 import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
@@ -88,10 +88,13 @@ function forVoters(vm: VmView, known: Known): Remedy | undefined {
   }
 }
 
-function addWitness(vm: VmView, { peers }: Known): Remedy {
-  const far = peers.filter(({ site }) => site !== vm.site)
+function addWitness(vm: VmView, { peers, sites }: Known): Remedy {
+  const isLimited = (site: string): boolean => sites.some(({ limited, name }) => name === site && limited)
+  const far = peers.filter(({ site }) => site !== vm.site && !isLimited(site))
   if (far.length === 0) return withoutFailover(vm)
   const witness = bestOf(far.filter(isUsable))
+  const drained = far.find((peer) => isUsable({ ...peer, draining: false }))
+  if (witness === undefined && drained !== undefined) return undoDrain(drained)
   if (witness === undefined)
     return { next: ['godwit', 'peer', 'list'], does: 'see which peer could be its witness, once it is back' }
   return {
