@@ -170,7 +170,7 @@ async function openAll(
     importFile: (...file) => images.import(...file),
   })
   closers.push(() => gateway.close())
-  const backups = openBackups(config.dataDir, identity.peer, stores)
+  const backups = openBackups(config.dataDir, identity.peer, stores, { shaper })
   closers.push(() => backups.close())
   const tunnels = tunnelsOnDemand({
     folder: folder('tunnels'),
@@ -232,6 +232,7 @@ async function openAll(
   const qemu = connectQemu({ transport, clock, dice, blocks })
   const container: ContainerDriver = containerDriver(qemu, {
     folder: config.dataDir,
+    folders: config.folders,
     stores,
     taps: routers,
     starts,

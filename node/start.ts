@@ -5,7 +5,7 @@ import { must } from '../protocols/outcome.ts'
 import { completionNames } from './api/completion-names.ts'
 import { routineOf } from './base/routine.ts'
 import { openPorts } from './open-ports.ts'
-import { wallTimeIn } from './base/config/wall-time.ts'
+import { wallTimeIn, zoneNamed } from './base/config/wall-time.ts'
 import { Node } from './compose.ts'
 import type { Config } from './base/config/config.ts'
 import type { NodeConfig } from './base/config/node-config.ts'
@@ -32,7 +32,11 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       labels: config.labels,
       devices: config.devices,
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink, levelMax: config.raft.levelMax },
-      limits: { rules: config.transfer.limits, wallTime: wallTimeIn(config.transfer.timeZone) },
+      limits: {
+        rules: config.transfer.limits,
+        wallTime: wallTimeIn(config.transfer.timeZone),
+        timeZone: () => zoneNamed(config.transfer.timeZone),
+      },
       metered: config.metered,
       budget: budgetOf(config),
       capacity: config.witness

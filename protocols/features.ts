@@ -82,6 +82,7 @@ export const CHECKED_CHANGES = 33
 export const TRANSITIONS = 34
 export const DISKS_HELD_ONCE = 35
 export const SITE_RIGHTS = 36
+export const STACKS = 37
 
 /** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -320,6 +321,13 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'commands `site-limit` and `site-grant`; who has admitted a peer, and `stolen` of `peer-remove`; former signers; operators that expire; `project` of an image; key `container.expand` of a spec',
     until: 'every site is trusted, and all projects share the disks of an imported VM',
+  },
+  {
+    level: STACKS,
+    name: 'sidecars, mounts and machine layout 4',
+    gates:
+      'keys `sidecars`, `container.mounts`, `freeze` and `trunks` of a spec, and `machine: 4`; `shares`, `seed` and `sidecar` of a disk; `at` of a rule for backups; checks with `exec:` and `in:`; field `restoredBy` of VMs; command `vm-migrated`',
+    until: 'each container has volumes of its own, and new VMs get machine layout 3',
   },
 ]
 

@@ -316,6 +316,10 @@ export const WEIGHT_MAX = 1_000
 /** VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
 export const TIED_VMS_MAX = 16_384
 export const DISKS_MAX = 16
+/** Times that the memory of a running guest can grow. */
+export const MEMORY_SLOTS = 8
+/** That a host names for containers. Each of its samples has their names. */
+export const HOST_FOLDERS_MAX = 32
 /** Volumes in a site's state: no deletion of a VM is refused for their number. */
 export const VOLUME_RECORDS_MAX = VOLUMES_MAX + SITE_VMS_MAX * DISKS_MAX
 export const NICS_MAX = 8

@@ -9,7 +9,7 @@
 import { name } from './ids.ts'
 import { SPEC_BYTES_MAX } from './limits.ts'
 import { type Fields, oneOf, optional, type RecordOf, since, text } from './shape.ts'
-import { FLEETS, NETWORKS } from './features.ts'
+import { FLEETS, NETWORKS, STACKS } from './features.ts'
 import { issuedAddresses } from './networks.ts'
 import { renewal } from './renewal.ts'
 
@@ -21,6 +21,8 @@ export const VM_RECORD = {
   /** On networks that span sites. They are not in the spec, so a copy of the VM gets its own. */
   addresses: since(NETWORKS, optional(issuedAddresses)),
   renewal: since(FLEETS, optional(renewal)),
+  /** Changes when its disks go back to a recovery point. A guest of machine layout 4 sees that. */
+  restoredBy: since(STACKS, optional(text(64))),
 }
 export type VmRecord = RecordOf<typeof VM_RECORD>
 

@@ -86,7 +86,7 @@ export class SimBackups implements Backups {
       const needed = new Set([...manifests.values()].flatMap(chunkIds))
       const gone = [...frames].filter(([id]) => !needed.has(id))
       for (const [id] of gone) frames.delete(id)
-      return bytesOf(gone)
+      return { bytes: bytesOf(gone), areVersionsKept: false }
     })
 
   lastDrill: Backups['lastDrill'] = (place, vm, done) =>

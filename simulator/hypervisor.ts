@@ -23,7 +23,7 @@ import { outcomeOf } from './outcome-of.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 import type { VmSpec } from '../node/vm/spec.ts'
-import { isContainer, CHANGES_SLOT, IMAGE_SLOT } from '../node/vm/runtimes.ts'
+import { isContainer, CHANGES_SLOT, isImageOf } from '../node/vm/runtimes.ts'
 import type { Plugs } from '../node/vm/plugging.ts'
 import { diskIn, slotted } from '../node/vm/disk-slots.ts'
 
@@ -658,7 +658,7 @@ const isExecuting = ({ pausedMs, stalls, state }: Guest): boolean =>
   state === 'running' && pausedMs === undefined && stalls.size === 0
 
 const isReadOnly = (spec: VmSpec, slot: number): boolean =>
-  diskIn(spec, slot)?.media === 'cdrom' || (isContainer(spec) && slot === IMAGE_SLOT)
+  diskIn(spec, slot)?.media === 'cdrom' || isImageOf(spec, diskIn(spec, slot) ?? { slot })
 
 const describe = (guest: Guest): Machine => {
   const { machine, pid } = guest

@@ -50,7 +50,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['level', /^storage\/level\//],
   ['hypercore', /^(test\/)?storage\/hypercore\//],
   ['webtorrent', /^(migration\/webtorrent|test\/bench)\//],
-  ['s3mini', /^storage\/backup\/bucket\.ts$/],
+  ['aws4', /^storage\/backup\/bucket-client\.ts$/],
   ['sax', /^node\/vm\/imports\/xml\.ts$/],
   ['socks', /^protocols\/web\//],
   ['@opentelemetry/', /^node\/observation\/traces\/collector\.ts$/],

@@ -10,6 +10,7 @@ const NEEDS: Readonly<Record<string, Parameters<typeof limitOf>[1]>> = {
   'vm.console': 'guest access',
   'vm.screen': 'guest access',
   'vm.exec': 'guest access',
+  'vm.cp': 'guest access',
   'vm.forward': 'guest access',
   'vm.seal': 'guest access',
   'vm.snapshot': 'recovery point',

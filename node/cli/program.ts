@@ -302,7 +302,7 @@ function divided(argv: readonly string[]): { own: readonly string[]; passed: rea
       (command) => takesRest(command) && command.name === own.slice(0, 2).join(' '),
     )
     if (word.startsWith('-')) {
-      if (takesValue(word)) at++
+      if (takesValue(word) || passing?.options?.some(({ flags }) => flags.startsWith(`${word} <`))) at++
     } else if (own.length === 1 + (passing?.arguments?.length ?? Infinity)) {
       return { own: argv.slice(0, at), passed: ['--', ...argv.slice(at)] }
     } else own.push(word)

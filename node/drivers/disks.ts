@@ -24,6 +24,8 @@ export type Disks<Handle = unknown> = {
    * with the changes, in one step.
    */
   change(vm: VmId, changes: readonly DiskChange[], done: Done<void>, renewal?: string): void
+  /** Before a container gets other images. `done` with whether its disk of changes is to stay; its next start then empties what has to go. */
+  readonly keepChanges?: (vm: VmId, terms: KeptChanges, done: Done<boolean>) => void
   /** The id of the newest renewal of the VM's disks on this host (protocols/renewal.ts). */
   renewalOf(vm: VmId): string | undefined
   /** The size of each disk, and the image that was its content when it was made or replaced. Undefined when it has no disks here. */
@@ -102,6 +104,12 @@ export type Upkeep = {
   holdBases(done: Done<void>): void
   /** Brings the disks of these VMs into the pools that their specs name; of a guest that runs, all that does not change. */
   changePools(vms: readonly VmId[], done: Done<void>): void
+}
+
+/** `isShared`: the disk also has the changes of sidecars, or mounted files. */
+export type KeptChanges = {
+  readonly images: readonly { readonly slot: number; readonly image: ImageId }[]
+  readonly isShared: boolean
 }
 
 export type ImageData = { readonly image: ImageId; readonly dataBytes: number }

@@ -10,13 +10,14 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import type { Bases } from '../../storage/images/bases.ts'
 import type { CapturedDisk, Disks } from './disks.ts'
-import type { GuestConsole, GuestHealth } from './guest-port.ts'
+import type { FileCopy, GuestConsole, GuestHealth, GuestSocket } from './guest-port.ts'
 import type { GuestTransfer } from './guest-transfer.ts'
-import type { Guests, Machine } from './guests.ts'
+import type { Guests, Machine, MachineConfig } from './guests.ts'
 import type { Moment, ResumeFrom } from './moment.ts'
 import type { ReadFiles } from './point-files.ts'
 import type { Plugs } from '../vm/plugging.ts'
 import type { Pairing } from './pairing.ts'
+import type { VmSpec } from '../vm/spec.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -32,9 +33,20 @@ export type Driver<Handle = unknown> = {
   readonly plug?: (vm: VmId, plugs: Plugs, done: Done<Machine>) => void
   /** Without it guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
+  /** Has another system move a guest to that host. Its end here is reported when the result is disposed of. */
+  readonly migrate?: (vm: VmId, spec: VmSpec, host: string, done: Done<Disposable>) => void
   /** Without it a VM gets no synchronous copy. */
   readonly pairing?: Pairing
   readonly files?: ReadFiles
+  /** The stream carries a tar archive, and ends once all is on disk. @param off The VM has no guest, and nothing else works on its disks until `ended`. */
+  copy?(
+    this: void,
+    order: FileCopy,
+    off: { machine: MachineConfig<Handle>; ended(): void } | undefined,
+    done: Done<GuestSocket>,
+  ): void
+  /** The names of the host's folders that its guests may mount. */
+  readonly folders?: readonly string[]
   readonly console?: GuestConsole
   readonly health?: GuestHealth
   /** What its guests can have on this host. Without an answer: what the first release knew. */

@@ -121,7 +121,15 @@ export class Drivers {
               ...(away ? { fault: away.why } : freeBytes < POOL_FULL_BYTES && { fault: 'is full' }),
             },
     )
-    return main && { ...main, ...(runtimes.length > 0 && { runtimes }), ...(pools.length > 0 && { pools }) }
+    const folders = this.all.flatMap((driver) => driver.folders ?? [])
+    return (
+      main && {
+        ...main,
+        ...(folders.length > 0 && { folders }),
+        ...(runtimes.length > 0 && { runtimes }),
+        ...(pools.length > 0 && { pools }),
+      }
+    )
   }
 
   workOn(vm: VmId): DiskWork | undefined {
@@ -195,6 +203,8 @@ function routedDisks(drivers: Drivers): Disks {
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
     change: (vm, ...rest) => of(vm).change(vm, ...rest),
+    keepChanges: (vm, terms, done) =>
+      (of(vm).keepChanges ?? ((_vm, _terms, no) => no(ok(false))))(vm, terms, done),
     stateOf: (vm) => of(vm).stateOf(vm),
     unknownFolder: (vm) => main.unknownFolder?.(vm),
     pools: () => main.pools?.() ?? [],

@@ -29,6 +29,16 @@ export type GuestCommand = {
   readonly path: string
   readonly args: readonly string[]
   readonly input: Uint8Array
+  readonly sidecar?: string | undefined
+}
+
+/** Of `vm cp`. `entry`: the archive goes in, and has this one file or folder, or `.` for the content of one. */
+export type FileCopy = {
+  readonly vm: GuestVm
+  readonly sidecar?: string | undefined
+  readonly path: string
+  readonly entry?: string | undefined
+  readonly keepsOwners: boolean
 }
 
 export type CommandResult = {
@@ -91,7 +101,7 @@ export type GuestPort = GuestConsole & GuestHealth
 
 /** What checks and commands in a guest need. */
 export type GuestHealth = {
-  /** Runs a command through the guest's agent. The function ends the wait, not the command. */
+  /** Runs a command through the guest's agent. The function ends the wait, and in a container the command too. */
   run(vm: GuestVm, command: GuestCommand, done: Done<CommandResult>): () => void
   /** From the guest's agent, if it answers soon, else from the host's neighbour table. */
   addresses(vm: GuestVm, macs: readonly string[], done: Done<GuestAddress[]>): void

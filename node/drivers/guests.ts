@@ -44,6 +44,10 @@ export type MachineConfig<Handle = unknown> = {
   readonly spec: VmSpec
   /** What `Disks.prepare` returned, by slot (node/vm/disk-slots.ts). */
   readonly disks: readonly Handle[]
+  /** As in the VM's record. */
+  readonly restoredBy?: string | undefined
+  /** Of a guest that comes with its memory: as its engine names them. */
+  readonly cards?: readonly string[] | undefined
 }
 
 export type MachineEvent =

@@ -117,7 +117,7 @@ export function ownSample(
 }
 
 export const withFault = (routerFault: RouterFault | undefined): { routerFault?: RouterFault } =>
-  routerFault === undefined ? {} : { routerFault }
+  routerFault === undefined ? {} : { routerFault: { network: routerFault.network, why: routerFault.why } }
 
 export const withBug = (bug: BugMark | undefined): { bug?: BugMark } => (bug === undefined ? {} : { bug })
 

@@ -23,7 +23,7 @@ import { builtPageModule, PAGE_MODULE, PAGE_SOURCES } from './status-page.ts'
 /** Packages that look for native libraries beside their files. */
 const NATIVE = ['classic-level', 'msgpackr-extract']
 /** Packages that few hosts load, and that would only make the build slower. */
-const RARE = ['cli-table3', 'nodemailer', 's3mini', 'socks', 'webtorrent']
+const RARE = ['aws4', 'cli-table3', 'nodemailer', 'socks', 'webtorrent']
 /** What a bundle depends on besides the sources in it. npm writes the last one whenever it changes a package. */
 const TOOLS = [
   'node/bundle.js',

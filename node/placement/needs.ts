@@ -2,6 +2,7 @@
  * Compares what a VM's spec needs of a host with what the host has: machine layout, firmware, CPU features, bridges, networks. Placement
  * uses it to choose a host (filters.ts), and the destination of a move to refuse a VM before any data is sent.
  */
+import { vlanBridge } from '../vm/vlans.ts'
 import { overlaps } from '../../protocols/ipv4.ts'
 import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
 import type { Words } from '../../protocols/phrases.ts'
@@ -14,6 +15,7 @@ import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
+import { foldersOf } from '../vm/container-folders.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
 
@@ -55,6 +57,12 @@ export const hardwareNeeded = (spec: VmSpec, { hardware = ['x86-64'] }: Abilitie
 
 const NEEDS: readonly Need[] = [
   runtimeNeeded,
+  (spec, { folders = [] }) =>
+    firstDefined(foldersOf(spec), (name) =>
+      folders.includes(name)
+        ? undefined
+        : `has no folder ${name}: add it to \`folders\` in its configuration`,
+    ),
   hardwareNeeded,
   ({ machine = 1 }, { machines }) =>
     machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
@@ -72,7 +80,8 @@ const NEEDS: readonly Need[] = [
     for (const { bridge, vlan } of nics) {
       if (bridge === undefined) continue
       if (!bridges.includes(bridge)) return { say: 'no-bridge', name: bridge, has: bridges.join(' ') }
-      if (vlan !== undefined && !vlans.includes(bridge)) return { say: 'no-vlans', name: bridge }
+      if (vlan !== undefined && !vlans.includes(bridge) && !bridges.includes(vlanBridge(bridge, vlan)))
+        return { say: 'no-vlans', name: bridge }
     }
     return undefined
   },
@@ -115,12 +124,14 @@ export const needsOf = ({
   runtime,
   secureBoot,
   tpm,
+  ...rest
 }: VmSpec): unknown => [
+  foldersOf(rest),
   [runtime, isolation, arch],
   machine,
   [firmware, secureBoot, tpm],
   cpuModel,
-  nics.map(({ bridge, network, vlan }) => [bridge, vlan !== undefined, network]),
+  nics.map(({ bridge, network, vlan }) => [bridge, vlan, network]),
 ]
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */

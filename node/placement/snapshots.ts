@@ -16,6 +16,7 @@ import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
 import { isOfProgram } from '../vm/runtimes.ts'
 import { holdsReplicas } from './replica-holders.ts'
+import { foldersOf } from '../vm/container-folders.ts'
 
 /** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
 const VMS_AT_ONCE = 8
@@ -94,6 +95,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
       ...(like.refusals?.has(host.id) && { refusals: withOwnHost(like.refusals, host, request) }),
       ...(spec.policy === 'pinned' && { stays: 'is pinned', needsNoSpare: true }),
       ...(isOfProgram(spec) && { stays: 'is run by a driver program', needsNoSpare: true }),
+      ...(foldersOf(spec).length > 0 && { stays: 'mounts a folder of its host', needsNoSpare: true }),
       ...vm,
       ties: [
         ...plannedTies(tiesOf(record)),

@@ -231,6 +231,14 @@ export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch)
   yield* prepareDisks(local, ports)
 }
 
+/** Brings the disks of a guest that is off to its spec, as a start would. */
+export function* prepareCopy(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine<MachineConfig> {
+  const grant = local.grant as Grant
+  yield* makeDisks(local, ports, match)
+  yield* changeDisks(grant, ports)
+  return yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
+}
+
 /** The grant is deleted last: after a crash it is the only sign that files of the VM are left. */
 function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): Routine {
   yield* attempt(waitFor((done) => guests.forget(local.vm, done)))
@@ -240,7 +248,8 @@ function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): R
 
 const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(grant.disks, specOf(grant)) : [])
 
-export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> & { readonly disks: DiskState }
+export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> &
+  Pick<MachineConfig, 'cards' | 'restoredBy'> & { readonly disks: DiskState }
 
 /** Makes the disks, and reads the user data. If that is lost, the guest starts without it: it needs it only for its first boot. */
 export function* prepareMachine(
@@ -250,7 +259,8 @@ export function* prepareMachine(
   const { vm, name, epoch } = terms
   const spec = specOf(terms)
   const disks = yield* waitFor<MachineConfig['disks']>((done) => ports.disks.prepare(vm, terms.disks, done))
-  const config = { vm, name, epoch, spec, disks }
+  const { cards, restoredBy } = terms
+  const config = { vm, name, epoch, spec, disks, ...(cards && { cards }), ...(restoredBy && { restoredBy }) }
   if (!isWithheld(spec)) return config
   const stored = yield* waitFor<string | undefined>((done) => ports.userData.get(vm, done))
   const userData = yield* waitFor<string>((done) => ports.secrets.fill(vm, spec, stored ?? '', done))

@@ -12,7 +12,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
-import { changesFor, diskIn, GAP, getsImage, isGap, leavingSlots } from '../vm/disk-slots.ts'
+import { changesFor, type DiskChange, diskIn, GAP, getsImage, isGap, leavingSlots } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { CapturedDisk, Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -22,6 +22,8 @@ import type { Dependencies } from './wanted-state.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { UPDATE_SNAPSHOT_MS } from '../../protocols/limits.ts'
+import { isStack } from '../vm/container-members.ts'
+import { CHANGES_SLOT, isContainer, isImageOf } from '../vm/runtimes.ts'
 
 export type DiskChangePorts = {
   readonly deps: Dependencies
@@ -48,7 +50,28 @@ export function* changeDisks(grant: Grant, ports: DiskChangePorts): Routine {
   yield* fetchImages(vm, images, ports)
   const isSaved = leaving.length === 0 || (yield* saveDisks(grant, leaving, getsImage(state, spec), ports))
   const safe = isSaved ? changes : changes.filter(({ slot }) => !leaving.includes(slot))
-  yield* waitFor((done) => ports.disks.change(vm, safe, done))
+  const needed = yield* keepingVolumes(grant, safe, ports)
+  yield* waitFor((done) => ports.disks.change(vm, needed, done))
+}
+
+/** A container's disk of changes is not replaced if it may have folders that its new image declares as VOLUME. */
+function* keepingVolumes(
+  grant: Grant,
+  changes: readonly DiskChange[],
+  { disks }: DiskChangePorts,
+): Routine<readonly DiskChange[]> {
+  const [spec, { keepChanges }] = [specOf(grant), disks]
+  const own = changes.find(({ image, slot }) => slot === CHANGES_SLOT && image !== undefined)
+  const present = disks.stateOf(grant.vm)?.[CHANGES_SLOT]
+  if (!own || !present || !keepChanges || !isContainer(spec) || spec.container?.system === true)
+    return changes
+  const images = changes.flatMap(({ image, slot }) =>
+    image !== undefined && isImageOf(spec, diskIn(spec, slot) ?? { slot }) ? { slot, image } : [],
+  )
+  if (!(yield* waitFor<boolean>((done) => keepChanges(grant.vm, { images, isShared: isStack(spec) }, done))))
+    return changes
+  const grown = own.bytes > present.bytes ? [{ slot: CHANGES_SLOT, bytes: own.bytes }] : []
+  return [...changes.filter((each) => each !== own), ...grown]
 }
 
 export const fetchImages = (vm: VmId, images: DiskState, { deps, steps }: DiskChangePorts): Routine =>
@@ -68,7 +91,8 @@ export function* renewDisks(grant: Grant, renewal: Renewal, ports: DiskChangePor
   // Memory from a snapshot does not fit other disks.
   if (resumeFrom) yield* waitFor((done) => resumeFrom(vm, undefined, done))
   if (userData !== undefined) yield* waitFor((done) => ports.userData.put(vm, userData, done))
-  yield* waitFor((done) => disks.change(vm, changes, done, id))
+  const needed = yield* keepingVolumes(grant, changes, ports)
+  yield* waitFor((done) => disks.change(vm, needed, done, id))
 }
 
 /** @returns Whether the snapshot was made. */

@@ -30,8 +30,10 @@ export type LocalVm = {
   fetchedRenewal?: string | undefined
   /** The renewal whose download has failed, and whether a start was tried since. */
   unfetched?: { readonly renewal: string; isStartTried: boolean } | undefined
-  /** The operation in progress. */
-  operation: Operation['kind'] | undefined
+  /** The operation in progress. `copy` is no step of the plan, but `vm cp` with a guest that is off. */
+  operation: Operation['kind'] | 'copy' | undefined
+  /** How many of those this process has begun. */
+  copies: number
   /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */
   isRead: boolean
   /** Its move keeps the guest paused for long. The driver reports a pause only once the destination has all of the memory. */
@@ -99,6 +101,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   incoming: undefined,
   hasImages: false,
   operation: undefined,
+  copies: 0,
   isRead: false,
   isStoppedByMove: false,
   ...NO_FAILURES,
@@ -153,7 +156,7 @@ export const promisedTo = ({ grant, promise }: LocalVm): string | undefined =>
     : undefined
 
 /** How operations in progress are shown. During the others the state is that of the guest. */
-const SHOWN: { readonly [K in Operation['kind']]?: LocalState } = {
+const SHOWN: { readonly [K in NonNullable<LocalVm['operation']>]?: LocalState } = {
   prepare: 'starting',
   start: 'starting',
   'power-off': 'stopping',

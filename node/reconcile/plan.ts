@@ -184,7 +184,7 @@ export function plan(wanted: Wanted, actual: Actual): Operation {
 }
 
 /** The name of an operation in `vm plan`, in events and in errors, which scripts read. */
-export const publicName = (kind: Operation['kind']): string =>
+export const publicName = (kind: Operation['kind'] | 'copy'): string =>
   kind === 'archive-stale-disks' ? 'put-away' : kind === 'archive-and-release' ? 'set-aside' : kind
 
 /** Why this host may not run the VM; undefined when it may. */

@@ -26,6 +26,7 @@ export const STEPS = {
   'images.fetch': ['the next part of its download', 'none', 300_000],
   // Overlays take seconds at any size, but wait for the changes to the disks of all other VMs.
   'disks.prepare': ['the creation of its disks', 'creates', 120_000],
+  'disks.keepChanges': ['the change of its disks', 'removes', 120_000],
   'disks.change': ['the change of its disks', 'removes', 120_000],
   // Two small files, and one record.
   'origin.prepare': ['the reading of its recovery point', 'creates', 60_000],

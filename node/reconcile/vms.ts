@@ -26,7 +26,15 @@ import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks, POWER_OFF_MS } from './actions.ts'
+import {
+  type ActionPorts,
+  ACTIONS,
+  guestBegan,
+  guestStarted,
+  makeDisks,
+  POWER_OFF_MS,
+  prepareCopy,
+} from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
@@ -48,6 +56,7 @@ import { awaitsOperator, grantFrom, type Dependencies, waitingSince, wantedOf } 
 import { openWish, type Wish, withWish } from './wishes.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
+import type { FileCopy, GuestSocket } from '../drivers/guest-port.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -327,6 +336,48 @@ export class Vms {
     }
     const isBesideMove = this.#deps.recordOf(vm)?.move !== undefined
     this.moving.captureRunning(vm, captured, { ...moment, isBesideMove })
+  }
+
+  /** For `vm cp`. If the guest is off, the copy is an operation: nothing else works on the disks, and a start waits for it. */
+  copyFiles(order: FileCopy, done: Done<GuestSocket>): void {
+    const local = this.#local(order.vm.id)
+    const { copy } = this.#ports.drivers.of(local.vm)
+    if (copy === undefined) return done(failed({ code: 'UNSUPPORTED', what: 'a copy of files on this host' }))
+    if (local.machine !== undefined) return copy(order, undefined, done)
+    const { kind, why } = this.#plan(local)
+    const isMoving = this.#deps.recordOf(local.vm)?.move !== undefined
+    const busy =
+      this.#deps.blocked() ??
+      this.#busyWith(local) ??
+      this.#deps.whyUnconfirmed(local.vm) ??
+      (isMoving ? 'its move' : why)
+    if (this.#deps.recordOf(local.vm)?.wanted === 'running' && !isMoving)
+      return done(
+        failed({
+          code: 'USAGE',
+          why: `${order.vm.name} is about to start`,
+          next: `wait, or godwit vm stop ${order.vm.name}`,
+        }),
+      )
+    if (busy !== '' || kind !== 'none' || local.grant === undefined)
+      return done(failed({ code: 'BUSY', vm: order.vm.name, by: busy || 'its next grant' }))
+    local.operation = 'copy'
+    local.copies++
+    const ended = (): void => {
+      local.operation = undefined
+      this.#deps.changed()
+      this.reconcile()
+    }
+    this.#runner.run(prepareCopy(local, this.#actionPorts, this.#compareDisks(local)), (prepared) => {
+      if (prepared.ok) return copy(order, { machine: prepared.value, ended }, done)
+      ended()
+      done(prepared)
+    })
+  }
+
+  /** Rises when the disks of a guest that is off may change. */
+  copiesOf(vm: VmId): number {
+    return this.#vms.get(vm)?.copies ?? 0
   }
 
   /** Whether the VM's disks here are those that its grant names. */

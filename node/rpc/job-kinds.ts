@@ -19,6 +19,7 @@ const rows = {
   rebalance: { done: 'rebalanced', isLasting: true },
   'move-batch': { done: 'moved', isLasting: true },
   drain: { done: 'drained', isLasting: true },
+  migration: { done: 'moved', advice: again('vm move') },
   'image-import': { done: 'imported', advice: again('image import') },
   'image-export': { done: 'exported', advice: again('image export') },
   'image-verify': { done: 'verified', advice: again('image verify') },

@@ -16,7 +16,7 @@ type Applied = Record<string, string>
 type Differing = { readonly key: Key; readonly kind: 'change' | 'drift' | 'conflict' }
 
 const KEYS = unplaced
-  .omit({ applied: true, cloudInit: true, name: true, removedDisks: true, version: true })
+  .omit({ applied: true, cloudInit: true, name: true, pluggedMiB: true, removedDisks: true, version: true })
   .keyof().options
 const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
 /** The site chooses them for a file that does not. */
@@ -69,12 +69,15 @@ export function compareSpecs(
   return { keys, applied }
 }
 
-/** What a file has for each disk of the VM: for a volume by its name, for others by their order. */
+const nameOf = ({ sidecar, volume }: SpecDisk): string | undefined =>
+  volume ?? (sidecar && `sidecar ${sidecar}`)
+
+/** What a file has for each disk of the VM: for a volume or a sidecar by its name, for others by their order. */
 function paired(live: VmSpec, { disks }: NewSpec): (readonly [SlottedDisk, SpecDisk | undefined])[] {
-  const plain = disks.filter(({ volume }) => volume === undefined)
+  const plain = disks.filter((disk) => nameOf(disk) === undefined)
   return slotted(live).map((own) => [
     own,
-    own.volume === undefined ? plain.shift() : disks.find(({ volume }) => volume === own.volume),
+    nameOf(own) === undefined ? plain.shift() : disks.find((disk) => nameOf(disk) === nameOf(own)),
   ])
 }
 
@@ -85,6 +88,7 @@ const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
     const { bus, image, media = 'disk', mount, readOnly = false, sizeMiB = 0, slot, volume } = own
     const disk = { bus, sizeMiB, slot, media: 'disk', readOnly: false, ...written }
     if (!written || disk.bus !== bus || disk.mount !== mount || disk.readOnly !== readOnly) return false
+    if (short([written.shares, written.seed]) !== short([own.shares, own.seed])) return false
     // It may have existed, with other content and a larger size.
     if (volume !== undefined) return (disk.sizeMiB ?? 0) <= sizeMiB
     return (
@@ -98,7 +102,7 @@ const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
 /** Whether `vm set` would remove a disk (changed-disks.ts). */
 export const leavesOutDisk = (live: VmSpec, file: NewSpec): boolean =>
   paired(live, file).some(([own, written]) =>
-    own.volume !== undefined || file.disks.every(({ slot }) => slot === undefined)
+    nameOf(own) !== undefined || file.disks.every(({ slot }) => slot === undefined)
       ? written === undefined
       : file.disks.every(({ slot }) => slot !== own.slot),
   )

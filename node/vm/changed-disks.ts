@@ -2,7 +2,7 @@
  * Turns the list of disks that an operator has written for an existing VM into that of its next spec (disk-slots.ts). Pure.
  *
  * A disk with a slot is the VM's disk in that slot, and one without is new. A list that names no slot goes by position, and may not be
- * shorter than the VM's: it would not tell which disk is to go. A volume goes by its name, wherever it stands.
+ * shorter than the VM's: it would not tell which disk is to go. A volume, and the image of a sidecar, go by their names wherever they stand.
  */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -18,7 +18,7 @@ import {
   type SpecDisk,
 } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
-import { IMAGE_SLOT, isContainer } from './runtimes.ts'
+import { isImageOf } from './runtimes.ts'
 import { attached, type VolumeFacts } from './volume-disks.ts'
 
 export type DiskFacts = VolumeFacts & {
@@ -30,6 +30,8 @@ export type DiskFacts = VolumeFacts & {
   readonly present: DiskState | undefined
   /** Without it a container that keeps the name of its image keeps its version. */
   readonly newestImage?: boolean | undefined
+  /** The one that `newestImage` means. */
+  readonly sidecar?: string | undefined
   readonly newestKernel?: boolean | undefined
 }
 
@@ -46,7 +48,8 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
     const slot = isPlain(disk) ? (isByPosition ? places.shift() : disk.slot) : slotOfVolume(own, disk)
     if (slot === undefined) return added(disk, free.shift(), facts)
     const old = diskIn(before, slot) ?? refuse(`${before.name} has no disk ${slot}: a new disk names no slot`)
-    if (isContainer(before) && slot === IMAGE_SLOT) return withImage(old, disk, facts)
+    if (disk.sidecar !== old.sidecar) refuse(`disk ${slot} cannot change its sidecar`)
+    if (isImageOf(before, old)) return withImage(old, disk, facts)
     return { ...withUse(kept(old, disk, facts), disk, facts), ...(disk.bus && { bus: disk.bus }) }
   })
   const isGone = ({ slot }: SlottedDisk): boolean => disks.every((disk) => disk.slot !== slot)
@@ -58,11 +61,14 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
   return { ...rest, disks: hasSlots ? disks : plainly(disks) }
 }
 
-const isPlain = ({ volume }: SpecDisk): boolean => volume === undefined
+const isPlain = ({ sidecar, volume }: SpecDisk): boolean => (volume ?? sidecar) === undefined
 
 /** In the slot of an ordinary disk it makes a volume of that. In the slot of another volume it is new, and that one leaves. */
-const slotOfVolume = (own: readonly SlottedDisk[], { slot, volume }: SpecDisk): number | undefined =>
-  (own.find((old) => old.volume === volume) ?? own.find((old) => isPlain(old) && old.slot === slot))?.slot
+const slotOfVolume = (own: readonly SlottedDisk[], { sidecar, slot, volume }: SpecDisk): number | undefined =>
+  (
+    own.find((old) => old.volume === volume && old.sidecar === sidecar) ??
+    own.find((old) => isPlain(old) && old.slot === slot)
+  )?.slot
 
 /** The lowest first. One that a removed disk had is free once the host has let that disk go. */
 function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorded }: DiskFacts): number[] {
@@ -70,7 +76,7 @@ function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorde
   return Array.from({ length: DISKS_MAX }, (_, slot) => slot).filter(
     (slot) =>
       own.every((disk) => disk.slot !== slot) &&
-      former.every((disk) => disk.slot !== slot || isPlain(disk)) &&
+      former.every((disk) => disk.slot !== slot || disk.volume === undefined) &&
       (present === undefined ? slot >= used : isGap(present[slot])),
   )
 }
@@ -87,17 +93,17 @@ function added(
   const disk = attached(written, facts)
   if (disk.image === undefined) return { ...disk, slot }
   const source = facts.image(disk.image)
-  if (disk.media === 'cdrom') return { ...disk, slot, source }
+  if (disk.media === 'cdrom' || disk.sidecar !== undefined) return { ...disk, slot, source }
   // Placement counts the size in the spec.
   const { sizeMiB = Math.ceil(source.bytes / MIB) } = disk
   if (sizeMiB * MIB < source.bytes) refuse(`${sizeMiB} MiB is less than image ${disk.image} holds`)
   return { ...disk, sizeMiB, slot, source }
 }
 
-/** The first disk of a container. */
+/** Of a container or a sidecar. */
 function withImage(old: SlottedDisk, { image = '' }: SpecDisk, facts: DiskFacts): SlottedDisk {
   const isSameName = image === old.image || image === diskIn(facts.shown, old.slot)?.image
-  if (isSameName && facts.newestImage !== true) return old
+  if (isSameName && (facts.newestImage !== true || facts.sidecar !== old.sidecar)) return old
   const source = facts.image(image)
   if (source.image === (old.source ?? facts.recorded[old.slot])?.image) return old
   return { ...old, image, source }
@@ -127,9 +133,19 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
 }
 
 /** Its mount as it is written now, and the name that makes it a volume. */
-function withUse(old: SlottedDisk, { mount, readOnly, volume }: SpecDisk, facts: DiskFacts): SlottedDisk {
-  const { mount: _mount, readOnly: _readOnly, ...rest } = old
-  const disk = { ...rest, ...(mount && { mount }), ...(readOnly && { readOnly }) }
+function withUse(
+  old: SlottedDisk,
+  { mount, readOnly, seed, shares, volume }: SpecDisk,
+  facts: DiskFacts,
+): SlottedDisk {
+  const { mount: _mount, readOnly: _readOnly, seed: _seed, shares: _shares, ...rest } = old
+  const disk = {
+    ...rest,
+    ...(mount && { mount }),
+    ...(readOnly && { readOnly }),
+    ...(shares && { shares }),
+    ...(seed === false && { seed }),
+  }
   if (volume === old.volume) return disk
   if (volume === undefined) return refuse(`disk ${old.slot} stays volume ${old.volume}`)
   if (facts.volume(volume)) refuse(`disk ${old.slot} cannot become volume ${volume}, which exists`)

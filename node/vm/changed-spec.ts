@@ -37,6 +37,7 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'failover',
   'health',
   'protect',
+  'freeze',
   'tags',
   'services',
 ])
@@ -51,6 +52,8 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   const layout = changes['machine'] === null ? 1 : Number(changes['machine'])
   // The level came with the layout, and goes with it.
   if (layout < LEVELS_SINCE_LAYOUT && spec.cpuModel === DEFAULT_LEVEL) before['cpuModel'] = BASE_MODEL
+  if (['machine', 'memory', 'memoryMiB'].some((key) => Object.hasOwn(changes, key)))
+    delete before['pluggedMiB']
   // Both names of a size in one spec would be refused.
   for (const [alias, key] of Object.entries(SPEC_ALIASES))
     if (Object.hasOwn(changes, alias)) delete before[key]
@@ -88,6 +91,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
 export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; atNextStart: string[] } {
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
   keys.delete('removedDisks')
+  keys.delete('pluggedMiB')
   const changed = [...keys].filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
   const isAtOnce = (key: string): boolean =>
     AT_ONCE.has(key) || (key === 'nics' && areSameCards(before.nics, after.nics))

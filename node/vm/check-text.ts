@@ -3,10 +3,13 @@
  *
  *   tcp:5432          a server accepts connections
  *   http:80/healthz   a GET is answered with a status from 200 to 399; the path is optional
+ *   exec:pg_isready   a program with its words, quoted as for a shell, that runs without one
+ *   in:web CHECK      such a command, or the next kind, in the sidecar `web`
  *   any other text    a command that the guest's shell runs through its agent, and that exits with 0
  *
  * A command or a path may hold a password, and viewers read events and jobs. So no text for people has it: `nameOfCheck` stands for it.
  */
+import { wordsOf } from './shell-words.ts'
 
 export const HOW_TO_CHECK = 'write tcp:PORT, or a command for the shell of the guest, or http:PORT/PATH'
 
@@ -24,8 +27,21 @@ export function serverOf(check: string): ServerCheck | undefined {
   return tcp === undefined ? { port, path } : { port }
 }
 
+export const hasPrefix = (check: string): boolean => /^(exec|in):/.test(check)
+
+/** @param os Of the guest. Windows has another shell. */
+export function commandOf(check: string, os: string | undefined): { words: string[]; sidecar?: string } {
+  const [, sidecar, isPlain, text = ''] = /^(?:in:(\S+)\s+)?(exec:)?(.*)$/s.exec(check) ?? []
+  const words = isPlain ? (wordsOf(text) ?? []) : [...shellOf(os), text]
+  return { words, ...(sidecar && { sidecar }) }
+}
+
+export const shellOf = (os: string | undefined): string[] =>
+  os === 'windows' ? ['cmd.exe', '/c'] : ['/bin/sh', '-c']
+
 export const isCheck = (text: string): boolean =>
-  text.trim() !== '' && (isCommand(text) || serverOf(text) !== undefined)
+  text.trim() !== '' &&
+  (isCommand(text) ? commandOf(text, '').words.length > 0 : serverOf(text) !== undefined)
 
 /** `index`: its place among all checks. */
 export const nameOfCheck = (check: string, index: number): string =>

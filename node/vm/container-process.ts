@@ -16,6 +16,8 @@ export type ContainerProcess = {
   readonly system: boolean
   /** Its number, which is the same on both architectures. */
   readonly stopSignal: number
+  /** Folders whose files stay when it gets another image. */
+  readonly volumes: readonly string[]
 }
 
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
@@ -23,10 +25,11 @@ const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 /** Variables of the user data replace those of the spec, and these the image's. Fails with USAGE. */
 export function processOf(
   settings: ContainerSettings,
-  { container = {}, name }: Pick<VmSpec, 'container' | 'name'>,
+  { container = {}, name, sidecars }: Pick<VmSpec, 'container' | 'name' | 'sidecars'>,
   userData = '',
+  sidecar?: string,
 ): Outcome<ContainerProcess> {
-  const system = container.system ?? settings.system
+  const system = sidecar === undefined && (container.system ?? settings.system)
   // The command of an application's image is not an init.
   const own = system && !settings.system ? { ...settings, ...AS_SYSTEM } : settings
   const command = container.command ?? (container.entrypoint === undefined ? own.command : [])
@@ -43,13 +46,13 @@ export function processOf(
     system ? ['container', 'godwit'] : ['HOSTNAME', name],
     ...settings.env.filter((line) => line.indexOf('=') > 0).map(variableOf),
     ...Object.entries(container.env ?? {}),
-    ...variablesIn(userData),
+    ...(sidecars === undefined ? variablesIn(userData) : variablesOf(sidecar, userData)),
   ])
-  const expanded = (word: string): string =>
-    word.replaceAll(/\$\((\w+)\)/g, (text, key: string) => env.get(key) ?? text)
+  const lines = [...env].map(([key, value]) => `${key}=${value}`)
   return ok({
-    argv: container.expand === true ? argv.map(expanded) : argv,
-    env: [...env].map(([key, value]) => `${key}=${value}`),
+    argv: container.expand === true ? argv.map((word) => expanded(word, lines)) : argv,
+    env: lines,
+    volumes: settings.volumes,
     user,
     workdir: container.workdir ?? own.workdir.replace(/^\/?/, '/'),
     system,
@@ -58,6 +61,19 @@ export function processOf(
       (system ? SYSTEMD_HALT : SIGTERM),
   })
 }
+
+/** `web/NAME=value` is for the sidecar `web` alone. */
+const variablesOf = (sidecar: string | undefined, userData: string): [string, string][] =>
+  variablesIn(userData).flatMap(([key, value]): [string, string][] => {
+    const [, of, name = key] = /^([a-z0-9-]+)\/(.+)$/.exec(key) ?? []
+    return of === sidecar ? [[name, value]] : []
+  })
+
+export const expanded = (text: string, env: readonly string[]): string =>
+  text.replaceAll(
+    /\$\((\w+)\)/g,
+    (whole, key: string) => env.find((line) => line.startsWith(`${key}=`))?.slice(key.length + 1) ?? whole,
+  )
 
 const AS_SYSTEM = { entrypoint: [], command: ['/sbin/init'], user: '' }
 

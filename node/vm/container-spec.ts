@@ -5,6 +5,7 @@ import { limitOf } from './runtime-limits.ts'
 import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isSmallVm } from './runtimes.ts'
 import type { NewSpec } from './spec.ts'
 import { isDisc } from './kernel-disc.ts'
+import { isStack, membersOf, mountsOf } from './container-members.ts'
 
 type Refuse = (path: (string | number)[], message: string) => void
 
@@ -21,7 +22,9 @@ const OF_VMS = ['boot', 'watchdog'] as const
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
 export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>
-  second === undefined || (second.mount ?? second.volume) !== undefined || second.media === 'cdrom'
+  second === undefined ||
+  (second.mount ?? second.volume ?? second.shares ?? second.sidecar) !== undefined ||
+  second.media === 'cdrom'
 
 /** Adds the disk for its changes, which an operator writes only to give it a size. */
 export function withChangesDisk(spec: NewSpec): NewSpec {
@@ -40,10 +43,10 @@ export function checkRuntime(spec: NewSpec, refuse: Refuse): void {
   if (noFailover && spec.failover === 'automatic') refuse(['failover'], noFailover)
   if (noCopy && isSynchronous(spec.protect ?? {})) refuse(['protect', 'rpo'], noCopy)
   if (isContainer(spec)) return checkContainer(spec, refuse)
-  for (const key of ['container', 'isolation'] as const)
+  for (const key of ['container', 'isolation', 'sidecars'] as const)
     if (spec[key] !== undefined) refuse([key], 'only a container has it: add `runtime: container`')
   for (const [index, disk] of spec.disks.entries())
-    for (const key of ['mount', 'readOnly'] as const)
+    for (const key of ['mount', 'readOnly', 'shares', 'seed', 'sidecar'] as const)
       if (disk[key] !== undefined) refuse(['disks', index, key], 'a VM mounts its disks by itself')
 }
 
@@ -61,10 +64,33 @@ function checkContainer(spec: NewSpec, refuse: Refuse): void {
     const why = whyNotDisk(disk, disks.slice(0, index))
     if (why !== undefined) refuse(['disks', index], why)
   }
+  if (isStack(spec)) checkStack(spec, refuse)
+}
+
+function checkStack(spec: NewSpec, refuse: Refuse): void {
+  if (isSmallVm(spec)) refuse(['isolation'], "sidecars, `mounts`, `shares` and `seed` need the host's kernel")
+  const members = membersOf(spec)
+  const names = members.map(({ sidecar }) => sidecar)
+  if (spec.container?.system === true && names.length > 1) refuse(['sidecars'], 'a system container has none')
+  for (const name of Object.keys(spec.sidecars ?? {}))
+    if (!names.includes(name))
+      refuse(['sidecars', name], `it needs a disk with \`image\` and \`sidecar: ${name}\``)
+  for (const [index, { shares = [] }] of spec.disks.entries())
+    for (const { sidecar } of shares)
+      if (!names.includes(sidecar)) refuse(['disks', index, 'shares'], `there is no sidecar ${sidecar}`)
+  for (const member of members) {
+    const paths = mountsOf(spec, member).map(({ path }) => path)
+    const wrong = paths.find(
+      (path, at) => paths.indexOf(path) < at || (RESERVED.test(path) && path !== '/dev/shm'),
+    )
+    const at = member.sidecar === undefined ? ['container'] : ['sidecars', member.sidecar]
+    if (wrong !== undefined)
+      refuse(at, `nothing ${RESERVED.test(wrong) ? '' : 'else '}can be mounted at ${wrong}`)
+  }
 }
 
 function whyNotDisk(
-  { image, media, mount, readOnly, sizeMiB, slot, volume }: SlottedDisk,
+  { image, media, mount, readOnly, shares, sidecar, sizeMiB, slot, volume }: SlottedDisk,
   earlier: readonly SlottedDisk[],
 ): string | undefined {
   if (media === 'cdrom')
@@ -72,13 +98,20 @@ function whyNotDisk(
       ? 'the only disc of a container is its kernel, after its other disks'
       : undefined
   if (slot === IMAGE_SLOT)
-    return image === undefined || (mount ?? volume ?? sizeMiB) !== undefined
+    return image === undefined || (mount ?? volume ?? sizeMiB ?? shares ?? sidecar) !== undefined
       ? 'the first disk of a container has only `image`; the second, for its changes, may have a size'
       : undefined
   if (slot === CHANGES_SLOT)
-    return (mount ?? volume ?? readOnly) === undefined
+    return (mount ?? volume ?? readOnly ?? shares ?? sidecar) === undefined
       ? undefined
       : 'the second disk of a container takes its changes, and has only a size'
+  if (sidecar !== undefined && earlier.some((other) => other.sidecar === sidecar))
+    return `${sidecar} has an image already`
+  if (sidecar !== undefined)
+    return image === undefined || (mount ?? volume ?? sizeMiB ?? shares) !== undefined
+      ? 'the disk of a sidecar has only `image`'
+      : undefined
+  if (mount === undefined && shares?.length) return undefined
   if (mount === undefined)
     return `say where the container sees it: \`mount: /PATH\`, or --volume ${volume ?? 'NAME'}:/PATH`
   if (RESERVED.test(mount)) return `nothing can be mounted at ${mount}`

@@ -9,7 +9,7 @@
  *   a disk            a gap, or nothing     the disk is made, blank or from its `source`
  *   a disk            a smaller one         it grows
  *   a disc            another image         it is made from its `source`
- *   a container       another image         a snapshot is made; it gets the image, and a blank disk for its changes
+ *   a container       another image         a snapshot is made; it gets the image, and its changes are emptied
  *   nothing           a disk                a snapshot is made, and the disk becomes a gap
  *
  * Invariant: a slot is given to a new disk only when it is known to be a gap, or was never used (changed-disks.ts).
@@ -18,7 +18,7 @@ import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import type { VmSpec } from './spec.ts'
-import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from './runtimes.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isImageOf } from './runtimes.ts'
 
 export const MIB = 1024 ** 2
 
@@ -77,7 +77,7 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
     if (wanted === undefined) return present !== undefined && isGap(present) ? [] : [{ slot, ...GAP }]
     const { image, bytes: least } = wanted.source ?? GAP
     const bytes = Math.max(least, (wanted.sizeMiB ?? 0) * MIB)
-    const isRenewed = slot <= CHANGES_SLOT && getsImage(state, spec)
+    const isRenewed = slot === CHANGES_SLOT ? getsImage(state, spec) : isOtherImage(spec, wanted, present)
     if (present === undefined || isOtherDisc(wanted, present) || isRenewed) return [{ slot, image, bytes }]
     if (isGap(present))
       return bytes === present.bytes && image === present.image ? [] : [{ slot, image, bytes }]
@@ -88,11 +88,16 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
 const isOtherDisc = ({ media, source }: SpecDisk, present: DiskImage): boolean =>
   media === 'cdrom' && source !== undefined && source.image !== present.image
 
-/** Whether a container is to get another image than that of the state. */
-export function getsImage(state: DiskState, spec: VmSpec): boolean {
-  const wanted = isContainer(spec) ? diskIn(spec, IMAGE_SLOT)?.source : undefined
-  return wanted !== undefined && wanted.image !== state[IMAGE_SLOT]?.image
-}
+/** The image of a sidecar that is added replaces none. */
+const isOtherImage = (spec: VmSpec, disk: SlottedDisk, present: DiskImage | undefined): boolean =>
+  isImageOf(spec, disk) &&
+  disk.source !== undefined &&
+  disk.source.image !== present?.image &&
+  (disk.slot === IMAGE_SLOT || !isGap(present))
+
+/** Whether a container or a sidecar is to get another image than that of the state. */
+export const getsImage = (state: DiskState, spec: VmSpec): boolean =>
+  isContainer(spec) && slotted(spec).some((disk) => isOtherImage(spec, disk, state[disk.slot]))
 
 /** The slots whose data is lost when the state is brought to the spec. A guest cannot write to a disc. */
 export const leavingSlots = (state: DiskState, spec: VmSpec): number[] =>
@@ -111,7 +116,7 @@ export function describing(state: DiskState, spec: VmSpec): VmSpec {
     if (isGap(present)) return []
     const sizeMiB = Math.floor(present.bytes / MIB)
     const disk = known.find((each) => each.slot === slot) ?? { slot, image: present.image }
-    if (isOtherDisc(disk, present) || (slot === IMAGE_SLOT && getsImage(state, spec)))
+    if (isOtherDisc(disk, present) || isOtherImage(spec, disk, present))
       return [{ ...disk, image: present.image, source: present }]
     if ((disk.sizeMiB ?? 0) <= sizeMiB) return [disk]
     const { sizeMiB: _, ...unsized } = disk

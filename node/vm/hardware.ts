@@ -67,6 +67,8 @@ export const keyOfLayoutTwo = (spec: Written): string | undefined =>
 export function whyNotChanged(before: VmSpec, after: VmSpec): string | undefined {
   if (after.arch !== before.arch && after.runtime === undefined)
     return 'arch of an existing VM cannot be changed: create another VM'
+  if (before.container?.system === true && (before.machine ?? 1) >= 4 && (after.machine ?? 1) < 4)
+    return 'an older layout would not find the folders that this system has renamed'
   const key = after.machine === undefined ? keyOfLayoutTwo(after) : undefined
   return key && `${key} needs machine layout 2: add --machine latest`
 }

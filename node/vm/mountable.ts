@@ -55,7 +55,7 @@ function isOwn(disk: SlottedDisk, origins: Origins): boolean {
   if (old !== undefined) return old.mountable === true
   const free = disk.volume === undefined ? undefined : origins.volume?.(disk.volume)
   if (free !== undefined) return free.isMountable
-  return disk.slot === IMAGE_SLOT || disk.image === undefined
+  return disk.slot === IMAGE_SLOT || disk.sidecar !== undefined || disk.image === undefined
 }
 
 function whyNotImage(
@@ -69,7 +69,12 @@ function whyNotImage(
       why: 'only a small VM has a disc, its kernel, and it stays a small VM: a host does not mount what another kernel has written',
       next: `godwit vm show ${spec.name}`,
     }
-  if (image === undefined || slot !== IMAGE_SLOT || earlier(disk, origins) !== undefined) return undefined
+  if (
+    image === undefined ||
+    (slot !== IMAGE_SLOT && disk.sidecar === undefined) ||
+    earlier(disk, origins) !== undefined
+  )
+    return undefined
   const [found, { arch = 'x86-64', name }] = [origins.containerIn(image), spec]
   if (!isContainer(spec))
     return (
@@ -85,7 +90,7 @@ function whyNotImage(
       why: 'a system container keeps its data among its files, so it cannot get another image',
       next: `update it from inside: godwit vm exec ${name}`,
     }
-  if (found.system && spec.container?.system === undefined)
+  if (found.system && spec.container?.system === undefined && disk.sidecar === undefined)
     return {
       why: `${image} is a whole system, and ${name} runs one command`,
       next: `godwit run NAME --image ${image}`,

@@ -4,6 +4,7 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import { areSameCards, changedKeys } from './changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
+import { whyNoGrowth } from './growth.ts'
 import { busOf, modelOf } from './hardware.ts'
 import { isContainer } from './runtimes.ts'
 
@@ -24,24 +25,24 @@ export type Plugs = {
 
 type Refused = { readonly why: string }
 
-const NO_SOCKETS = 'its machine has no empty sockets for'
+const PLUGGED = ['cpus', 'memoryMiB', 'disks', 'nics']
 
 /** @param asked The keys that are to take effect; all that wait if it is empty. */
 export function plugsFor(
-  running: VmSpec,
+  started: VmSpec,
   next: VmSpec,
   state: DiskState,
   asked: readonly string[],
 ): Plugs | Refused {
-  const keys = changedKeys(running, next).atNextStart.filter(
+  const keys = changedKeys(started, next).atNextStart.filter(
     (key) => key !== 'cloudInit' && (asked.length === 0 || asked.includes(key)),
   )
-  const other = keys.find((key) => key !== 'disks' && key !== 'nics')
-  if (other === 'cpus') return { why: `${NO_SOCKETS} CPUs, and none can be taken out` }
-  if (other === 'memoryMiB') return { why: `${NO_SOCKETS} memory, and none can be taken out` }
+  const other = keys.find((key) => !PLUGGED.includes(key))
   if (other !== undefined) return { why: `${other} is fixed when its machine starts` }
-  if (isContainer(running) && keys.length > 0)
-    return { why: 'a container gets its disks and cards when it starts' }
+  if (isContainer(started) && keys.length > 0)
+    return { why: 'a container gets its limits, disks and cards when it starts' }
+  const running = grown(started, next, keys)
+  if ('why' in running) return running
   const disks = keys.includes('disks')
     ? diskPlugs(running, next, state)
     : { spec: running, changes: [], slots: [] }
@@ -50,6 +51,16 @@ export function plugsFor(
   const cards = [...next.nics.keys()].slice(running.nics.length)
   const why = whyNoCards(running, next)
   return why === undefined ? { ...disks, spec: { ...disks.spec, nics: next.nics }, keys, cards } : { why }
+}
+
+function grown(started: VmSpec, next: VmSpec, keys: readonly string[]): VmSpec | Refused {
+  const { cpus } = keys.includes('cpus') ? next : started
+  const { memoryMiB } = keys.includes('memoryMiB') ? next : started
+  const moreMiB = memoryMiB - started.memoryMiB
+  if (cpus === started.cpus && moreMiB === 0) return started
+  const why = whyNoGrowth(started, { cpus, memoryMiB })
+  const plugged = moreMiB > 0 && { pluggedMiB: [...(started.pluggedMiB ?? []), moreMiB] }
+  return why === undefined ? { ...started, cpus, memoryMiB, ...plugged } : { why }
 }
 
 function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs, 'cards' | 'keys'> | Refused {

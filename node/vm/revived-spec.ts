@@ -3,6 +3,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import { metaDataOf } from './meta-data.ts'
 import { isSynchronous } from './protection.ts'
 import type { VmSpec } from './spec.ts'
+import { keptUuid } from './uuid.ts'
 import { clausesIn } from './clauses.ts'
 
 type Mesh = {
@@ -51,6 +52,7 @@ export function revivedSpec(
   const require = present(placement?.require ?? [], namesPlace, (text) => `its rule "${text}"`)
   const spec = {
     ...before,
+    ...keptUuid(vm, before),
     ...(placement?.require && { placement: { ...placement, require } }),
     nics: nics.map((nic, index) => ({ ...nic, mac: nic.mac ?? mesh.macOf(index) })),
     dependsOn,

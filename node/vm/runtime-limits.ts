@@ -1,6 +1,7 @@
 /** What only a guest of QEMU without devices of its host can do, and the reason that the others give. */
 import { isOfProgram, type Run, sharesKernel } from './runtimes.ts'
 import type { VmSpec } from './spec.ts'
+import { foldersOf } from './container-folders.ts'
 
 /** `process`: a container on the host's kernel. `program`: the workload of a driver program. `devices`: a guest that has some. No text: it can. */
 type Limit = { readonly process?: string; readonly program?: string; readonly devices?: string }
@@ -26,7 +27,7 @@ const LIMITS = {
     process: 'a container has a synchronous copy and automatic failover only with `isolation: vm`',
     program: 'Godwit has none of its disks, so it cannot copy them',
   },
-  move: { program: 'a driver program runs it, and its disks stay on its host' },
+  move: { program: 'a driver program runs it, so only `vm move --to HOST` can move it' },
   'recovery point': {
     program: 'a driver program runs it, so Godwit has none of its disks to save, copy or restore',
   },
@@ -37,7 +38,13 @@ const LIMITS = {
 } as const satisfies Record<string, Limit>
 
 /** Undefined when its runtime can do that. */
-export function limitOf(spec: Run & Pick<VmSpec, 'devices'>, what: keyof typeof LIMITS): string | undefined {
+export function limitOf(
+  spec: Run & Partial<Pick<VmSpec, 'container' | 'devices' | 'sidecars'>>,
+  what: keyof typeof LIMITS,
+): string | undefined {
+  const [folder] = what === 'move' ? foldersOf(spec) : []
+  if (folder !== undefined)
+    return `it mounts the folder ${folder} of its host, which would stay behind; \`vm set --folder ''\` removes the mount`
   const limit: Limit = LIMITS[what]
   return sharesKernel(spec)
     ? limit.process
@@ -45,3 +52,6 @@ export function limitOf(spec: Run & Pick<VmSpec, 'devices'>, what: keyof typeof 
       ? limit.program
       : spec.devices && limit.devices
 }
+
+export const staysOnHost = (spec: VmSpec): boolean =>
+  spec.policy === 'pinned' || limitOf(spec, 'move') !== undefined

@@ -7,7 +7,7 @@
  *   slot 0    its image, which is only read: EROFS, followed by the image's settings
  *   slot 1    its changes: ext4 with `files/` and `work/` of an overlay
  *   a disc    with `isolation: vm`, its kernel (kernel-disc.ts)
- *   others    ext4, each at its `mount`
+ *   others    the images of its sidecars, whose changes are in `sidecars/` of slot 1; and ext4, each at its `mount` and `shares`
  */
 
 export const QEMU = 'qemu'
@@ -38,5 +38,8 @@ export const runOf = ({ isolation, runtime }: Run): { runtime?: string; isolatio
   ...(isolation && { isolation }),
 })
 
-export const staysOnHost = (spec: Run & { readonly policy: string }): boolean =>
-  spec.policy === 'pinned' || isOfProgram(spec)
+/** Whether the disk is the image of a container or of its sidecar. */
+export const isImageOf = (
+  spec: Run,
+  disk: { readonly slot: number; readonly sidecar?: string | undefined },
+): boolean => isContainer(spec) && (disk.slot === IMAGE_SLOT || disk.sidecar !== undefined)

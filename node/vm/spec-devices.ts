@@ -10,7 +10,8 @@ import {
 import { interfaceName } from '../base/config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
-import { pathInside } from './spec-container.ts'
+import { MOUNTS_MAX, pathInside, shortName, subpath } from './spec-container.ts'
+import { areTrunks } from './vlans.ts'
 import { BUSES, CARD_MODELS } from './spec-options.ts'
 
 export const plainName = z
@@ -57,6 +58,25 @@ export const disk = withSizeAlias(
     volume: plainName.optional().describe('name of the volume that this disk is; it outlives the VM'),
     mount: pathInside.optional().describe('where a container sees the disk'),
     readOnly: z.boolean().optional().describe('a container cannot write to this mount'),
+    shares: z
+      .array(
+        z.strictObject({
+          sidecar: shortName.optional().describe('the first container when absent'),
+          path: pathInside.describe('where that container sees it'),
+          subpath: subpath
+            .optional()
+            .describe('only this folder of the disk, which is made if it is missing'),
+          readOnly: z.boolean().optional().describe('that container cannot write to it'),
+        }),
+      )
+      .max(MOUNTS_MAX)
+      .optional()
+      .describe('further mounts of the disk, in the container and its sidecars'),
+    seed: z
+      .literal(false)
+      .optional()
+      .describe('a new volume stays empty, instead of getting what the image has at its path'),
+    sidecar: shortName.optional().describe('the disk is the image of this sidecar'),
     mountable: z
       .literal(true)
       .optional()
@@ -98,6 +118,13 @@ export const nic = z.strictObject({
     .max(4094)
     .optional()
     .describe('VLAN of the bridge that the card is in; without it, untagged'),
+  trunks: z
+    .preprocess(
+      (value) => (Array.isArray(value) || typeof value === 'number' ? String(value) : value),
+      z.string().max(256).refine(areTrunks, 'write VLANs from 1 to 4094, such as 10;20-29'),
+    )
+    .optional()
+    .describe('further VLANs of the bridge, which the guest gets with their tags: `10;20-29`'),
   mac: z
     .string()
     .toLowerCase()
@@ -153,7 +180,8 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (kind === 'bridge' && bridge === undefined)
     refuse(['bridge'], 'a nic of kind bridge needs the name of a bridge')
   if (kind !== 'bridge' && bridge !== undefined) refuse(['bridge'], 'only a nic of kind bridge has a bridge')
-  if (kind !== 'bridge' && vlan !== undefined) refuse(['vlan'], 'only a nic of kind bridge has a VLAN')
+  if (kind !== 'bridge' && (vlan ?? card.trunks) !== undefined)
+    refuse(['vlan'], 'only a nic of kind bridge has a VLAN')
   if (kind === 'bridge' && forwards !== undefined)
     refuse(
       ['forwards'],

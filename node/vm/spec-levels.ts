@@ -8,10 +8,14 @@ import {
   POINTS,
   RUNTIMES,
   SITE_RIGHTS,
+  STACKS,
 } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
+import type { Protection } from './spec-protection.ts'
 import type { NewSpec } from './spec.ts'
 import { hardwareKeys } from './hardware.ts'
+import { hasPrefix } from './check-text.ts'
+import { isStack } from './container-members.ts'
 
 /** Each key that the last release lacks, as a test of a spec. */
 const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
@@ -34,6 +38,9 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [RUNTIMES, ({ devices }) => devices !== undefined],
   [DISKS_HELD_ONCE, ({ pool }) => pool !== undefined],
   [SITE_RIGHTS, ({ container }) => container?.expand !== undefined],
+  [STACKS, ({ freeze, protect = {} }) => freeze !== undefined || hasHour(protect)],
+  [STACKS, ({ machine = 1, nics }) => machine >= 4 || nics.some(({ trunks }) => trunks !== undefined)],
+  [STACKS, (spec) => isStack(spec) || spec.health?.checks.some(hasPrefix) === true],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,
@@ -41,6 +48,8 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
       (services ?? tags) !== undefined || nics.some(({ kind }) => kind === 'network'),
   ],
 ]
+
+export const hasHour = ({ backups = [] }: Protection): boolean => backups.some(({ at }) => at !== undefined)
 
 export const levelOfSpec = (spec: NewSpec): number =>
   Math.max(0, ...KEYS.flatMap(([level, isUsed]) => (isUsed(spec) ? [level] : [])))

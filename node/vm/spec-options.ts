@@ -90,6 +90,12 @@ export const SPEC_OPTIONS = {
     word: 'device',
     choices: ['disk', 'cdrom'],
   },
+  freeze: {
+    description:
+      "backups and snapshots have the guest's agent freeze its file systems; true when absent. SQL Server's own backups may need false",
+    summary: 'let backups and snapshots freeze its file systems; the default',
+    isSwitch: true,
+  },
   watchdog: {
     description: 'a watchdog device (i6300esb); a guest that has armed it and stops feeding it is restarted',
     summary: 'give it a watchdog device, and restart it when that fires',

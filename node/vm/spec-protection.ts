@@ -1,6 +1,7 @@
 /** The schema of `protect`, in a spec and as the default of a site (protection.ts). */
 import { z } from 'zod'
 import { CHECK_LENGTH_MAX, REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
+import { parseTime } from '../../protocols/rate/schedule.ts'
 import {
   DEFAULT_BACKUP_KEEP,
   DEFAULT_KEEP,
@@ -38,6 +39,11 @@ export const backupRule = z.strictObject({
   to: backupPlace.describe('a folder on the host of `via`, or s3://bucket/path'),
   via: z.string().min(1).max(256).describe('the peer that writes them, and has their key, as site/name'),
   every: interval.describe('time between two backups'),
+  at: z
+    .string()
+    .refine((text) => parseTime(text) !== undefined, 'write a time of day, such as 02:30')
+    .optional()
+    .describe('time of day of a backup, on the clock of `via`; `every` is whole days then, or divides a day'),
   keep: keepRule.optional().describe(`as above; ${DEFAULT_BACKUP_KEEP} when absent`),
   drill: interval.optional().describe('time between two starts of the newest without a network'),
   check: drillCheck
@@ -45,6 +51,13 @@ export const backupRule = z.strictObject({
     .describe("command that a drill runs through the guest's agent; every peer may read it"),
 })
 export type BackupRule = z.infer<typeof backupRule>
+
+const DAY_MS = 86_400_000
+
+function fitsDay({ at, every }: BackupRule): boolean {
+  const ms = parseSpan(every)?.ms ?? DAY_MS
+  return at === undefined || ms % DAY_MS === 0 || (DAY_MS % ms === 0 && ms % 60_000 === 0)
+}
 
 /** A copy on site, one off site, and two to spare. */
 const BACKUP_RULES_MAX = 4
@@ -86,7 +99,16 @@ export const protection = z.strictObject({
     .refine(isRpo, `write ${AN_RPO}`)
     .optional()
     .describe(`with rpo 0, the age from which a replica in another site is late; ${DEFAULT_RPO} when absent`),
-  backups: z.array(backupRule).max(BACKUP_RULES_MAX).optional().describe('regular backups outside the mesh'),
+  backups: z
+    .array(
+      backupRule.refine(fitsDay, {
+        path: ['every'],
+        error: 'with `at`, write whole days, or a part of a day such as 6h',
+      }),
+    )
+    .max(BACKUP_RULES_MAX)
+    .optional()
+    .describe('regular backups outside the mesh'),
 })
 
 export type Protection = z.infer<typeof protection>
@@ -99,8 +121,8 @@ export const ruleChange = z.strictObject({
   reset: z.enum(['off', 'default']).optional().describe("off: an empty rule; default: the site's"),
   failover: word.optional().describe('as in the spec'),
   addBackup: z
-    .strictObject({ to: word, via: word, every: word, keep: word, drill: word, check: word })
-    .partial({ keep: true, drill: true, check: true })
+    .strictObject({ to: word, via: word, every: word, at: word, keep: word, drill: word, check: word })
+    .partial({ at: true, keep: true, drill: true, check: true })
     .optional()
     .describe('replaces the rule for the same place; `backup.open` answers `via`'),
   removeBackup: word.optional().describe('the place whose regular backups end'),

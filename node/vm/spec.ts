@@ -21,6 +21,7 @@ import {
   NICS_MAX,
   TAGS_MAX,
   USER_DATA_LENGTH_MAX,
+  MEMORY_SLOTS,
   VM_DEVICES_MAX,
 } from '../../protocols/limits.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL } from './cpu-levels.ts'
@@ -31,7 +32,7 @@ import { health } from './spec-health.ts'
 import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../protocols/networks.ts'
 import { QEMU } from './runtimes.ts'
-import { container } from './spec-container.ts'
+import { container, shortName } from './spec-container.ts'
 import { settings } from './program-spec.ts'
 
 export const vmName = plainName
@@ -73,7 +74,7 @@ export const storedSpec = z.strictObject({
   version: z.literal(1).default(1).describe('version of this schema'),
   name: vmName.describe('unique in its site'),
   machine: z
-    .literal([1, 2, 3])
+    .literal([1, 2, 3, 4])
     .optional()
     .describe(
       'layout of the virtual machine: which devices at which addresses; a new VM gets the newest that all hosts of the site have',
@@ -90,6 +91,13 @@ export const storedSpec = z.strictObject({
     .max(16 * 1024 * 1024)
     .default(512)
     .describe('memory in MiB, or `memory` with a unit'),
+  pluggedMiB: z
+    .array(z.int().min(1))
+    .max(MEMORY_SLOTS)
+    .optional()
+    .describe(
+      'written by `vm set --now`, for saved memory: the parts of `memoryMiB` that were plugged in while the guest ran',
+    ),
   firmware: z
     .enum(['bios', 'uefi'])
     .default('bios')
@@ -102,9 +110,17 @@ export const storedSpec = z.strictObject({
   os: options.os.overwrite((os) => (os === 'other' ? undefined : os)),
   tpm: options.tpm.overwrite((isOn) => (isOn === true ? isOn : undefined)),
   secureBoot: options.secureBoot.overwrite((isOn) => (isOn === true ? isOn : undefined)),
+  freeze: options.freeze.overwrite((isOn) => (isOn === false ? isOn : undefined)),
   uuid: options.uuid.overwrite((uuid) => uuid?.toLowerCase()),
   isolation: options.isolation.overwrite((kind) => (kind === 'process' ? undefined : kind)),
   container: container.optional().describe('what a container runs'),
+  sidecars: z
+    .record(shortName, container.omit({ system: true }))
+    .optional()
+    .overwrite((all) => (Object.keys(all ?? {}).length === 0 ? undefined : all))
+    .describe(
+      'further containers by name, with the keys of `container`. They share its address, its limits and its volumes',
+    ),
   settings: settings
     .optional()
     .describe('texts for the driver program that `runtime` names; every peer may read them'),

@@ -93,13 +93,14 @@ const cpu = record({
 
 /**
  * What runs the guest on the source; absent when that cannot send it while it runs. `machine`, QEMU's machine type, and `cpu` are as
- * the guest has them; both are absent in earlier versions.
+ * the guest has them; both are absent in earlier versions. `cards`: features of its network cards that some hosts lack.
  */
 export const engine = record({
   driver: clipped(16),
   version: clipped(32),
   machine: optional(text(64)),
   cpu: optional(cpu),
+  cards: optional(list(text(32), 16)),
 })
 export type Engine = Of<typeof engine>
 

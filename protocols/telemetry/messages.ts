@@ -14,6 +14,7 @@ import {
   FLEETS_MAX,
   GOSSIP_BYTES_MAX,
   HOST_BRIDGES_MAX,
+  HOST_FOLDERS_MAX,
   HOST_LANS_MAX,
   JOB_TEXT_MAX,
   SAMPLE_JOBS_MAX,
@@ -86,6 +87,8 @@ const abilities = record({
   pools: optional(
     looseList(record({ name: text(32), bytes: counter, fault: optional(clipped(200)) }), 2 * HOST_POOLS_MAX),
   ),
+  /** The names of its folders that containers may mount. */
+  folders: optional(looseList(text(32), HOST_FOLDERS_MAX)),
 })
 
 /** The first of a host's routers that fails. */

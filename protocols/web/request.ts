@@ -3,6 +3,7 @@ import { lookup } from 'node:dns/promises'
 import { Agent, type IncomingMessage, request as plainRequest, type RequestOptions } from 'node:http'
 import { Agent as TlsAgent, request as tlsRequest } from 'node:https'
 import { isIP, type LookupFunction, type Socket } from 'node:net'
+import { Readable } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
 import { trustHostCertificates } from './certificates.ts'
 import type { WebSettings } from './host-settings.ts'
@@ -13,7 +14,9 @@ export type WebRequest = {
   readonly headers: Readonly<Record<string, string>>
   /** Without it, a POST if there is a body, else a GET. */
   readonly method?: string
-  readonly body?: Uint8Array | string
+  readonly body?: AsyncIterable<Uint8Array> | Uint8Array | string
+  /** For many requests to one server. The caller repeats one that meets a connection which the server has just closed. */
+  readonly keepsConnection?: boolean
   /** Aborts the request and the rest of the answer. */
   readonly signal: AbortSignal
   /** For a connection without a proxy. */
@@ -22,6 +25,9 @@ export type WebRequest = {
 
 /** Node does not close a connection to a proxy that never answers, also after an abort. */
 const TUNNEL_MS = 30_000
+
+/** The agents of `keepsConnection`, by scheme and proxy. An idle connection keeps no process alive. */
+const keeping = new Map<string, Agent>()
 
 /**
  * Follows no redirect.
@@ -44,24 +50,36 @@ export async function request(url: URL, terms: WebRequest): Promise<IncomingMess
 
 async function send(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<IncomingMessage> {
   const { body, headers, method = body === undefined ? 'GET' : 'POST', signal } = terms
-  const path = proxy === undefined ? { agent: false, lookup: terms.lookup } : await through(proxy, url)
-  const options = { method, headers, signal, ...path }
+  const options = { method, headers, signal, ...(await pathTo(url, terms, proxy)) }
   return new Promise((resolve, reject) => {
     const open = url.protocol === 'https:' ? tlsRequest : plainRequest
-    open(url, options, resolve).on('error', reject).end(body)
+    const sent = open(url, options, resolve).on('error', reject)
+    if (typeof body === 'object' && Symbol.asyncIterator in body)
+      Readable.from(body)
+        .on('error', (error) => sent.destroy(error))
+        .pipe(sent)
+    else sent.end(body)
   })
 }
 
-async function through(proxy: Proxy, url: URL): Promise<RequestOptions> {
-  const { hostname, password, port, scheme, user } = proxy
+async function pathTo(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<RequestOptions> {
   const isTls = url.protocol === 'https:'
+  const agentWith = (address?: string): Agent => {
+    const keepAlive = terms.keepsConnection === true
+    const options = { keepAlive, ...(address && { proxyEnv: { http_proxy: address, https_proxy: address } }) }
+    const key = `${url.protocol} ${address}`
+    const agent = (keepAlive ? keeping.get(key) : undefined) ?? new (isTls ? TlsAgent : Agent)(options)
+    if (keepAlive) keeping.set(key, agent)
+    return agent
+  }
+  if (proxy === undefined) return { agent: agentWith(), lookup: terms.lookup }
+  const { hostname, password, port, scheme, user } = proxy
   if (scheme === 'http' || scheme === 'https') {
     const login = user + password === '' ? '' : `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`
-    const address = `${scheme}://${login}${hostname}:${port}`
-    const proxyEnv = { http_proxy: address, https_proxy: address }
-    return isTls
-      ? { agent: new TlsAgent({ proxyEnv }), timeout: TUNNEL_MS }
-      : { agent: new Agent({ proxyEnv }) }
+    return {
+      agent: agentWith(`${scheme}://${login}${hostname}:${port}`),
+      ...(isTls && { timeout: TUNNEL_MS }),
+    }
   }
   const host = bareHost(url)
   const defaultPort = isTls ? 443 : 80

@@ -91,6 +91,10 @@ export const ON_A_VM: readonly Row[] = [
   [0.5, (d) => `vm pause ${d.name}`],
   [10, (d) => d.shops.guestOf(d.vm)?.isPaused === true && `vm resume ${d.name}`],
   [1, (d) => `vm set ${d.name} --cpus ${1 + d.dice.below(4)}`],
+  [
+    0.7,
+    (d) => `vm set ${d.name} --cpus ${d.vm.spec.cpus + 1} --memory ${d.vm.spec.memoryMiB + 128}MiB --now`,
+  ],
   [1, (d) => `vm set ${d.name} --pool ${d.dice.pick(['bulk', 'default'])}`],
   [1, (d) => `vm set ${d.name} --tag ${d.fresh('t')}`],
   [0.5, (d) => `vm set ${d.name} --forward ${8_080 + d.dice.below(4)}:80`],
@@ -101,6 +105,12 @@ export const ON_A_VM: readonly Row[] = [
   [
     0.7,
     (d) => withOne(d, slotted(d.vm.spec).slice(2), ({ slot }) => `vm set ${d.name} --remove-disk ${slot}`),
+  ],
+  [
+    3,
+    (d) =>
+      d.vm.spec.sidecars !== undefined &&
+      `vm set ${d.name} --sidecar web --image ${d.dice.pick(['app-1', 'app-2'])}`,
   ],
   [3, (d) => isContainer(d.vm.spec) && `vm set ${d.name} --image ${d.dice.pick(['app-1', 'app-2'])}`],
   [

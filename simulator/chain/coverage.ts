@@ -10,6 +10,7 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
     'vm.console',
     'vm.screen',
     'vm.exec',
+    'vm.cp',
     'vm.forward',
     'vm.files',
   ] satisfies Method[],

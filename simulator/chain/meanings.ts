@@ -70,6 +70,7 @@ const balanced = ({ flag }: Args): Meaning => ({
 /** Of `vm set` and `vm protect`. */
 const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>> = {
   cpus: (cpus) => ({ sets: { cpus } }),
+  memory: () => ({ touches: /^memoryMiB/ }),
   pool: (pool) => ({ sets: { pool } }),
   policy: (policy) => ({ sets: { policy } }),
   tag: (tag) => ({ sets: { [`tag ${tag}`]: 'yes' }, touches: /^tag / }),

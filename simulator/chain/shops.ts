@@ -118,13 +118,14 @@ export class Shops {
     const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
     host.abilities = {
       arch: 'x86_64',
-      machines: [1, 2, 3],
+      machines: [1, 2, 3, 4],
       uefi: true,
       v2: true,
       cpuLevels: [...CPU_LEVELS.keys()],
       hardware,
       bridges,
       vlans: bridges,
+      folders: bridges.length > 0 ? ['media'] : [],
     }
     host.disks.shelf.pool = host.terms.name.endsWith('-3') ? undefined : 'bulk'
     host.disks.shelf.mergeMs = MERGE_MS

@@ -33,7 +33,13 @@ const OF_ALL: readonly Trait[] = [
   ({ site }) => ({ protect: { replicas: [site === OFFICE ? 'hill' : OFFICE], rpo: '1m' } }),
   ({ dice }) => ({
     protect: {
-      backups: [{ ...BACKUPS, keep: '1h,7d', ...(dice.chance(0.2) && { drill: '1h', check: 'selftest' }) }],
+      backups: [
+        {
+          ...BACKUPS,
+          keep: '1h,7d',
+          ...(dice.chance(0.2) && { at: '02:30', drill: '1h', check: 'selftest' }),
+        },
+      ],
     },
   }),
   ({ dice }) => ({
@@ -64,7 +70,13 @@ const OF_MACHINES: readonly Trait[] = [
   ({ volume }) => ({ disks: [{ volume: volume(), image: 'base', sizeMiB: 1 }] }),
   () => ({ disks: [{ image: 'base', bus: 'scsi' }] }),
   () => ({ disks: [{ image: 'disc', media: 'cdrom' }], boot: 'disk' }),
-  ({ dice }) => ({ firmware: 'uefi', tpm: true, watchdog: true, secureBoot: dice.chance(0.3) }),
+  ({ dice }) => ({
+    firmware: 'uefi',
+    tpm: true,
+    watchdog: true,
+    secureBoot: dice.chance(0.3),
+    freeze: false,
+  }),
   ({ dice }) => ({
     ...dice.pick([{}, {}, { os: 'windows' }]),
     uuid: `00000000-0000-4000-8000-${1e11 + dice.below(1e11)}`,
@@ -82,7 +94,18 @@ const OF_MACHINES: readonly Trait[] = [
       gateway6: '2001:db8::1',
     }
     return dice.chance(0.4)
-      ? { nics: [{ kind: 'bridge', bridge: 'br0', vlan: 7, ...addresses, nameServers: ['192.0.2.1'] }] }
+      ? {
+          nics: [
+            {
+              kind: 'bridge',
+              bridge: 'br0',
+              vlan: 7,
+              trunks: '10-12',
+              ...addresses,
+              nameServers: ['192.0.2.1'],
+            },
+          ],
+        }
       : {}
   },
   ({ name }) => ({
@@ -115,8 +138,25 @@ const OF_CONTAINERS: readonly Trait[] = [
       system: false,
     },
   }),
-  (terms) => (terms.dice.chance(0.5) ? { isolation: 'vm', ...standby(terms) } : {}),
+  (terms) => (terms.dice.chance(0.5) ? { isolation: 'vm', ...standby(terms) } : stack(terms)),
 ]
+
+function stack({ dice, volume }: Terms): Keys {
+  const mounts = [
+    { path: '/etc/app', text: '$(MODE)', expand: true, executable: true, readOnly: true },
+    { path: '/cache', tmpfs: true },
+    ...(dice.chance(0.3) ? [{ path: '/films', folder: 'media', subpath: 'films' }] : []),
+  ]
+  const shares = [{ sidecar: 'web', path: '/www', subpath: 'www', readOnly: true }]
+  return {
+    container: { mounts },
+    sidecars: { web: { command: ['serve'] } },
+    disks: [
+      { volume: volume(), sizeMiB: 1, mount: '/html', seed: false, shares },
+      { image: 'app-1', sidecar: 'web' },
+    ],
+  }
+}
 
 /** A VM named `app` is a container. */
 export function drawSpec(terms: Terms): Keys {

@@ -50,6 +50,9 @@ export type Verified = {
   readonly faults: readonly { readonly backup: Backup; readonly why: string }[]
 }
 
+/** `bytes`: that it has deleted. `areVersionsKept`: by a bucket, so they still take room. */
+export type Swept = { readonly bytes: number; readonly areVersionsKept: boolean }
+
 /** Of a task whose place does not answer. */
 export const SILENT_PHASE = 'waiting for its place'
 
@@ -76,8 +79,8 @@ export type Backups = {
   verify(place: string, backups: readonly Backup[], task: Task, done: Done<Verified>): void
   /** Deletes records. Their data stay until a sweep. */
   forget(place: string, backups: readonly Named[], done: Done<void>): void
-  /** The bytes that it has freed; undefined if the repository is in use. */
-  sweep(place: string, task: Task, done: Done<number | undefined>): void
+  /** Undefined if the repository is in use. */
+  sweep(place: string, task: Task, done: Done<Swept | undefined>): void
   lastDrill(place: string, vm: string, done: Done<Drill | undefined>): void
   noteDrill(place: string, vm: string, drill: Drill, done: Done<void>): void
 }

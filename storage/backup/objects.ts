@@ -21,6 +21,8 @@ export type Objects = {
   remove(name: string): Promise<void>
   /** For a place that may answer reads while writes hang: a tiny write that changes nothing. */
   probe?(): Promise<unknown>
+  /** Whether a `remove` has left an old version, which still takes room. */
+  keepsVersions?(): boolean
 }
 
 export const isFolder = (place: string): boolean => place.startsWith('/')

@@ -12,9 +12,11 @@
 import { hash, randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
+import { Shaper } from '../../protocols/libp2p/shaper.ts'
 import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { Child } from '../files/child.ts'
+import { capHandlers } from '../files/outside-rate.ts'
 import { answer } from '../images/answer-promise.ts'
 import { type Backups, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
 import { type LocalImages, localImages } from './local-images.ts'
@@ -41,7 +43,7 @@ export function openBackups(
   folder: string,
   peer: string,
   stores: Stores,
-  silentMs = PLACE_SILENT_MS,
+  { shaper = new Shaper(), silentMs = PLACE_SILENT_MS } = {},
 ): Backups & { close(): Promise<void> } {
   const processes = new Map<string, PlaceProcess>()
   let run = newRun()
@@ -58,7 +60,7 @@ export function openBackups(
       owner: { peer, run },
       silentMs,
     }
-    const started = new PlaceProcess(terms, stores, (isClean) => {
+    const started = new PlaceProcess(terms, stores, shaper, (isClean) => {
       processes.delete(place)
       // Only then: two places may be one repository, and each would take the other's locks for dead.
       if (!isClean) run = newRun()
@@ -112,7 +114,7 @@ class PlaceProcess {
   #giveUp: NodeJS.Timeout | undefined
   #lastId = 0
 
-  constructor(terms: PlaceTerms, stores: Stores, onExit: (isClean: boolean) => void) {
+  constructor(terms: PlaceTerms, stores: Stores, shaper: Shaper, onExit: (isClean: boolean) => void) {
     const ended = new AbortController()
     const images = localImages(stores, ended.signal)
     this.#place = terms.place
@@ -123,6 +125,7 @@ class PlaceProcess {
       idleMs: IDLE_MS,
       errorOf: (why) => unusable(terms.place, `the process that works on it has ended: ${why}`),
       handlers: {
+        ...capHandlers(shaper),
         images: async ({ args, method }: { method: keyof LocalImages; args: unknown[] }) => ({
           value: await (Reflect.apply(images[method], undefined, args) as Promise<unknown>),
         }),

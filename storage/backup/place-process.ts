@@ -2,6 +2,7 @@
 import { constants, getPriority, setPriority } from 'node:os'
 import { GodwitError } from '../../protocols/errors.ts'
 import { serveParent } from '../files/child.ts'
+import { rateLimiters } from '../files/outside-rate.ts'
 import type { Task } from './backups.ts'
 import type { LocalImages } from './local-images.ts'
 import { type PlaceTerms, type PlaceWork, placeWork } from './place-work.ts'
@@ -35,7 +36,7 @@ const local = new Proxy({} as LocalImages, {
       calls.call('images', { method, args }),
 })
 const silence = new SilenceWatch((isSilent) => tell('silence', isSilent), terms.silentMs)
-const work = placeWork(terms, local, silence, closing.signal)
+const work = placeWork(terms, local, silence, { signal: closing.signal, limiters: rateLimiters(calls) })
 // The peer and its guests come first.
 setPriority(Math.max(getPriority(), constants.priority.PRIORITY_BELOW_NORMAL))
 

@@ -1,5 +1,6 @@
 /** The operations of backups.ts on one real folder or bucket. They run in the process of that place (place-process.ts). */
 import type { Backup, Named, Opening, Order, Task } from './backups.ts'
+import type { Link } from './bucket-client.ts'
 import { IndexFiles } from './index-files.ts'
 import { load } from './load.ts'
 import type { LocalImages } from './local-images.ts'
@@ -30,15 +31,10 @@ const ATTEMPTS = 3
 
 export type PlaceWork = ReturnType<typeof placeWork>
 
-/** @param closing Aborts requests. The signal of a task does not, so that its lock is still released. */
-export function placeWork(
-  terms: PlaceTerms,
-  local: LocalImages,
-  silence: SilenceWatch,
-  closing: AbortSignal,
-) {
+/** @param link Its signal aborts requests. The signal of a task does not, so that its lock is still released. */
+export function placeWork(terms: PlaceTerms, local: LocalImages, silence: SilenceWatch, link: Link) {
   const { owner } = terms
-  const place = new Place(terms.place, terms.file, silence, closing)
+  const place = new Place(terms.place, terms.file, silence, link)
   const indexCache = new IndexCache(new IndexFiles(terms.cacheFolder))
   const connect = async ({ count }: Task, writes = false): Promise<Repository> => ({
     ...(await place.connect(writes, count)),
@@ -73,7 +69,9 @@ export function placeWork(
     },
     async sweep(task: Task) {
       const repository = await connect(task)
-      return usingSpare(repository.objects, () => sweep(repository, owner, task))
+      const { objects } = repository
+      const bytes = await usingSpare(objects, () => sweep(repository, owner, task))
+      return bytes === undefined ? undefined : { bytes, areVersionsKept: objects.keepsVersions?.() === true }
     },
     lastDrill: async (task: Task, vm: string) => readDrill(await connect(task), vm),
     noteDrill: async (task: Task, vm: string, drill: Drill) => writeDrill(await connect(task), vm, drill),

@@ -9,6 +9,7 @@ import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/durable.ts'
 import type { Login, Opened, Opening, Task } from './backups.ts'
+import type { Link } from './bucket-client.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'
 import { counting, isFolder, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
@@ -30,14 +31,14 @@ export class Place {
   readonly #place: string
   readonly #file: string
   readonly #silence: SilenceWatch
-  readonly #closing: AbortSignal
+  readonly #link: Link
   #last: Promise<unknown> = Promise.resolve()
 
-  constructor(place: string, file: string, silence: SilenceWatch, closing: AbortSignal) {
+  constructor(place: string, file: string, silence: SilenceWatch, link: Link) {
     this.#place = place
     this.#file = file
     this.#silence = silence
-    this.#closing = closing
+    this.#link = link
   }
 
   /** One at a time, because each may rewrite the file. */
@@ -123,7 +124,7 @@ export class Place {
   async #objects({ login, place }: Known): Promise<Objects> {
     if (!place.startsWith('s3://')) return this.#silence.watch(folderObjects(place))
     const { bucketObjects } = await import('./bucket.ts')
-    return this.#silence.watch(bucketObjects(place, login, this.#closing))
+    return this.#silence.watch(bucketObjects(place, login, this.#link))
   }
 
   #isReachable(known: Known): Promise<boolean> {

@@ -33,7 +33,7 @@ export class SilenceWatch {
       })
     }
     return {
-      place: objects.place,
+      ...objects,
       put: (name, content) => watched(objects.put(name, content)),
       create: (name, content) => watched(objects.create(name, content)),
       get: (name, range) => watched(objects.get(name, range)),

@@ -28,6 +28,12 @@ export function holdsContainer(
 
 export const isSquashfs = (head: Buffer): boolean => head.toString('latin1', 0, 4) === 'hsqs'
 
+/** Files with a record for each user id, and holes between: 300 GB for the ids of a directory service. */
+export const LOGIN_RECORDS = { path: /(^|\/)var\/log\/(last|fail|tally)log$/, bytesMax: 16 * 1024 ** 2 }
+
+export const isUnusualDevice = ({ device, type }: TarHeader): boolean =>
+  type === BLOCK_DEVICE || (type === CHARACTER_DEVICE && !USUAL_DEVICE.test(device))
+
 const [HARD_LINK, SYMLINK, CHARACTER_DEVICE, BLOCK_DEVICE] = '1234'
 const WITH_CONTENT = '07S'
 const WITHOUT_CONTENT = '123456'
@@ -56,10 +62,14 @@ export class EntryCheck {
 
   /** Why the archive is refused. */
   fault(entry: TarHeader): string | undefined {
-    this.bytes += entry.bytes
+    const isCut = this.#layer === 0 && LOGIN_RECORDS.path.test(this.#placeOf(entry.name)?.join('/') ?? '')
+    this.bytes += isCut ? Math.min(entry.bytes, LOGIN_RECORDS.bytesMax) : entry.bytes
     if (this.bytes > CONTAINER_BYTES_MAX) return `with ${quoted(entry.name)} ${TOO_LARGE}`
     if (++this.#count > CONTAINER_FILES_MAX) return `it has more than ${CONTAINER_FILES_MAX} files`
     if (this.#linkText > LINK_TEXT_MAX) return `its symbolic links have more than ${LINK_TEXT_MAX} characters`
+    // The digest of a layer allows no change of it (checked-tar.ts).
+    if (this.#layer > 0 && isUnusualDevice(entry))
+      return `${quoted(entry.name)} is a device (${entry.device}) that a container may not have`
     const why = typeFault(entry) ?? this.#placeFault(entry)
     return why && `${quoted(entry.name)} ${why}`
   }
@@ -71,17 +81,14 @@ export class EntryCheck {
     const path = steps.join('/')
     if (Buffer.byteLength(path) > CONTAINER_PATH_BYTES_MAX) return TOO_LONG
     if (path === '' && type !== '5') return 'replaces the root folder'
-    const leaves = `is a link to ${quoted(link)}, which leaves the archive`
     let target = type === SYMLINK ? link : undefined
     if (type === HARD_LINK) {
       const other = this.#placeOf(link)
-      if (other === undefined) return leaves
+      if (other === undefined) return `is a link to ${quoted(link)}, which leaves the archive`
       target = this.#links.get(other.join('/'))?.target
     }
     this.#links.delete(this.#layer > 0 ? path.replace(/(^|\/)\.wh\.(?=[^/]*$)/, '$1') : path)
     if (target === undefined) return undefined
-    // An absolute link is followed inside the container only.
-    if (!target.startsWith('/') && climbsOut(steps.length - 1, target)) return leaves
     this.#links.set(path, { target, layer: this.#layer })
     this.#linkText += path.length + target.length
     return undefined
@@ -116,17 +123,11 @@ export class EntryCheck {
 
 const TOO_LONG = `has a path of more than ${CONTAINER_PATH_BYTES_MAX} bytes`
 
-function typeFault({ bytes, device, type }: TarHeader): string | undefined {
-  if (WITH_CONTENT.includes(type)) return undefined
-  // Programs differ in where the next header is when such an entry has a size.
-  if (!WITHOUT_CONTENT.includes(type) || bytes > 0) return 'is no file, folder or link'
-  const isRefused = type === BLOCK_DEVICE || (type === CHARACTER_DEVICE && !USUAL_DEVICE.test(device))
-  return isRefused ? `is a device (${device}) that a container may not have` : undefined
-}
-
-function climbsOut(folders: number, target: string): boolean {
-  let depth = folders
-  return stepsOf(target).some((step) => (depth += step === '..' ? -1 : 1) < 0)
+function typeFault({ bytes, map, type }: TarHeader & { readonly map?: unknown }): string | undefined {
+  // Programs differ in where the next header is when an entry without content has a size.
+  const isKnown =
+    WITH_CONTENT.includes(type) || (WITHOUT_CONTENT.includes(type) && bytes === 0 && map === undefined)
+  return isKnown ? undefined : 'is no file, folder or link'
 }
 
 /** Text of an archive or a registry, fit for a terminal. */

@@ -52,6 +52,14 @@ export function parseHeader(block: Buffer): TarHeader | undefined {
   }
 }
 
+/** Makes the header of a device one of /dev/null. */
+export function toNullDevice(block: Buffer): void {
+  block.write('3', 156)
+  block.write('0000001\u00000000003\0', 329)
+  const sum = block.fill(' ', 148, 156).reduce((total, byte) => total + byte)
+  block.write(`${sum.toString(8).padStart(6, '0')}\0`, 148)
+}
+
 /** A block that continues the map of a sparse file. */
 export const parseMapBlock = (block: Buffer): { map: readonly Extent[]; continues: boolean } => ({
   map: mapIn(block, 0, 21),

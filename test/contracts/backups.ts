@@ -7,6 +7,7 @@ import type {
   Listing,
   Opened,
   Opening,
+  Swept,
   Stores,
   Verified,
 } from '../../storage/backup/backups.ts'
@@ -70,7 +71,9 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     const faults = async (): Promise<number> =>
       (await toPromise<Verified>((done) => b.backups.verify(place, [kept], TASK, done))).faults.length
     await toPromise((done) => a.backups.forget(place, [old], done))
-    t.true(Number(await toPromise((done) => a.backups.sweep(place, TASK, done))) > 0)
+    t.true(
+      Number((await toPromise<Swept | undefined>((done) => a.backups.sweep(place, TASK, done)))?.bytes) > 0,
+    )
     t.is(await codeOf((done) => b.backups.load(place, old, TASK, done)), 'BACKUP_DAMAGED')
     t.is(await faults(), 0)
     t.is(

@@ -237,7 +237,10 @@ drill('containers: the backup of one boots its init', async (t) => {
 })
 
 drill('containers: the services of a Compose file find each other', async (t) => {
-  sh('cat >compose.yaml; echo PASSWORD=sesame >.env; echo open >root.txt', Buffer.from(COMPOSE))
+  sh(
+    'cat >compose.yaml; echo PASSWORD=sesame >.env; echo open >root.txt; echo a=1 >app.conf',
+    Buffer.from(COMPOSE),
+  )
   const { out } = must(await run('import @compose.yaml --volume-size 64MiB'))
   writeFileSync(file('shop.yaml'), out)
   const [pull = '', publish = ''] = out.match(/(?<=^# {3}godwit ).*/gm) ?? []
@@ -245,6 +248,7 @@ drill('containers: the services of a Compose file find each other', async (t) =>
   for (const line of ['apply -f @shop.yaml --yes', publish, 'diff -f @shop.yaml --detailed-exitcode'])
     must(await run(line))
   t.is(await printed('shop-web', 'wget -qO- db/seed'), 'from the image\n')
+  t.is(await printed('shop-web', 'cat /etc/app.conf'), 'a=1\n')
   t.is(await printed('shop-db', 'echo $VERSION $DB_PASSWORD $ROOT_PASSWORD'), '1.10 sesame open\n')
   const { vm } = itemOf<{ vm: { host: string } }>(await run('vm show shop-web --json'))
   for (const [machine, address] of [

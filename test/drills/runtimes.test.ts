@@ -126,7 +126,6 @@ drill('workloads of Podman in a mesh', async (t) => {
       'ssh web',
       'snapshot create web',
       'copy web two',
-      'move web --to quay',
       'move web --to auto',
       'move web --to hill --dry-run',
       `export web ${mesh.folder}/web`,

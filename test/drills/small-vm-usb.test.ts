@@ -33,7 +33,15 @@ test('a container without root writes to a serial printer', async (t) => {
   const user = { uid: 1000, gid: 1000, groups: [] }
   const told = guestFiles(
     spec,
-    { argv: ['sh', '-c', PRINT], env: ['PATH=/bin'], user, workdir: '/', system: false, stopSignal: 15 },
+    {
+      argv: ['sh', '-c', PRINT],
+      env: ['PATH=/bin'],
+      user,
+      workdir: '/',
+      system: false,
+      stopSignal: 15,
+      volumes: [],
+    },
     [1],
   )
   const files = new Map(Object.entries(told).map(([name, text]) => [`container/${name}`, text]))

@@ -14,7 +14,8 @@ const BUILD_MS = 30 * 60_000
 export const serverImage = (): Promise<string> => built('debian-server', 'qcow2')
 
 /** A folder with kernel, initrd and root of a Debian that can be a host (debian-host.sh). */
-export const hostSystem = (): Promise<string> => built('debian-host', 'd')
+export const hostSystem = (suite: Suite = 'bookworm'): Promise<string> => built('debian-host', 'd', [suite])
+export type Suite = 'bookworm' | 'trixie'
 
 /** Boots in seconds with 128 MiB (small-linux.sh). */
 export const smallImage = (...extras: 'database'[]): Promise<string> => built('small-linux', 'raw', extras)

@@ -12,6 +12,10 @@ import { built } from '../guest/server-image.ts'
 export const databaseImage = async (version: 1 | 2): Promise<string> =>
   `oci-archive:${await built('container-debian', 'tar', ['database'])}:${version}`
 
+/** As `databaseImage`, with nginx, PHP's FPM on port 9000, and cron. */
+export const webImage = async (version: 1 | 2): Promise<string> =>
+  `oci-archive:${await built('container-debian', 'tar', ['web'])}:${version}`
+
 /** The tar of a Debian with systemd, which asks for an address on eth0. */
 export const systemRoot = (): Promise<string> => built('container-debian', 'tar', ['system'])
 

@@ -1,6 +1,6 @@
 /**
  * A whole host in QEMU's emulator: Debian's stock kernel with control groups v2, systemd, udev, an IOMMU, and devices that a test plugs in
- * and out. The peer runs there under its own unit, from this checkout. The machine has no network, and can write no file of this one but the
+ * and out. The peer runs there under its own unit, from this checkout; test/kvm/ installs the package. The machine has no network, and can write no file of this one but the
  * disks that a test gives it.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
@@ -11,7 +11,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GuestAgent } from '../../node/drivers/qemu/guest-agent.ts'
 import { connectQmp } from '../../node/drivers/qemu/qmp.ts'
-import { hostSystem } from '../guest/server-image.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
+import { hostSystem, type Suite } from '../guest/server-image.ts'
 import { DROP_IN } from './systemd-machine.ts'
 
 const PROJECT = join(import.meta.dirname, '../..')
@@ -27,6 +28,11 @@ const KERNEL =
 const UNUSED = ['getty.target', 'timers.target', 'e2scrub_reap.service'].map((unit) => `systemd.mask=${unit}`)
 const PATH = 'PATH=/opt/godwit/node_modules/.bin:/usr/local/bin:/usr/sbin:/usr/bin'
 
+const shareOf = (tag: string, path: string): string[] => [
+  '-virtfs',
+  `local,path=${path},mount_tag=${tag},security_model=none,readonly=on`,
+]
+
 type Ran = { readonly code: number; readonly out: string }
 type Status = { exited: boolean; exitcode?: number; 'out-data'?: string }
 
@@ -38,41 +44,15 @@ export class EmulatedHost {
 
   /** @param hardware More arguments of QEMU, with paths relative to `folder`. */
   async boot(hardware: readonly string[] = []): Promise<void> {
-    const system = await hostSystem()
     mkdirSync(join(PROJECT, COMPILED), { recursive: true })
     // The machine would take minutes for that.
     execFileSync(process.execPath, [join(PROJECT, 'node/packaging/bundler.ts')])
-    const shares = Object.entries({ project: PROJECT, folder: this.folder })
-    const args = [
-      '-nodefaults -display none -machine q35,accel=tcg -cpu Nehalem -m 2048 -device intel-iommu,intremap=on'.split(
-        ' ',
-      ),
-      // While it works, its clock counts instructions. So no time limit of the peer depends on the load of this machine.
-      ['-icount', 'shift=0'],
-      ['-kernel', `${system}/linux`, '-initrd', `${system}/initrd`, '-append', [KERNEL, ...UNUSED].join(' ')],
-      ['-drive', `file=${system}/root.raw,format=raw,if=virtio,snapshot=on`],
-      ...shares.map(([tag, path]) => [
-        '-virtfs',
-        `local,path=${path},mount_tag=${tag},security_model=none,readonly=on`,
-      ]),
-      '-serial file:console -qmp unix:qmp,server=on,wait=off -chardev socket,id=agent,path=agent,server=on,wait=off'.split(
-        ' ',
-      ),
-      '-device virtio-serial -device virtserialport,chardev=agent,name=org.qemu.guest_agent.0 -device virtio-rng'.split(
-        ' ',
-      ),
-      hardware,
-    ].flat()
-    this.#qemu = spawn('setpriv', ['--pdeathsig', 'KILL', 'qemu-system-x86_64', ...args], {
-      cwd: this.folder,
-      stdio: ['ignore', 'ignore', 'inherit'],
-    })
-    await this.until('its agent', () =>
-      this.#agent.execute('guest-ping').then(
-        () => true,
-        () => false,
-      ),
-    )
+    const board = '-cpu Nehalem -m 2048 -device intel-iommu,intremap=on'.split(' ')
+    await this.#start('qemu-system-x86_64', 'bookworm', [
+      ...board,
+      ...shareOf('project', PROJECT),
+      ...hardware,
+    ])
     await this.do(`
       mkdir /opt/godwit /etc/systemd/system/godwit.service.d
       mount -t 9p -o ro,cache=loose,msize=512000 project /opt/godwit
@@ -85,6 +65,49 @@ export class EmulatedHost {
       echo '${DROP_IN}' >/etc/systemd/system/godwit.service.d/node.conf`)
   }
 
+  /** QEMU 10 emulates AMD's SVM, with which Linux has a real /dev/kvm. Guests need the other flags for their CPU level and their empty sockets. */
+  bootWithKvm(suite: Suite, hardware: readonly string[]): Promise<void> {
+    const cpu = 'qemu64,family=16,+svm,+npt,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes,+pclmulqdq,+cmp-legacy'
+    return this.#start(join(useQemu10(), 'qemu-system-x86_64'), suite, [
+      '-cpu',
+      cpu,
+      '-m',
+      '3072',
+      ...hardware,
+    ])
+  }
+
+  #answers(): Promise<boolean> {
+    return this.#agent.execute('guest-ping').then(
+      () => true,
+      () => false,
+    )
+  }
+
+  async #start(emulator: string, suite: Suite, hardware: readonly string[]): Promise<void> {
+    const system = await hostSystem(suite)
+    const args = [
+      '-nodefaults -display none -machine q35,accel=tcg'.split(' '),
+      // While it works, its clock counts instructions. So no time limit of the peer depends on the load of this machine.
+      ['-icount', 'shift=0'],
+      ['-kernel', `${system}/linux`, '-initrd', `${system}/initrd`, '-append', [KERNEL, ...UNUSED].join(' ')],
+      ['-drive', `file=${system}/root.raw,format=raw,if=virtio,snapshot=on`],
+      shareOf('folder', this.folder),
+      '-serial file:console -qmp unix:qmp,server=on,wait=off -chardev socket,id=agent,path=agent,server=on,wait=off'.split(
+        ' ',
+      ),
+      '-device virtio-serial -device virtserialport,chardev=agent,name=org.qemu.guest_agent.0 -device virtio-rng'.split(
+        ' ',
+      ),
+      hardware,
+    ].flat()
+    this.#qemu = spawn('setpriv', ['--pdeathsig', 'KILL', emulator, ...args], {
+      cwd: this.folder,
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
+    await this.until('its agent', () => this.#answers())
+  }
+
   /** Founds a mesh, and starts its peer. @param options More options of `init`. */
   async found(options = ''): Promise<void> {
     await this.do(`
@@ -93,17 +116,22 @@ export class EmulatedHost {
   }
 
   /** Runs a script as root. `out` has its errors too. */
-  async run(script: string): Promise<Ran> {
+  run(script: string): Promise<Ran> {
+    return this.#ended(script, STEP_MS)
+  }
+
+  /** @param answerMs For each answer of the agent. */
+  async #ended(script: string, answerMs: number): Promise<Ran> {
     const command = {
       path: '/bin/sh',
       arg: ['-ec', `exec 2>&1; ${script}`],
       env: [PATH, 'HOME=/root'],
       'capture-output': true,
     }
-    const started = (await this.#agent.execute('guest-exec', command, STEP_MS)) as { pid: number }
+    const started = (await this.#agent.execute('guest-exec', command, answerMs)) as { pid: number }
     let status: Status = { exited: false }
     await this.until(script, async () => {
-      status = (await this.#agent.execute('guest-exec-status', started, STEP_MS)) as Status
+      status = (await this.#agent.execute('guest-exec-status', started, answerMs)) as Status
       return status.exited
     })
     return {

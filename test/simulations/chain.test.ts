@@ -9,7 +9,7 @@ import { printStep, readScript, type Step } from '../../simulator/chain/script.t
 import { shrink } from '../../simulator/chain/shrink.ts'
 import { longSerial } from '../tier.ts'
 
-const JOB = { shops: 3, firstSeed: 1, seeds: 30 }
+const JOB = { shops: 3, firstSeed: 1, seeds: 48 }
 const SCRIPTS = join(import.meta.dirname, 'chain')
 
 longSerial(

@@ -340,6 +340,7 @@ const SITE_LIES: {
   'vm-transition': [{ step: { kind: 'vm-take', m: ULID, vm: web, host: victim, disks: [] } }, true],
   'vm-move-cancel': [{ m: ULID, vm: web, epoch, why: 'x', force: true }, true],
   'vm-raise': [{ vm: web, epoch }, true],
+  'vm-migrated': [{ vm: web, host: victim, epoch }, true],
   'vm-left': [{ m: ULID, vm: web }, true],
   reserve: [{ m: ULID, vm: web, name: 'x', spec, host: victim, epoch }, true],
   unreserve: [{ m: ULID, vm: web }, true],

@@ -11,6 +11,7 @@ const root = join(import.meta.dirname, '../..')
 /** Whole files of the long tier, which `GODWIT_LONG=1` runs. */
 export const LONG_ONLY = [
   'test/drills/**',
+  'test/kvm/**',
   'test/transfers/**',
   'test/upgrade/**',
   'test/docs/commands.test.ts',

@@ -164,7 +164,7 @@ export const RULES: readonly Rule[] = [
   ofVm(['vm.show', 'vm.explain', 'vm.addresses', 'vm.logs'], [vm.vm]),
   ofVm(['vm.user-data', 'vm.variables'], [vm.vm], { free: relation.destination }),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
-  ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.forward'], [vm.vm]),
+  ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.cp', 'vm.forward'], [vm.vm]),
   ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.export'], [vm.vm]),
   ofVm(['vm.snapshot'], [vm.vm], { signed: SIGNED['vm.snapshot'] }),
   ofVm(['vm.set'], [vm.changedVm], { signed: SIGNED['vm.set'] }),

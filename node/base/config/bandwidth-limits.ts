@@ -3,7 +3,12 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import type { Cap } from '../../../protocols/rate/caps.ts'
 import { isActive, matches, type Place, type Rule, type WallTime } from '../../../protocols/rate/schedule.ts'
 
-export type Limits = { readonly rules: readonly Rule[]; readonly wallTime: (ms: number) => WallTime }
+export type Limits = {
+  readonly rules: readonly Rule[]
+  readonly wallTime: (ms: number) => WallTime
+  /** The name of the zone of `wallTime`. */
+  readonly timeZone?: () => string
+}
 
 export class Limiting {
   readonly #limits: Limits

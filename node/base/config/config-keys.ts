@@ -306,6 +306,13 @@ const ROWS = [
     otherwise: 'those that /etc/qemu/bridge.conf allows',
   },
   {
+    key: 'folders',
+    flag: 'host-folder',
+    kind: 'labels',
+    summary: 'folders of this host that any container on it may mount, as name=path, or name=path:ro',
+    otherwise: 'none',
+  },
+  {
     key: 'devices',
     flag: 'device',
     kind: 'labels',

@@ -6,6 +6,7 @@ import { DEFAULT_POOL, POOL_NAME } from '../../../protocols/pools.ts'
 import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
 import {
   HOST_BRIDGES_MAX,
+  HOST_FOLDERS_MAX,
   HOST_POOLS_MAX,
   LABELS_MAX,
   NAME_LENGTH_MAX,
@@ -263,6 +264,15 @@ export const SCHEMAS = {
   ),
   // Every month has these days.
   billingDay: z.int().min(1).max(28),
+  folders: z
+    .record(
+      z.string().regex(POOL_NAME, 'the name of a folder has at most 32 of a-z, 0-9 and -'),
+      z
+        .string('must be name=path')
+        .max(1_024)
+        .regex(/^\/[^\n]*$/, 'must be an absolute path'),
+    )
+    .refine((all) => Object.keys(all).length <= HOST_FOLDERS_MAX, `at most ${HOST_FOLDERS_MAX} folders`),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   devices,
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),

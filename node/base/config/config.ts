@@ -291,6 +291,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     monthlyBudget: 'off',
     billingDay: 1,
     bridges: [],
+    folders: {},
     devices: {},
     guestAccess: 'mesh',
     signers: [],

@@ -22,6 +22,23 @@ export function isTimeZone(zone: string): boolean {
   }
 }
 
+export const zoneNamed = (zone: string): string => formatIn(zone).resolvedOptions().timeZone
+
+/** JavaScript reads these as zones of other continents than most people mean. */
+const MISREAD: Readonly<Record<string, string>> = {
+  ACT: 'America/Rio_Branco or Australia/Darwin',
+  ART: 'America/Argentina/Buenos_Aires',
+  BST: 'Europe/London',
+  ECT: 'America/Guayaquil or Europe/Paris',
+  NST: 'America/St_Johns',
+  SST: 'Asia/Singapore or Pacific/Pago_Pago',
+}
+
+export function whyMisreadZone(zone: string): string | undefined {
+  const meant = Object.entries(MISREAD).find(([name]) => name === zone.toUpperCase())?.[1]
+  return meant && `${zone} would mean ${zoneNamed(zone)}: name the zone by its city, such as ${meant}`
+}
+
 /** @throws RangeError if the zone does not exist. */
 const formatIn = (zone: string): Intl.DateTimeFormat =>
   new Intl.DateTimeFormat('en-US', {

@@ -54,13 +54,20 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     options: [
       { flags: '--to <place>', summary: WHERE, file: 'host' },
       ...CHOICE_OPTIONS,
-      { flags: '--every <duration>', summary: 'have this peer write one this often: 4h, 1d' },
+      {
+        flags: '--every <duration>',
+        summary: 'have this peer write one this often: 4h, 1d; --at 02:30 then sets the time of day',
+      },
       {
         flags: '--keep <durations>',
         summary: `with --every, as in vm protect; ${DEFAULT_BACKUP_KEEP} by default`,
       },
       { flags: '--drill <duration>', summary: 'with --every: start the newest without a network this often' },
       CHECK,
+      {
+        flags: '--no-freeze',
+        summary: 'do not ask its agent to freeze its file systems; for all backups: vm set',
+      },
       { flags: '--off', summary: 'end the regular backups to this place; those that exist stay' },
       ...ACCESS,
       { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
@@ -68,7 +75,10 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     ],
     examples: [
       ['vm backup web --to /mnt/usb', 'once'],
-      ['vm backup web --to s3://acme/godwit --every 1d --drill 1w', 'each day, and try it each week'],
+      [
+        'vm backup web --to s3://acme/godwit --every 1d --at 02:30 --drill 1w',
+        'each night, and try it each week',
+      ],
     ],
     timeout: '24h',
     run: backUp,
@@ -242,18 +252,25 @@ async function backUp(session: Session): Promise<number> {
   )
   const [every, drill] = ['every', 'drill'].map((option) => storedSpan(session.text(option)))
   const [keep, check] = [session.text('keep'), session.text('check')]
-  const choice = choiceOf(session)
+  const at = every === undefined ? undefined : session.text('at')
+  const choice = at === undefined ? choiceOf(session) : undefined
+  const unfrozen = session.values['freeze'] === false && { freeze: false }
   checkKeep(session)
+  if (unfrozen && every !== undefined)
+    usage('--no-freeze is for one backup', `godwit vm set ${name} --no-freeze`)
   if (every === undefined && (keep ?? drill) !== undefined) usage('--keep and --drill need --every')
   if (drill === undefined && check !== undefined) usage('--check needs --drill')
-  if ([every !== undefined, session.has('off'), choice !== undefined].filter(Boolean).length > 1)
+  if (
+    [every !== undefined, session.has('off'), choice !== undefined || session.has('point')].filter(Boolean)
+      .length > 1
+  )
     usage('--every, --off, and --at or --point exclude each other')
   if (every !== undefined || session.has('off'))
-    return setRule(session, path, every ? { every, keep, drill, check } : undefined)
+    return setRule(session, path, every ? { every, at, keep, drill, check } : undefined)
   // A mistyped name should not leave a repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
   await open(session, path, true)
-  return runJob(session, 'backup.create', { path, name, ...choice })
+  return runJob(session, 'backup.create', { path, name, ...choice, ...unfrozen })
 }
 
 async function withDisks(session: Session, name: string) {

@@ -4,6 +4,7 @@ import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import type { Session } from '../session.ts'
 import { INTERRUPTED } from '../failures.ts'
+import { usage } from '../failures.ts'
 
 export const DOCTOR: Command = {
   name: 'doctor',
@@ -18,6 +19,11 @@ export const DOCTOR: Command = {
       flags: '--move <peer>',
       summary: 'prove that running guests move to this peer and back',
       complete: 'peer',
+    },
+    {
+      flags: '--nic <kind>',
+      summary: 'with --move: a card for its guest, as for vm create: bridge=br0',
+      repeat: true,
     },
     ...CONFIG_OPTIONS,
   ],
@@ -54,6 +60,7 @@ async function moveTo(
   own: Facts['peer'],
 ): Promise<{ findings: Finding[]; isInterrupted?: boolean }> {
   const to = session.text('move')
+  if (to === undefined && session.list('nic').length > 0) usage('--nic needs --move')
   if (to === undefined) return { findings: [] }
   if (typeof own === 'object') return (await import('../doctor/move.ts')).tryMove(session, to)
   const next = own === 'new' ? 'godwit init, or godwit join' : 'systemctl start godwit'

@@ -54,6 +54,7 @@ export const FILE_COMMANDS: readonly Command[] = [
       },
       { flags: '--wait', summary: 'wait until the rollouts of the fleets have ended' },
       { flags: '--detach', summary: 'return without waiting until new VMs run' },
+      { flags: '--no-start', summary: 'leave new VMs off, so that `vm cp` can fill them first' },
       { ...YES, summary: 'download an image that only another site has without a question' },
       DRY_RUN,
     ],

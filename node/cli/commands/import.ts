@@ -24,6 +24,12 @@ export const IMPORT: Command = {
       summary: 'of the network between the services; default: a /22 in 10.128.0.0/10',
     },
     { flags: '--volume-size <size>', summary: 'of each volume', otherwise: '10GiB' },
+    {
+      flags: '--host-folder <path>',
+      summary: 'leave this folder on the host, such as a media library, instead of making a volume of it',
+      repeat: true,
+      file: 'read',
+    },
   ],
   examples: [
     ['import compose.yaml > shop.yaml', 'for godwit apply -f shop.yaml'],

@@ -4,7 +4,7 @@ import { usage } from '../failures.ts'
 export type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
 
 /** What may follow the kind of a card. */
-const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns', 'rate', 'model']
+const KEYS = ['mac', 'vlan', 'trunks', 'address', 'gateway', 'dns', 'rate', 'model']
 
 export function nicOf(text: string): Nic {
   const refuse = (why: string): never => usage(`--nic ${text}: ${why}`)
@@ -45,6 +45,7 @@ export function nicOf(text: string): Nic {
     model: single('model', values('model')),
     mac: single('MAC address', values('mac')),
     vlan: vlan === undefined ? undefined : Number(vlan),
+    trunks: values('trunks').join(';') || undefined,
     // A single address of either family goes into `address`, which older peers know.
     ...(address === undefined
       ? { address: address6, gateway: gateway6 }

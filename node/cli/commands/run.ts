@@ -11,7 +11,7 @@ import { volumeOf } from './volume-flag.ts'
 
 /** Flags of `vm create` that mean nothing for a container, or something else. */
 const OF_VMS =
-  /--(no-)?(file|template|param|image|disk|disk-size|cdrom|runtime|setting|boot|watchdog|cpu-model|machine|firmware|user-data|raw-user-data|ssh-key|bus|os|tpm|secure-boot|uuid)( |$)/
+  /--(no-)?(file|template|param|image|disk|disk-size|cdrom|runtime|setting|boot|watchdog|cpu-model|machine|firmware|user-data|raw-user-data|ssh-key|bus|os|tpm|secure-boot|uuid|freeze)( |$)/
 
 export const RUN: Command = {
   name: 'run',

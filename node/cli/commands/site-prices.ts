@@ -9,7 +9,8 @@ import { retryOnConflict } from '../spec-change.ts'
 export const SITE_PRICES: Command = {
   name: 'site prices',
   summary: "Show the cheapest hours of a site, by its policy's table of price or carbon",
-  about: "The table has 24 values from midnight, or 168 from Monday, in the time zone of the site's hosts.",
+  about:
+    "The table has 24 values from midnight, or 168 from Monday, in the time zone of the site's hosts. Dates, weekdays and offsets in a file are heeded.",
   arguments: [
     {
       name: 'site',
@@ -42,7 +43,10 @@ async function prices(session: Session): Promise<number> {
   if (file === undefined && session.text('unit') !== undefined) usage('--unit needs --file')
   if (file !== undefined) {
     const { hourlyPrices } = await import('../input/price-table.ts')
-    const hourly = hourlyPrices(readText(session.io, file), file)
+    const text = readText(session.io, file)
+    // A dry run of a table without zones needs no peer.
+    const shown = await session.get('policy.show', { site }).catch(() => undefined)
+    const hourly = hourlyPrices(text, file, shown?.timeZone)
     if (session.has('dryRun')) {
       await session.showItem(
         'hourly-price',

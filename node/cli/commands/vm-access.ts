@@ -4,6 +4,7 @@ import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
+import { SIDECAR_FLAG } from './container-flags.ts'
 
 export const VM_ACCESS_COMMANDS: readonly Command[] = [
   {
@@ -39,12 +40,34 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
       VM,
       { name: 'command', summary: 'a program and its arguments, or a line for the shell', rest: true },
     ],
+    options: [SIDECAR_FLAG],
     examples: [
       ['vm exec web -- uptime', 'how long it runs'],
       ["vm exec web 'df -h | tail -n 3'", 'a line for the shell'],
     ],
     timeout: '1h',
     run: async (session) => (await import('../guest/exec.ts')).runExec(session, session.names),
+  },
+  {
+    name: 'vm cp',
+    summary: 'Copy files into or out of a container and its volumes',
+    about:
+      'The container may run or be off; one that is off also takes files where it can only read. A folder goes into a folder that exists, ' +
+      "and `FOLDER/.` means its content. Files that go in belong to the container's user.",
+    arguments: [
+      { name: 'from', summary: 'a file or folder of this machine, or NAME:/PATH', file: 'read' },
+      { name: 'to', summary: 'NAME:/PATH, or a file or folder of this machine', file: 'written' },
+    ],
+    options: [
+      SIDECAR_FLAG,
+      { flags: '-a, --archive', summary: 'keep the owners of the files, by their numbers' },
+    ],
+    examples: [
+      ['vm cp ./html/. web:/var/www/html', 'fill a volume'],
+      ['vm cp web:/etc/nginx/nginx.conf .', 'fetch a file'],
+    ],
+    timeout: '24h',
+    run: async (session) => (await import('../guest/copy.ts')).runCopy(session),
   },
   {
     name: 'vm ssh',

@@ -88,8 +88,14 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
   if (kept.length === 0 && own.length > 0) usage(`${spec.name} has to keep one of its disks`)
   const drive = kept.find(({ media }) => media === 'cdrom')
   const image = newImageOf(session, spec)
+  const sidecar = session.text('sidecar')
+  const imageSlot =
+    sidecar === undefined
+      ? IMAGE_SLOT
+      : (own.find((disk) => disk.sidecar === sidecar)?.slot ??
+        usage(`${spec.name} has no sidecar ${sidecar}`))
   const changed = kept.map((disk): Disk => {
-    if (image !== undefined && disk.slot === IMAGE_SLOT) return { ...disk, image }
+    if (image !== undefined && disk.slot === imageSlot) return { ...disk, image }
     const size = sizes.get(disk.slot)
     if (size !== undefined) return { ...disk, sizeMiB: undefined, size }
     return disk === drive && disc !== undefined ? { ...disk, image: disc } : disk

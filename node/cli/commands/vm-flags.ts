@@ -21,7 +21,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
+      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,trunks=20-29 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
     repeat: true,
   },
   forward: {
@@ -95,7 +95,9 @@ export async function machineOf(session: Session): Promise<number | undefined> {
   const text = session.text('machine')
   if (text === undefined) return undefined
   if (text !== 'latest')
-    return /^[123]$/.test(text) ? Number(text) : usage(`--machine ${text}: write latest, 1, 2 or 3`)
+    return /^[1-4]$/.test(text)
+      ? Number(text)
+      : usage(`--machine ${text}: write latest, or a number from 1 to 4`)
   return (await session.get('host.abilities')).latest ?? LATEST_OF_OLDER
 }
 

@@ -27,7 +27,7 @@ import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../queue.ts'
-import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
+import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
@@ -51,6 +51,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
       ...DISK_FLAGS,
       ...CONTAINER_FLAGS,
+      SIDECAR_FLAG,
       { flags: '--unset-env <name>', summary: 'variable that a container loses', repeat: true },
       ...OPTION_FLAGS,
       ...HEALTH_FLAGS,
@@ -121,6 +122,9 @@ async function setOnce(
   const read: Read = async () =>
     (basis ??= waiting === undefined ? await session.get('vm.show', { name }) : lastSeen(waiting))
   const nics = await cardsOf(session, read)
+  const sidecar = session.text('sidecar')
+  const { container, sidecars } = session.list('folder').length > 0 ? (await read()).spec : {}
+  const keys = containerOf(session, [], (sidecar === undefined ? container : sidecars?.[sidecar])?.mounts)
   const changes = Object.fromEntries(
     Object.entries({
       name: session.text('name'),
@@ -135,7 +139,7 @@ async function setOnce(
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
-      container: containerOf(session),
+      ...(sidecar === undefined ? { container: keys } : { sidecars: keys && { [sidecar]: keys } }),
       ...namesOf(session, null),
       placement: placementOf(session),
       health: await healthFor(session, read, nics),
@@ -148,7 +152,7 @@ async function setOnce(
     name,
     changes,
     ...(basis && (await bind(basis.spec))),
-    ...(session.text('image') !== undefined && { newestImage: true }),
+    ...(session.text('image') !== undefined && { newestImage: true, ...(sidecar && { sidecar }) }),
     ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
   }
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
@@ -184,7 +188,9 @@ export async function sendChanges(
       `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
     )
   if (atNextStart.includes('disks') && session.text('image') !== undefined)
-    session.note('what it has written outside its volumes then stays only in a snapshot')
+    session.note(
+      'what it has written outside its volumes, and outside those that the new image declares, then stays only in a snapshot',
+    )
   session.warn(answered.value.warnings)
   const { waitsFor } = shownWithSites(answered.value)
   if (waitsFor !== undefined && !dryRun)

@@ -11,7 +11,9 @@ export const VOLUME_FLAG: OptionRow = {
 /** The disk of a spec for `NAME[:PATH][:ro]`. The peer checks the name and the path. */
 export function volumeOf(text: string): { volume: string; mount?: string; readOnly?: true } {
   if (/^[/.~]/.test(text))
-    usage(`--volume ${text}: a folder of the host would not move with its container; write NAME:/PATH`)
+    usage(
+      `--volume ${text}: a folder of the host would not move with its container; write NAME:/PATH, or use --folder`,
+    )
   const [, volume, mount, mode] = /^([^:]+)(?::(\/[^:]*))?(?::(ro|rw))?$/.exec(text) ?? []
   if (volume === undefined) return usage(`--volume ${text}: write NAME, NAME:/PATH or NAME:/PATH:ro`)
   return { volume, ...(mount !== undefined && { mount }), ...(mode === 'ro' && { readOnly: true }) }

@@ -6,7 +6,7 @@ import { describeClock } from '../../base/clock-difference.ts'
 import { listed } from '../../base/text.ts'
 import type { DialBack, StatusView } from '../../rpc/views.ts'
 import type { RouterFault } from '../../drivers/network/router.ts'
-import type { Firewall } from './firewalls.ts'
+import type { Firewall } from '../../drivers/network/firewalls.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'
@@ -32,6 +32,8 @@ export type Facts = {
   readonly uefi: boolean
   readonly isArm64?: boolean
   readonly lacksTpm?: boolean
+  /** Whether its firmware has only Microsoft's older certificates. */
+  readonly hasOldKeys?: boolean
   /** With the remedy. */
   readonly whyNoContainers?: string | undefined
   /** Packages. */
@@ -43,6 +45,7 @@ export type Facts = {
   readonly whyRoot: readonly string[] | undefined
   /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
   readonly bridges: {
+    readonly stranded?: readonly (readonly [bridge: string, vlan: number])[]
     readonly wanted: readonly string[]
     readonly found: readonly string[]
     readonly denied: readonly string[]
@@ -73,6 +76,8 @@ type NetworkFacts = {
   readonly overlaps: readonly string[]
   /** Undefined if the rules cannot be read. */
   readonly firewalls: readonly Firewall[] | undefined
+  /** Packets between devices that did not forward before the networks came. */
+  readonly dropped?: number
 }
 
 export type Found = Omit<Finding, 'check'>
@@ -172,6 +177,7 @@ export const CHECKS: readonly Check[] = [
       missingForCopies,
       missingTools,
       qemu,
+      hasOldKeys,
       tooOld,
       uefi,
     }) {
@@ -192,6 +198,13 @@ export const CHECKS: readonly Check[] = [
       const files = hasGuestfish ? '' : '; `godwit vm files` needs the package guestfish'
       return [
         ok(qemu + files + tpm + images),
+        ...(hasOldKeys
+          ? [
+              ok(
+                "its firmware has Microsoft's certificates of 2011; VMs that get Secure Boot here also get those of 2023",
+              ),
+            ]
+          : []),
         ...(uefi
           ? []
           : [
@@ -262,7 +275,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'bridges',
     looksAt: 'whether the bridges of the configuration exist, and guests may join them',
-    judge({ bridges: { denied, found, wanted }, peer }) {
+    judge({ bridges: { denied, found, stranded = [], wanted }, peer }) {
       const missing = wanted.filter((bridge) => !found.includes(bridge))
       const rows = [
         ...missing.map((bridge) =>
@@ -280,6 +293,12 @@ export const CHECKS: readonly Check[] = [
               `add the line \`allow ${bridge}\` to /etc/qemu/bridge.conf`,
             ),
           ),
+        ...stranded.map(([bridge, vlan]) =>
+          warning(
+            `on ${bridge} only guests are in VLAN ${vlan}, so they reach nothing else`,
+            `bridge vlan add dev UPLINK vid ${vlan}`,
+          ),
+        ),
       ]
       if (rows.length > 0) return rows
       const usable = found.filter((bridge) => !denied.includes(bridge))
@@ -297,7 +316,7 @@ export const CHECKS: readonly Check[] = [
       'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
     judge({ networks }) {
       if (networks === undefined) return [skipped('needs a running peer of a host that can use a network')]
-      const { fault, firewalls, isUsed, lacks, overlaps } = networks
+      const { dropped = 0, fault, firewalls, isUsed, lacks, overlaps } = networks
       const bad = isUsed ? problem : warning
       if (lacks.includes('root'))
         return [
@@ -320,6 +339,14 @@ export const CHECKS: readonly Check[] = [
         ...overlaps.map((why) =>
           warning(`this host ${why}`, 'it gets no VM of that network until its LAN has another subnet'),
         ),
+        ...(dropped === 0
+          ? []
+          : [
+              warning(
+                `the table godwit-forwarding has dropped ${dropped} packets between devices of this host, which forwarded nothing before`,
+                'if it is to route them: set net.ipv4.ip_forward=1 in /etc/sysctl.d, and reboot',
+              ),
+            ]),
         ...(firewalls?.map(({ drops, name, next }) => bad(`${name} drops ${drops}`, next)) ?? [
           skipped('only root can read the firewall'),
         ]),

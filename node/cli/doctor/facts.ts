@@ -9,6 +9,7 @@ import type { Facts } from './checks.ts'
 import { hostAbilities } from '../../drivers/qemu/abilities.ts'
 import { clockState } from '../../drivers/qemu/host-clock.ts'
 import { procFacts } from '../../observation/proc.ts'
+import { strandedVlans } from '../../drivers/network/linux/bridge-ports.ts'
 import { deniedBridges } from '../../drivers/network/bridges.ts'
 import { reasonsForRoot } from '../../drivers/qemu/launch.ts'
 import { probe, whyTooOld } from '../../drivers/qemu/probe.ts'
@@ -23,6 +24,9 @@ import { unless, unlessOlder } from '../failures.ts'
 import { mainArch, mainProgram } from '../../drivers/qemu/architectures.ts'
 import { programAt } from '../../drivers/program/calls.ts'
 import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
+import { installedFirmware } from '../../drivers/qemu/firmware.ts'
+import { readFlash } from '../../drivers/qemu/firmware-files.ts'
+import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -43,8 +47,13 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     resolveNames(config, known?.peers ?? []),
   ])
   const host = procFacts({ folder: existing(dataDir) })
-  const { bridges: found, hardware = [], uefi } = hostAbilities(undefined)
+  const { bridges: found, hardware = [], uefi, vlans } = hostAbilities(undefined)
   const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
+  const stranded = await Promise.all(
+    vlans.map(async (bridge) =>
+      (await strandedVlans(bridge).catch(() => [])).map((vlan) => [bridge, vlan] as const),
+    ),
+  )
   const canTry = process.getuid?.() === 0 && missing.length === 0 && accelerator.name !== 'none'
   return {
     dataDir,
@@ -57,6 +66,9 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     uefi: mainArch() === 'arm64' ? hardware.includes('arm64-uefi') : uefi,
     isArm64: mainArch() === 'arm64',
     lacksTpm: !hardware.includes('tpm'),
+    hasOldKeys: lacksNewCertificates(
+      await readFlash(installedFirmware({ secureBoot: true })?.variables ?? ''),
+    ),
     whyNoContainers: whyNoContainers(),
     missingConverters: missingTools(['skopeo', 'umoci', 'mkfs.erofs']).map((each) => each.package),
     hasGuestfish: hasGuestfish(),
@@ -64,7 +76,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     whyRoot: canTry
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
       : undefined,
-    bridges: { wanted: config.bridges, found, denied },
+    bridges: { wanted: config.bridges, found, denied, stranded: stranded.flat() },
     devices: await checkDevices(config.devices),
     ports: portsOf(config).map(({ address, key, port }) => {
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }

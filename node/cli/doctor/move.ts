@@ -18,6 +18,8 @@ import type { Session } from '../session.ts'
 import { sending, withSocket } from '../standard-streams.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import { fullName } from '../columns/column.ts'
+import type { Nic } from '../commands/nic-flag.ts'
+import { nicsOf } from '../commands/vm-flags.ts'
 
 /** One answer over a slow link, or a proposal that waits for an election. */
 const ANSWER_MS = 20_000
@@ -69,12 +71,14 @@ class Trial {
   readonly #left = new Map<string, string>()
   #isRemoving = false
   readonly #stepMs: number
+  readonly #nics: Nic[] | undefined
 
   constructor(session: Session, here: PeerView, there: PeerView) {
     this.#session = session
     this.#here = here
     this.#there = there
     this.#stepMs = session.timeoutOr(STEP_MS)
+    this.#nics = nicsOf(session)
   }
 
   interrupt(): void {
@@ -123,7 +127,8 @@ class Trial {
 
   /** The site chooses the host, so the VM may have to be fetched before it starts. */
   async #create(): Promise<void> {
-    const spec = { name: this.#name, memory: MEMORY, disks: [{ image: this.#name }], autostart: false }
+    const disks = [{ image: this.#name }]
+    const spec = { name: this.#name, memory: MEMORY, disks, nics: this.#nics, autostart: false }
     this.#vm = (await this.#ask('vm.create', { spec, start: false })).id
     const placed = await this.#until('its placement', this.#stepMs, () => this.#show())
     if (placed.hostId !== this.#here.id)

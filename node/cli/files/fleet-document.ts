@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SITES_MAX } from '../../../protocols/limits.ts'
 import { must } from '../../../protocols/outcome.ts'
+import { whyMisreadZone } from '../../base/config/wall-time.ts'
 import { type Mistake, valueAt } from '../../base/config/yaml.ts'
 import { namesIn } from '../../features/fleets/rules/placeholders.ts'
 import { type Rendered, renderer } from '../../features/fleets/rules/render.ts'
@@ -96,7 +97,10 @@ function tableOf(source: Source, io: Io): Row[] {
 export function render(source: Source, row: Row): Rendered {
   // Not in the renderer, with which sites also read revisions that are published already.
   const read = source.check(
-    renderer(row.cells).superRefine(({ spec }, context) => {
+    renderer(row.cells).superRefine(({ spec, timeZone = '' }, context) => {
+      const whyZone = whyMisreadZone(timeZone)
+      if (whyZone !== undefined)
+        context.addIssue({ code: 'custom', path: ['defaults', 'timezone'], message: whyZone })
       const message = whyMisread(spec?.protect)
       if (message !== undefined) context.addIssue({ code: 'custom', path: ['vm', 'protect'], message })
     }),

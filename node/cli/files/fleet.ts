@@ -2,6 +2,7 @@
 import { failureOf } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
+import { zoneNamed } from '../../base/config/wall-time.ts'
 import { nearest, valueAt } from '../../base/config/yaml.ts'
 import { harmToDisks } from '../../features/fleets/rules/kept-disks.ts'
 import {
@@ -20,6 +21,7 @@ import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
 import { changesSince, driftOf } from './fleet-differences.ts'
 import { blame, columnsOf, fleetDocument, headOf, render, type Row, rowsOf } from './fleet-document.ts'
+import { outlookOf } from './fleet-outlook.ts'
 import {
   ANSWER_MS,
   differences,
@@ -136,6 +138,17 @@ async function plan(world: World, all: Written): Promise<Plan> {
     : [])
     if (!Object.hasOwn(first?.cells ?? {}, column) && columnsOf(all.source).has(column))
       notes.push(`the table has no column ${column}, so all sites have its default`)
+  // EST has no summer time, and CST is not China's.
+  for (const zone of new Set(all.sites.map(({ rendered }) => rendered.timeZone ?? '')))
+    if (/^[a-z]{3}$/i.test(zone) && zone.toUpperCase() !== 'UTC')
+      notes.push(`the zone ${zone} means ${zoneNamed(zone)}`)
+  const prospects = written.sites.flatMap(({ name: site, rendered: { spec } }) => {
+    const member = members.find((each) => each.site === site)
+    return (member?.contact ?? 'reachable') === 'reachable'
+      ? { site, spec, hasVms: member !== undefined }
+      : []
+  })
+  notes.push(...(await outlookOf(session, name, prospects)))
   const next = planRevision(published, draft)
   const sites = await sealedRows(world, written)
   if (

@@ -168,8 +168,8 @@ async function create(
     secrets,
     source,
     spec: { cloudInit, ...rest },
-    start,
   } = written
+  const start = written.start && session.values['start'] !== false
   const { name, project = 'default' } = rest
   const sealed =
     cloudInit &&

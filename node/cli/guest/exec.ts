@@ -19,7 +19,7 @@ export async function runExec(session: Session, words: readonly string[]): Promi
   const [line = ''] = words
   const command = words.length === 1 && /\s/.test(line) ? ['/bin/sh', '-c', line] : words
   const input = await readInput(session)
-  const ticket = await askForTicket(session, 'vm.exec', { command })
+  const ticket = await askForTicket(session, 'vm.exec', { command, sidecar: session.text('sidecar') })
   const { io, timeoutMs } = session
   const parts = { out: [] as Uint8Array[], err: [] as Uint8Array[] }
   const ended = Promise.withResolvers<End>()
@@ -43,7 +43,7 @@ export async function runExec(session: Session, words: readonly string[]): Promi
   ignore()
   stream.close()
   if ('interrupted' in end) {
-    session.note(`${line} goes on in ${ticket.vm}`)
+    session.note(`${line} goes on in ${ticket.vm}, unless that is a container on its host's kernel`)
     return INTERRUPTED
   }
   if ('failure' in end) throw end.failure ?? (await lostPeer(session, ticket))

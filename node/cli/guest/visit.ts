@@ -39,14 +39,12 @@ const UNKNOWN_MS_MAX = 60_000
 export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean =>
   PASSING.has(code) || (code === 'NOT_FOUND' && nowMs < lostMs + UNKNOWN_MS_MAX)
 
-export function askForTicket<M extends 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.files' | 'vm.forward'>(
-  session: Session,
-  method: M,
-  params: object,
-): Promise<Answer<M>> {
+export function askForTicket<
+  M extends 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.cp' | 'vm.files' | 'vm.forward',
+>(session: Session, method: M, params: object): Promise<Answer<M>> {
   const { SUDO_USER, USER } = session.io.env
   const by = (SUDO_USER || USER || '').slice(0, 64)
-  return session.get(method, { name: session.word('vm'), ...(by !== '' && { by }), ...params })
+  return session.get(method, { name: session.words['vm'], ...(by !== '' && { by }), ...params })
 }
 
 export async function visit(

@@ -1,5 +1,4 @@
 /** `godwit import`: reads a Compose file and its env files, and prints the documents for `apply`. */
-import { existsSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { must } from '../../../protocols/outcome.ts'
 import { readYaml, type YamlDocument } from '../../base/config/yaml.ts'
@@ -11,6 +10,7 @@ import { yamlText } from '../output/formats.ts'
 import type { Session } from '../session.ts'
 import { BYTES_MAX, readFileOrStdin, readText } from '../input/text-input.ts'
 import { commentsFor, leftComments, withName } from './report.ts'
+import { filesIn } from './compose-files.ts'
 
 export async function importCompose(session: Session): Promise<number> {
   const { io } = session
@@ -22,19 +22,18 @@ export async function importCompose(session: Session): Promise<number> {
   const text = await readFileOrStdin(io, file)
   const [document] = must(readYaml({ code: 'SPEC_INVALID', file, text, bytesMax: BYTES_MAX }, 1))
   const cwd = resolve(io.cwd, folder)
-  const files = {
-    isFile: (path: string) => existsSync(resolve(cwd, path)) && statSync(resolve(cwd, path)).isFile(),
-    read: (path: string) => readText({ cwd }, path),
-  }
+  const files = filesIn(cwd, io.env['HOME'])
+  const isFile = (path: string): boolean => files.kindOf(path) === 'file'
   const variables = variablesOf(
     session,
-    session.text('variables') ?? (files.isFile('.env') ? join(folder, '.env') : undefined),
+    session.text('variables') ?? (isFile('.env') ? join(folder, '.env') : undefined),
   )
   const name = session.text('name') ?? variables.get('COMPOSE_PROJECT_NAME')
   const volumeSize = session.text('volumeSize') ?? '10GiB'
   const composed = translateCompose(document as YamlDocument, {
     files,
     folder: basename(cwd),
+    hostFolders: session.list('hostFolder').map((path) => resolve(io.cwd, path)),
     name,
     subnet,
     variables,
@@ -42,7 +41,7 @@ export async function importCompose(session: Session): Promise<number> {
   })
   const overrides = ['yaml', 'yml']
     .map((end) => `${basename(file).replace(/\.ya?ml$/, '')}.override.${end}`)
-    .filter(files.isFile)
+    .filter(isFile)
   const leftBehind = [
     ...composed.leftBehind,
     ...overrides.map((key) => ({ key, why: 'docker compose config | godwit import - merges it' })),
@@ -51,9 +50,11 @@ export async function importCompose(session: Session): Promise<number> {
     await session.showItem('compose-import', { ...composed, leftBehind })
     return 0
   }
-  const { after, before, documents } = composed
+  const { after, before, documents, startsLater } = composed
   const head =
-    commentsFor('Before godwit apply:', before) + commentsFor('After it:', after) + leftComments(leftBehind)
+    commentsFor(`Before godwit apply${startsLater ? ' --no-start' : ''}:`, before) +
+    commentsFor(startsLater ? 'After it, which needs --no-start:' : 'After it:', after) +
+    leftComments(leftBehind)
   io.out([head, ...(await Promise.all(documents.map(yamlText)))].join('---\n'))
   if (!io.stdoutTty) session.note(head.trimEnd())
   return 0

@@ -12,6 +12,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { ByteStream } from '../../../storage/files/byte-stream.ts'
 import { HEAD_BYTES, inspect, tooLarge } from '../../../storage/images/file-kinds.ts'
+import { checksSignatures } from '../../drivers/qemu/secure-boot.ts'
 import { STATE_BYTES_MAX, tpmIn, uefiIn, WITHOUT_STATE } from '../../vm/imports/foreign-state.ts'
 import {
   type Choices,
@@ -173,6 +174,11 @@ async function stateOf(vm: ForeignVm, paths: Paths): Promise<string | undefined>
     return state ?? Buffer.alloc(0)
   }
   const uefi = await read('uefi', (volume) => uefiIn(volume, vm.keys['arch'] as string | undefined))
+  if (vm.keys['secureBoot'] === true && uefi.length > 0 && !checksSignatures(uefi))
+    vm.keys['secureBoot'] = vm.leave(
+      vm.state.uefi?.key ?? '',
+      'Secure Boot was off in its firmware, and stays off',
+    )
   return packState({ uefi, tpm: await read('tpm', tpmIn) })?.toString('base64')
 }
 

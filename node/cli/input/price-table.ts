@@ -1,14 +1,16 @@
 /** Reads a table of hourly prices as spreadsheets save it: a row for each hour of a day or of a week. */
+import { wallTimeIn } from '../../base/config/wall-time.ts'
 import { parseTable, type Row } from '../../base/typed-table.ts'
 import { usage } from '../failures.ts'
+import { placesOf } from './price-times.ts'
 
 const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
 /** 1,234 may be either. */
 const AMBIGUOUS = /^-?[1-9]\d{0,2},\d{3}$/
 const HOUR = /^(\d{1,2})(?:\.0+|\s*[-–]\s*\d{1,2})?$|(?:^|[\sT])(\d{1,2}):00(?::00)?\s*(?:([ap])\.?m)?/i
 
-/** From midnight, or from Monday 00:00. @throws GodwitError USAGE */
-export function hourlyPrices(text: string, file: string): number[] {
+/** From midnight, or from Monday 00:00. @param zone Of the site. @throws GodwitError USAGE */
+export function hourlyPrices(text: string, file: string, zone?: string): number[] {
   const table = parseTable(text)
   const isData = (row: Row): boolean => row.some((cell) => NUMBER.test(bare(cell.text)))
   let rows = table.slice(Math.max(0, table.findIndex(isData)), table.findLastIndex(isData) + 1)
@@ -25,8 +27,12 @@ export function hourlyPrices(text: string, file: string): number[] {
     width === 1 ? rows.map((_, at) => at) : columns.map(hoursIn).find((each) => each !== undefined)
   if (hours === undefined)
     return usage(`${file} needs a column with each hour from 0 to 23, or from 00:00 to 23:00`)
-  if (rows.length === 168 && rows[0]?.some((cell) => isOtherDay(cell.text)))
-    usage(`${file}: a week has to begin on Monday`)
+  const header = table
+    .slice(0, Math.max(0, table.findIndex(isData)))
+    .flat()
+    .map((cell) => cell.text)
+  const places = placesOf(hours, columns, header.join(' '), zone === undefined ? undefined : wallTimeIn(zone))
+  if (typeof places === 'string') return usage(`${file}: ${places}`)
   const [prices, other] = columns.filter(
     (cells) => !hoursIn(cells) && cells.some((cell) => NUMBER.test(bare(cell))),
   )
@@ -38,7 +44,7 @@ export function hourlyPrices(text: string, file: string): number[] {
       usage(
         `${file}:${rows[at]?.[0]?.line}: write the price "${cell}" as a number with a decimal point: 0.25`,
       )
-    hourly[hours[at] ?? at] = Number(bare(cell).replace(',', '.'))
+    hourly[places[at] ?? at] = Number(bare(cell).replace(',', '.'))
   }
   return hourly
 }
@@ -56,8 +62,3 @@ function hoursIn(cells: readonly string[]): number[] | undefined {
   const isComplete = first <= 1 && Math.max(...typed) === first + 23 && new Set(places).size === cells.length
   return isComplete && (cells.length === 24 || places[0] === 0) ? places : undefined
 }
-
-const isOtherDay = (cell: string): boolean =>
-  /^\d{4}-\d\d-\d\d/.test(cell)
-    ? new Date(cell.slice(0, 10)).getUTCDay() !== 1
-    : /^(tue|wed|thu|fri|sat|sun)/i.test(cell)

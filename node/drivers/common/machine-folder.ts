@@ -40,6 +40,8 @@ const recordSchema = z.object({
   cgroup: z.string(),
   /** Of a container: the folders of the control groups that have its own processes. */
   groups: z.array(z.string()).optional(),
+  /** Of a container that is off for its site: its disks are mounted for `vm cp`. */
+  isIdle: z.boolean().optional(),
   startedAt: z.string(),
   /** Disks that were started before their base was written. */
   served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
@@ -47,6 +49,10 @@ const recordSchema = z.object({
   confinement: confinementSchema.optional(),
   /** Why a peer of root could not confine it. */
   whyRoot: z.string().optional(),
+  /** Features of its cards that some hosts lack. */
+  cards: z.array(z.string()).optional(),
+  /** The folder of its TPM. */
+  tpm: z.string().optional(),
   /** Of the start and of what was plugged in since, without user data. */
   spec: z.string().optional(),
   /**

@@ -92,3 +92,5 @@ export function spawnTool(
   const { child, ended } = startProgram(['setpriv', '--pdeathsig', 'KILL', tool, ...args], options)
   return { child, stderr: ended.then(({ startError, stderr }) => startError?.message ?? stderr.trim()) }
 }
+
+export const BACKLOG = join(import.meta.dirname, 'backlog.pl')

@@ -1,6 +1,7 @@
 /** Reaches into a container that runs, through its namespaces. It needs no agent, and no program in the image. */
 import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process'
 import { once } from 'node:events'
+import { readdirSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -16,31 +17,32 @@ import { dialCard, lateDial } from '../qemu/guest-dial.ts'
 import { userAddress } from './cards.ts'
 import type { Container } from './container.ts'
 import { searchPath } from './needs.ts'
-import { HOME } from './runc-config.ts'
+import { HOME, idOf } from './runc-config.ts'
+import { textOf } from '../../base/files.ts'
+import { unlessGone } from './groups.ts'
 
 /** Of each stream of a command, as QEMU's agent keeps. */
 const OUTPUT_BYTES_MAX = 16 * MIB
 
-const enter = (args: readonly string[], stdio: StdioOptions): ChildProcess =>
+export const enter = (args: readonly string[], stdio: StdioOptions): ChildProcess =>
   spawn('nsenter', args, { stdio, cwd: '/', detached: true, env: { PATH: searchPath() } })
 
 /** With the user, the variables and the confinement of the container's own command. */
 export async function runIn(
   container: Container,
   { name }: GuestVm,
-  { args, input, path }: GuestCommand,
+  { args, input, path, sidecar }: GuestCommand,
   stopping: AbortSignal,
 ): Promise<CommandResult> {
   if (container.describe().state === 'paused') throw wrongState(name, 'paused', 'given a command')
   const spaces = `/proc/${container.pid}/ns`
-  const runc = ['runc', `--root=${HOME}/runc`, 'exec', '--ignore-paused', 'it', path, ...args]
+  const runc = ['runc', `--root=${HOME}/runc`, 'exec', '--ignore-paused', idOf(sidecar), path, ...args]
   const child = enter([`--mount=${spaces}/mnt`, `--pid=${spaces}/pid_for_children`, ...runc], 'pipe')
   child.stdin?.on('error', () => {}).end(input)
   const streams = Promise.all([firstOf(child.stdout), firstOf(child.stderr)])
   await unlessAborted(stopping, once(child, 'close')).catch((error: unknown) => {
-    // runc takes 10 MiB outside the container's limit, and a check that hangs is repeated.
-    if (child.pid !== undefined && (child.exitCode ?? child.signalCode) === null)
-      process.kill(-child.pid, 'SIGKILL')
+    // A check that hangs is repeated, so they would pile up.
+    if (child.pid !== undefined && (child.exitCode ?? child.signalCode) === null) killTree(child.pid)
     throw stopping.aborted ? new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` }) : error
   })
   const [output, errors] = await streams
@@ -53,6 +55,15 @@ export async function runIn(
   return code === 255 && refusal
     ? { ...result, code: 127, errors: Buffer.from(`${refusal.replaceAll('\\"', '"')}\n`) }
     : result
+}
+
+/** With the process groups that they lead.  */
+function killTree(pid: number): void {
+  const children = unlessGone(() => readdirSync(`/proc/${pid}/task`))?.flatMap(
+    (thread) => textOf(`/proc/${pid}/task/${thread}/children`).match(/\d+/g) ?? [],
+  )
+  for (const child of children ?? []) killTree(Number(child))
+  for (const target of [-pid, pid]) unlessGone(() => process.kill(target, 'SIGKILL'))
 }
 
 function firstOf(stream: Readable | null): Promise<{ bytes: Buffer; isCut: boolean }> {

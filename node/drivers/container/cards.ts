@@ -6,12 +6,14 @@ import { isIpv6 } from '../../vm/spec-devices.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { portInUse } from '../qemu/start-messages.ts'
 import { HOME } from './runc-config.ts'
+import { BACKLOG } from '../common/tools.ts'
+import type { BridgePort } from '../network/linux/bridge-ports.ts'
 
 export type Step = readonly [name: string, ...words: (number | string)[]]
 
 type Nic = VmSpec['nics'][number] & { readonly index: number; readonly mac: string }
-/** The host's end of a card on a bridge. `untagged`: the VLAN that a new port is in, or 0. */
-type Port = { readonly name: string; readonly untagged: number }
+/** The host's end of a card on a bridge. */
+type Port = BridgePort & { readonly name: string }
 export type Card = Nic & { readonly mtu: number; readonly veth?: Veth; readonly port?: Port }
 
 const NET = `${HOME}/net`
@@ -38,12 +40,17 @@ const usesDhcp = ({ address, address6 }: Card): boolean => (address ?? address6)
 const metricOf = ({ index }: Card): number => 100 * (index + 1)
 
 /** The text of each file, by its path. A system container that uses DHCP runs its own client, and keeps its own resolv.conf. */
-export function hostFiles(name: string, cards: readonly Card[], isSystem: boolean): Record<string, string> {
+export function hostFiles(
+  name: string,
+  cards: readonly Card[],
+  isSystem: boolean,
+  aliases: readonly string[] = [],
+): Record<string, string> {
   const fixed = cards.filter((card) => card.port && !usesDhcp(card)).map(({ index }) => `eth${index}`)
   const own = cards[0]?.address?.split('/')[0] ?? '127.0.1.1'
   return {
     '/etc/hostname': `${name}\n`,
-    '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${name}\n`,
+    '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${[name, ...new Set(aliases)].join(' ')}\n`,
     ...(!(isSystem && learnsResolvers(cards)) && { '/etc/resolv.conf': resolversOf(cards) }),
     // systemd-networkd would drop a fixed address, and ask DHCP.
     ...(isSystem &&
@@ -121,20 +128,19 @@ function deviceSteps(name: string, card: Card): Step[] {
         portInUse(name, forward),
       ]
     }),
+    ...(card.forwards?.length ? [['backlog', BACKLOG, `slirp4netns for eth${index}`] as const] : []),
   ]
 }
 
 /** The port goes up last, so no frame reaches another VLAN. A bridge takes the lowest address of its ports, so this one is high. */
-function bridgeSteps({ bridge = '', index, mac, mtu, vlan }: Card, { name, untagged }: Port): Step[] {
+function bridgeSteps({ index, mac, mtu }: Card, { bridge, name, vlans }: Port): Step[] {
   const inner = ['peer', 'name', `eth${index}`, 'netns', NET]
   const outer = [name, 'address', `fe${mac.slice(2)}`, 'mtu', mtu, 'master', bridge]
-  const steps: (Step | false)[] = [
+  return [
     ['run', 'ip', 'link', 'add', ...outer, 'type', 'veth', ...inner],
-    vlan !== undefined && untagged !== 0 && ['run', 'bridge', 'vlan', 'del', 'dev', name, 'vid', untagged],
-    vlan !== undefined && ['run', 'bridge', 'vlan', 'add', 'dev', name, 'vid', vlan, 'pvid', 'untagged'],
+    ...vlans.map((words): Step => ['run', 'bridge', 'vlan', ...words.split(' '), 'dev', name]),
     ['run', 'ip', 'link', 'set', name, 'up'],
   ]
-  return steps.filter((step) => step !== false)
 }
 
 function addressLines(card: Card): string[] {

@@ -3,7 +3,7 @@
  *
  * Invariant: outside a hold (hold.ts) its processes are frozen only while it is reported as paused.
  */
-import { constants } from 'node:fs'
+import { constants, existsSync } from 'node:fs'
 import { readlink, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { basename, join } from 'node:path'
@@ -11,9 +11,9 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { textOf } from '../../base/files.ts'
 import { isAlive } from '../../base/processes.ts'
 import { slotted } from '../../vm/disk-slots.ts'
-import { IMAGE_SLOT } from '../../vm/runtimes.ts'
+import { isImageOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { qemuFailure } from '../common/failures.ts'
+import { qemuFailure, wrongState } from '../common/failures.ts'
 import {
   changeRecord,
   type MachineFolder,
@@ -29,10 +29,13 @@ import { ServedDisks } from '../qemu/served-disks.ts'
 import { freeze, killGroups, thaw, usageIn } from './groups.ts'
 import { hold } from './hold.ts'
 import { checkRoom, isFull } from './room.ts'
-import { HOME } from './runc-config.ts'
+import { bundleOf, HOME } from './runc-config.ts'
+import { runProgram } from '../../base/program.ts'
 
 /** For the supervisor to carry out a kill or a reset. A kill writes out what the container has cached. */
 const ORDER_MS = 20_000
+/** A copy may leave gigabytes in the cache of a slow disk. */
+const SYNC_MS = 1_800_000
 const SECTOR_BYTES = 512
 
 export const homeOf = ({ guest }: Processes): string => `/proc/${guest.pid}/root${HOME}`
@@ -57,6 +60,8 @@ export class Container {
   readonly #terms: Terms
   readonly #groups: readonly string[]
   readonly #slots: readonly number[]
+  /** Of the disks that it writes to. */
+  readonly #mounts: readonly string[]
   readonly #served: ServedDisks
   readonly #inTurn = turns()
   #paused: 'operator' | 'disk-full' | undefined
@@ -71,7 +76,11 @@ export class Container {
     this.home = homeOf(processes)
     this.pid = processes.guest.pid
     this.#groups = record.groups ?? []
-    this.#slots = slotted(specOf({ spec: record.spec ?? '' })).map(({ slot }) => slot)
+    const spec = specOf({ spec: record.spec ?? '' })
+    this.#slots = slotted(spec).map(({ slot }) => slot)
+    this.#mounts = slotted(spec).flatMap((disk) =>
+      isImageOf(spec, disk) ? [] : join(this.home, `disks/${disk.slot}`),
+    )
     this.#paused = record.paused && 'operator'
     this.#served = new ServedDisks(record)
     this.process = new GuestProcess(folder, record, processes, {
@@ -193,6 +202,23 @@ export class Container {
     return textOf(join(this.home, 'started'), 'utf8')
   }
 
+  /** Its files as the first container or a sidecar sees them, and its user. */
+  memberNamed(sidecar: string | undefined): { root: string; user: { uid: number; gid: number } } {
+    const bundle = join(this.home, bundleOf(sidecar))
+    const root = `/proc/${this.pid}/root/proc/${Number(textOf(join(bundle, 'init')))}/root`
+    if (!existsSync(root)) throw wrongState(sidecar ?? this.#terms.record.name, 'stopped', 'reached')
+    const { process } = JSON.parse(textOf(join(bundle, 'config.json'), 'utf8')) as {
+      process: { user: never }
+    }
+    return { root, user: process.user }
+  }
+
+  async sync(): Promise<void> {
+    await runProgram(['sync', '--file-system', ...this.#mounts], { timeoutMs: SYNC_MS }).catch(() => {
+      throw qemuFailure(this.#terms.record.name, 'its disks cannot be written')
+    })
+  }
+
   async usage(): Promise<MachineUsage> {
     const devices = await Promise.all(this.#slots.map((slot) => this.#deviceOf(slot)))
     const disks = devices.map((device) => textOf(`/sys/block/${device}/stat`, 'utf8'))
@@ -219,9 +245,6 @@ export class Container {
     if (qmp === undefined) throw qemuFailure(name, 'its storage daemon does not answer')
     // The capture does that itself.
     this.#isReleased = true
-    const mounts = this.#slots
-      .filter((slot) => slot !== IMAGE_SLOT)
-      .map((slot) => join(this.home, `disks/${slot}`))
     return {
       qmp,
       name,
@@ -240,7 +263,11 @@ export class Container {
       },
       hold: (turn, work) =>
         this.#inTurn(() =>
-          hold({ name, mounts, groups: this.#groups, isPaused: this.#paused !== undefined }, turn, work),
+          hold(
+            { name, mounts: this.#mounts, groups: this.#groups, isPaused: this.#paused !== undefined },
+            turn,
+            work,
+          ),
         ),
     }
   }

@@ -37,6 +37,8 @@ export class Containers {
   readonly #terms: Terms
   readonly #running = new Map<VmId, { readonly container: Container; readonly reported: Promise<void> }>()
   readonly #starting = new Set<VmId>()
+  /** Those whose disks are mounted for a copy. They are never reported. */
+  readonly #idle = new Map<VmId, Container>()
   readonly #inTurn = turnsByKey<VmId>()
   #isClosed = false
 
@@ -51,7 +53,7 @@ export class Containers {
   async inspect(): Promise<Machine[]> {
     const vms = (await readdir(this.#terms.folder)).filter(isVmId).sort()
     for (const vm of vms)
-      if (!this.#starting.has(vm))
+      if (!this.#starting.has(vm) && !this.#idle.has(vm))
         await this.#inTurn(vm, () => this.#adopt(vm)).catch((error: Error) =>
           this.#terms.send({ kind: 'unknown', vm, why: error.message }),
         )
@@ -70,6 +72,8 @@ export class Containers {
         async () => (await readProcesses(folder)) !== undefined || revokePermit(folder, 0),
       )
     const processes = await readProcesses(folder)
+    // The copy has ended with the peer that made it.
+    if (record?.isIdle) return this.#endIdle(record, processes && this.#open(record, processes))
     if (processes === undefined || !(await isAlive(processes.guest))) {
       if (record !== undefined && !(await this.#reportExit(record)))
         throw new Error('its processes were killed, and have not ended')
@@ -92,16 +96,41 @@ export class Containers {
     })
   }
 
-  #watch(record: MachineRecord, processes: Processes): Container {
-    const { disksFolderOf, send } = this.#terms
-    const onChange = (machine: Machine): void => send({ kind: 'changed', machine })
-    const container = new Container({
-      folder: this.folderOf(record.vm),
-      record,
-      processes,
-      disksFolder: disksFolderOf(record.vm),
-      onChange,
+  /** Mounts the disks of one that is off. @returns It, and what unmounts them. */
+  mount(machine: QemuMachine): Promise<{ container: Container; unmount: () => Promise<void> }> {
+    const { vm } = machine
+    return this.#inTurn(vm, async () => {
+      const { processes, record } = await startContainer(machine, this.folderOf(vm), this.#terms, true)
+      const container = this.#open(record, processes)
+      this.#idle.set(vm, container)
+      return {
+        container,
+        unmount: () => this.#endIdle(record, container).finally(() => this.#idle.delete(vm)),
+      }
     })
+  }
+
+  async #endIdle(record: MachineRecord, container: Container | undefined): Promise<void> {
+    const folder = this.folderOf(record.vm)
+    await container?.kill()
+    await container?.process.ended
+    await revokePermit(folder, LOCK_SECONDS)
+    await clearAway(folder, record)
+  }
+
+  #open(
+    record: MachineRecord,
+    processes: Processes,
+    onChange: (machine: Machine) => void = () => {},
+  ): Container {
+    const [folder, disksFolder] = [this.folderOf(record.vm), this.#terms.disksFolderOf(record.vm)]
+    return new Container({ folder, record, processes, disksFolder, onChange })
+  }
+
+  #watch(record: MachineRecord, processes: Processes): Container {
+    const container = this.#open(record, processes, (machine) =>
+      this.#terms.send({ kind: 'changed', machine }),
+    )
     const reported = container.process.ended.then(async () => {
       // The start of a short command is answered before its end is reported.
       await nextTurn()
@@ -127,7 +156,7 @@ export class Containers {
 
   /** After a start in progress has ended. */
   find(vm: VmId): Promise<Container | undefined> {
-    return this.#inTurn(vm, async () => this.#running.get(vm)?.container)
+    return this.#inTurn(vm, async () => this.#running.get(vm)?.container ?? this.#idle.get(vm))
   }
 
   /** Without `graceMs` it is killed. */
@@ -156,6 +185,7 @@ export class Containers {
   close(): void {
     this.#isClosed = true
     for (const { container } of this.#running.values()) container.process.close()
+    for (const container of this.#idle.values()) container.process.close()
   }
 }
 

@@ -13,7 +13,7 @@ import { machineFolder } from '../common/machine-folder.ts'
 import { answer, type Starts, withDone } from '../common/waits.ts'
 import { WorkInProgress } from '../common/work.ts'
 import type { Driver } from '../driver.ts'
-import type { GuestPath, GuestPort, GuestVm } from '../guest-port.ts'
+import type { GuestPath, GuestPort, GuestSocket, GuestVm } from '../guest-port.ts'
 import type { Guests, MachineEvent } from '../guests.ts'
 import type { RunningGuest } from '../qemu/frozen-disks.ts'
 import { folderAccess, openConsole } from '../qemu/guest-access.ts'
@@ -25,6 +25,8 @@ import type { SettingsStores } from './settings.ts'
 
 type Options = {
   readonly folder: string
+  /** Of the host, which containers may mount. */
+  readonly folders?: Readonly<Record<string, string>>
   readonly stores: SettingsStores
   readonly taps?: Taps
   readonly starts?: Starts
@@ -38,7 +40,7 @@ export type ContainerDriver = Driver<DiskFile> & {
 
 export function containerDriver(
   { capture, disks, files, workOn }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files' | 'workOn'>,
-  { folder: dataDir, starts = (_, work) => work(), stores, taps }: Options,
+  { folder: dataDir, folders = {}, starts = (_, work) => work(), stores, taps }: Options,
 ): ContainerDriver {
   const folder = join(dataDir, 'containers')
   const work = new WorkInProgress()
@@ -47,15 +49,18 @@ export function containerDriver(
     const [{ Containers }, { settingsOf }] = [await import('./containers.ts'), await import('./settings.ts')]
     return new Containers({
       folder,
+      folders,
       work,
       ...(taps && { taps }),
       disksFolderOf: (vm) =>
         disks.pools?.().find(({ vms }) => vms.includes(vm))?.path ?? join(dataDir, 'disks'),
-      settingsOf: (machine) => settingsOf(machine, disks, stores),
+      settingsOf: (machine, slot) => settingsOf(machine, slot, disks, stores),
       send: (event) => handlers.forEach((handler) => handler(event)),
     })
   }
   let loaded = existsSync(folder) && readdirSync(folder).length > 0 ? open() : undefined
+  const load = (): Promise<Containers> =>
+    mkdir(folder, { recursive: true, mode: 0o700 }).then(() => (loaded ??= open()))
   const find = async (vm: VmId): Promise<Container | undefined> => (await loaded)?.find(vm)
   const needed = async (vm: VmId, wanted: string, name = vm): Promise<Container> =>
     (await find(vm)) ?? Promise.reject(wrongState(name, 'stopped', wanted))
@@ -65,8 +70,7 @@ export function containerDriver(
     inspect: withDone(async () => (await loaded)?.inspect() ?? []),
     usage: withDone(async () => (await loaded)?.usage() ?? []),
     start: withDone(async (machine: QemuMachine) => {
-      await mkdir(folder, { recursive: true, mode: 0o700 })
-      const containers = await (loaded ??= open())
+      const containers = await load()
       return starts(machine.vm, () => containers.start(machine))
     }),
     powerOff: withDone(async (vm: VmId, graceMs: number) => (await loaded)?.end(vm, graceMs)),
@@ -86,6 +90,25 @@ export function containerDriver(
     workOn: (vm) => work.of(vm) ?? workOn?.(vm),
     console: access,
     health: access,
+    folders: Object.keys(folders),
+    copy(order, off, done) {
+      const copy = async (): Promise<GuestSocket> => {
+        const { copyFiles } = await import('./file-copy.ts')
+        if (off === undefined)
+          return copyFiles(await needed(order.vm.id, 'reached', order.vm.name), order, async () => {})
+        let finish = (): Promise<void> => Promise.resolve(off.ended())
+        try {
+          const containers = await load()
+          const { container, unmount } = await starts(order.vm.id, () => containers.mount(off.machine))
+          finish = () => unmount().finally(() => off.ended())
+          return await copyFiles(container, order, finish)
+        } catch (error) {
+          await finish()
+          throw error
+        }
+      }
+      answer(copy(), done)
+    },
     lacks: whyNoContainers,
     runningGuest: async (vm) => (await find(vm))?.accessDisks(),
     close: async () => (await loaded)?.close(),

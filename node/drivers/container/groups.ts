@@ -121,7 +121,7 @@ function treeOf(folder: string): string[] {
 }
 
 /** Groups and processes vanish at any moment. */
-function unlessGone<T>(work: () => T): T | undefined {
+export function unlessGone<T>(work: () => T): T | undefined {
   try {
     return work()
   } catch {

@@ -1,9 +1,11 @@
 /** What a host needs to run containers on its own kernel. */
+import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { release } from 'node:os'
 import { join } from 'node:path'
 import { textOf } from '../../base/files.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { identityOf } from '../common/tools.ts'
 
 /** Each program with its Debian package. */
 const PROGRAMS = {
@@ -35,6 +37,8 @@ export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
   )
   if (missing.length > 0)
     return `containers need more programs: apt-get install ${missing.map(([, from]) => from).join(' ')}`
+  if (!hasFuseExport())
+    return 'containers need a QEMU with FUSE, which Proxmox has from pve-qemu-kvm 10.1.2-2 on; or `isolation: vm`'
   if (!existsSync('/dev/fuse') || !existsSync('/dev/loop-control'))
     return 'containers need FUSE and loop devices: modprobe -a fuse loop'
   const unified = textOf('/sys/fs/cgroup/cgroup.controllers', 'utf8').split(/\s/)
@@ -45,4 +49,16 @@ export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
     lacking &&
     `containers need the controller ${lacking} in /sys/fs/cgroup: mount it, or boot with cgroup_enable=${lacking}`
   )
+}
+
+let fuse: { readonly of: string | undefined; readonly has: boolean } | undefined
+
+/** Asked once for each version of the program. One that does not answer fails at a start, with its reason. */
+function hasFuseExport(): boolean {
+  const of = identityOf('qemu-storage-daemon')
+  if (fuse === undefined || fuse.of !== of) {
+    const { status, stdout } = spawnSync('qemu-storage-daemon', ['--help'], { timeout: 2_000 })
+    fuse = { of, has: status !== 0 || stdout.includes('fuse') }
+  }
+  return fuse.has
 }

@@ -1,21 +1,31 @@
 /** The steps by which supervisor.pl and mounts.pl make a container. Relative paths are in HOME. Pure. */
 import { hash } from 'node:crypto'
 import { basename } from 'node:path'
-import type { ContainerProcess } from '../../vm/container-process.ts'
+import { type Member, type Mount, mountsOf } from '../../vm/container-members.ts'
+import { type ContainerProcess, expanded } from '../../vm/container-process.ts'
 import { slotted } from '../../vm/disk-slots.ts'
-import { CHANGES_SLOT, IMAGE_SLOT } from '../../vm/runtimes.ts'
+import { CHANGES_SLOT, isImageOf } from '../../vm/runtimes.ts'
+import { spellingsOf } from '../../vm/service-names.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import { diskBlock, escaped } from '../qemu/layouts/parts.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
 import { type Card, cardSteps, hostFiles, routerSteps, type Step } from './cards.ts'
 import { type Groups, HYBRID } from './groups.ts'
-import { HOME, IDS, runcConfig, volumesOf } from './runc-config.ts'
+import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
+
+/** `emptying`: as in qemu/disk-folder/emptying.ts. */
+export type Planned = Member & { readonly command: ContainerProcess; readonly emptying: string }
 
 type Terms = {
   readonly folder: MachineFolder
-  readonly command: ContainerProcess
+  /** The first, then its sidecars. */
+  readonly members: readonly Planned[]
   readonly cards: readonly Card[]
   readonly groups: Groups
+  /** Of the host's configuration. */
+  readonly folders: Readonly<Record<string, string>>
+  /** For `vm cp`: no command runs, and all its own mounts can be written. */
+  readonly isIdle: boolean
   /** As Node names it. */
   readonly arch: string
 }
@@ -38,9 +48,14 @@ const SYSTEM_CALLS = {
   unshare: [272, 97],
 } as const
 
-export function planOf(machine: QemuMachine, { arch, cards, command, folder, groups }: Terms): Step[] {
+export function planOf(machine: QemuMachine, terms: Terms): Step[] {
+  const { arch, cards, folder, groups, members } = terms
   const { name, spec, vm } = machine
-  const etc = hostFiles(name, cards, command.system)
+  const isSystem = members[0]?.command.system === true
+  const sidecars = members.flatMap(({ sidecar }) => sidecar ?? [])
+  // The network answers with a name only while the VM is healthy, which its members may need each other for.
+  const aliases = sidecars.length === 0 ? [] : [...sidecars, ...(spec.services ?? [])].flatMap(spellingsOf)
+  const etc = hostFiles(name, cards, isSystem, aliases)
   const markOf = (slot: number): string => folder.file(`formatting${slot}`)
   const calls = Object.entries(SYSTEM_CALLS).flatMap(([call, [x64, arm64]]) => [
     call,
@@ -64,26 +79,97 @@ export function planOf(machine: QemuMachine, { arch, cards, command, folder, gro
     ['helper', 'storage daemon', ...daemonOf(machine, folder)],
     ['namespaces', IDS.size],
     ...Object.entries(etc).map(([path, text]): Step => ['etc', basename(path), text]),
-    ...cardSteps(name, cards, command.system),
+    ...cardSteps(name, cards, isSystem),
     ['wait', 'daemon'],
-    ['root', markOf(CHANGES_SLOT)],
-    ...volumesOf(spec).map(({ mount, readOnly, slot }): Step => [
-      'volume',
-      slot,
-      markOf(slot),
-      mount,
-      readOnly ? 1 : 0,
-    ]),
+    ['changes', markOf(CHANGES_SLOT), ...sidecars],
+    ...slotted(spec).flatMap((disk): Step[] =>
+      disk.slot === CHANGES_SLOT || isImageOf(spec, disk) ? [] : [['disk', disk.slot, markOf(disk.slot)]],
+    ),
     ...groupSteps(groups),
-    ['config', JSON.stringify(runcConfig(machine, command, groups, Object.keys(etc)))],
+    ...(sidecars.length === 0 ? [] : [['limits', ...sharedLimits(spec)] as const]),
     ['console', folder.serialLog, folder.socket('console')],
-    command.system ? ['terminal'] : ['pipes', command.user.uid],
+    ...members.flatMap((member) => memberSteps(machine, member, Object.keys(etc), terms)),
     [
-      'supervise',
-      command.stopSignal,
+      terms.isIdle ? 'idle' : 'supervise',
       `it has run out of memory, with a limit of ${spec.memoryMiB} MiB; \`godwit vm set ${name} --memory SIZE\` changes that`,
     ],
   ]
+}
+
+/** @param etc Paths of the files that the host writes. */
+function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string[], terms: Terms): Step[] {
+  const { command, emptying, sidecar, slot } = member
+  const [id, bundle] = [idOf(sidecar), bundleOf(sidecar)]
+  const mounts = mountsOf(machine.spec, member).map((mount, at) => ({
+    ...mount,
+    source: mount.tmpfs ? undefined : `${id}.${at}`,
+  }))
+  const ofHost = etc
+    .filter((path) => mounts.every((mount) => mount.path !== path))
+    .map((path) => ({ path, source: `etc/${basename(path)}` }))
+  const groups =
+    terms.members.length === 1 ? terms.groups : { ...terms.groups, path: `${terms.groups.path}/${id}` }
+  // runc looks for the program also if it starts none.
+  const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
+  // Up to layout 3 an older host may mount it, which would not find a renamed folder.
+  const isWhole = command.system && (machine.spec.machine ?? 1) >= 4
+  const names = ofHost.filter(({ path }) => command.system && /^\/etc\/host(s|name)$/.test(path))
+  return [
+    [
+      'root',
+      slot,
+      bundle,
+      sidecar === undefined ? '.' : `sidecars/${sidecar}`,
+      isWhole ? 1 : 0,
+      emptying,
+      ...command.volumes,
+    ],
+    ...mounts.flatMap((mount) => mountSteps(mount, member, terms)),
+    [
+      'config',
+      bundle,
+      JSON.stringify(runcConfig(machine, process, groups, [...mounts, ...ofHost])),
+      ...names.map((each) => `,${JSON.stringify(bindText(each))}`),
+    ],
+    command.system ? ['terminal'] : ['pipes', command.user.uid],
+    ['member', id, bundle, command.stopSignal, sidecar ?? ''],
+  ]
+}
+
+function mountSteps(
+  mount: Mount & { source: string | undefined },
+  { command, sidecar, slot: image }: Planned,
+  terms: Terms,
+): Step[] {
+  const { folder, path, slot, source = '', subpath = '', text } = mount
+  const { gid, uid } = command.user
+  const isReadOnly = Number(mount.readOnly === true && !terms.isIdle)
+  if (slot !== undefined)
+    return [
+      [
+        'volume',
+        source,
+        isReadOnly,
+        slot,
+        subpath,
+        `disks/${image}`,
+        path,
+        Number(mount.seed !== false),
+        uid,
+        gid,
+      ],
+    ]
+  if (text !== undefined) {
+    const content = mount.expand === true ? expanded(text, command.env) : text
+    const [name, mode] = [
+      hash('sha256', `${sidecar} ${path}`).slice(0, 32),
+      mount.executable === true ? 0o755 : 0o644,
+    ]
+    return [['text', source, isReadOnly, name, hash('sha256', `${mode} ${content}`), content, mode, uid, gid]]
+  }
+  if (folder === undefined) return []
+  const [, top = '', onlyRead] = /^(.*?)(:ro)?$/s.exec(terms.folders[folder] ?? '') ?? []
+  return [['folder', source, Number(mount.readOnly === true || onlyRead !== undefined), top, subpath, folder]]
 }
 
 const groupSteps = ({ folders, hybrid, path }: Groups): Step[] =>
@@ -102,9 +188,9 @@ const daemonOf = ({ disks, spec }: QemuMachine, folder: MachineFolder): string[]
   '--monitor=qmp',
   ...disks.flatMap(diskBlock).map((word) => (word === '-blockdev' ? '--blockdev' : word)),
   ...slotted(spec).map(
-    ({ slot }) =>
+    ({ sidecar, slot }) =>
       `--export=type=fuse,id=export${slot},node-name=disk${slot},mountpoint=${HOME}/export${slot},` +
-      `writable=${slot === IMAGE_SLOT ? 'off' : 'on'},allow-other=off`,
+      `writable=${isImageOf(spec, { sidecar, slot }) ? 'off' : 'on'},allow-other=off`,
   ),
 ]
 

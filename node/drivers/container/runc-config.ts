@@ -1,8 +1,6 @@
 /** The config.json of a container, which says what confines it. docs/guides/containers.md describes the same. Pure. */
-import { basename } from 'node:path'
 import type { ContainerProcess } from '../../vm/container-process.ts'
-import { MIB, type SlottedDisk, slotted } from '../../vm/disk-slots.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import { MIB } from '../../vm/disk-slots.ts'
 import type { MachineConfig } from '../guests.ts'
 import type { Groups } from './groups.ts'
 import { seccompOf } from './seccomp.ts'
@@ -16,6 +14,8 @@ export const IDS = { first: 0x4000_0000, size: 2 ** 18, ranges: 2_048 }
 /** Processes and threads, for each CPU. A host may have only 32,768 ids. */
 const TASKS_PER_CPU = 2_048
 const CPU_PERIOD_US = 100_000
+/** What runc makes of the shares in groups.ts. */
+const CPU_WEIGHT = 10
 /** A host without memory loses a process of a container before a storage daemon or its peer. */
 const OOM_SCORE = 200
 
@@ -30,18 +30,24 @@ const MASKED = ['acpi', 'kcore', 'keys', 'latency_stats', 'sched_debug', 'scsi',
 )
 const READ_ONLY = ['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map((name) => `/proc/${name}`)
 
-/** An outer one before those inside it. */
-export const volumesOf = (spec: VmSpec): (SlottedDisk & { mount: string })[] =>
-  slotted(spec)
-    .flatMap(({ mount, ...disk }) => (mount === undefined ? [] : { ...disk, mount }))
-    .toSorted((a, b) => a.mount.length - b.mount.length)
+/** The name of a member for runc, and its folder in HOME. The first has the names that it has had without sidecars. */
+export const idOf = (sidecar: string | undefined): string =>
+  sidecar === undefined ? 'it' : `with-${sidecar}`
+export const bundleOf = (sidecar: string | undefined): string => (sidecar === undefined ? '.' : idOf(sidecar))
 
-/** @param etc Paths of the files that the host writes. */
+/** `source`: in HOME; without it a tmpfs. runc resolves the links in `path` inside the container's root. */
+export type Bind = { readonly path: string; readonly source?: string | undefined }
+
+export const bindText = ({ path, source }: Bind): object =>
+  source === undefined
+    ? mount(path, 'tmpfs', 'nosuid,nodev,mode=1777')
+    : mount(path, 'bind', 'rbind', `${HOME}/${source}`)
+
 export function runcConfig(
   { name, spec }: Pick<MachineConfig, 'name' | 'spec'>,
   { argv, env, system, user, workdir }: ContainerProcess,
   groups: Groups,
-  etc: readonly string[],
+  binds: readonly Bind[],
 ): object {
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')
@@ -64,8 +70,7 @@ export function runcConfig(
     mounts: [
       ...kernelMounts(limit),
       ...(system ? systemMounts(groups) : [mount('/sys/fs/cgroup', 'cgroup', `${PLAIN},ro`)]),
-      ...volumesOf(spec).map((volume) => bind(volume.mount, `view${volume.slot}`)),
-      ...etc.map((path) => bind(path, `etc/${basename(path)}`)),
+      ...binds.map(bindText),
     ],
     linux: {
       namespaces: [
@@ -94,6 +99,20 @@ export function runcConfig(
   }
 }
 
+/** With sidecars each member has a group below that of the VM. These files give that one the same limits, in either version. */
+export function sharedLimits({ cpus, memoryMiB }: MachineConfig['spec']): (number | string)[] {
+  const [bytes, quota] = [memoryMiB * MIB, cpus * CPU_PERIOD_US]
+  return Object.entries({
+    'memory.max': bytes,
+    'memory.swap.max': 0,
+    'cpu.max': `${quota} ${CPU_PERIOD_US}`,
+    'cpu.weight': CPU_WEIGHT,
+    'memory.limit_in_bytes': bytes,
+    'memory.memsw.limit_in_bytes': bytes,
+    'cpu.cfs_quota_us': quota,
+  }).flat()
+}
+
 const PLAIN = 'nosuid,noexec,nodev'
 
 const mount = (destination: string, type: string, options: string, source = type): object => ({
@@ -102,10 +121,6 @@ const mount = (destination: string, type: string, options: string, source = type
   source,
   options: options.split(','),
 })
-
-/** runc resolves the links in `destination` inside the container's root. */
-const bind = (destination: string, name: string): object =>
-  mount(destination, 'bind', 'bind', `${HOME}/${name}`)
 
 /** Parallel queries of PostgreSQL need a large /dev/shm. What is in it counts as the container's memory. */
 const kernelMounts = (memoryBytes: number): object[] => [
@@ -121,5 +136,5 @@ const kernelMounts = (memoryBytes: number): object[] => [
 const systemMounts = ({ hasV2 }: Groups): object[] => [
   mount('/sys/fs/cgroup', hasV2 ? 'cgroup2' : 'cgroup', PLAIN),
   mount('/run', 'tmpfs', 'nosuid,nodev,mode=755'),
-  bind('/dev/console', 'console'),
+  bindText({ path: '/dev/console', source: 'console' }),
 ]

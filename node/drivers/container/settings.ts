@@ -1,4 +1,4 @@
-/** Reads the settings of a container's image, at the end of its first disk. */
+/** Reads the settings of a container's image, at the end of that disk. */
 import { dirname } from 'node:path'
 import { readSettings } from '../../../storage/files/containers/read-settings.ts'
 import {
@@ -17,11 +17,15 @@ export type SettingsStores = Parameters<typeof readSettings>[0]
 /** The store is quicker, but may have dropped the image since the disk was made. */
 export async function settingsOf(
   { disks: files, name, vm }: QemuMachine,
+  slot: number,
   disks: Disks,
   stores: SettingsStores,
 ): Promise<ContainerSettings> {
-  const [disk, file] = [disks.stateOf(vm)?.[IMAGE_SLOT], files[IMAGE_SLOT]]
-  const refusal = qemuFailure(name, 'its first disk is not the image of a container')
+  const [disk, file] = [disks.stateOf(vm)?.[slot], files[slot]]
+  const refusal = qemuFailure(
+    name,
+    `its ${slot === IMAGE_SLOT ? 'first disk' : `disk ${slot}`} is not the image of a container`,
+  )
   if (disk === undefined || file === undefined) throw refusal
   return readSettings(stores, disk.image).catch(async () => {
     const content = await openOverlay(

@@ -12,7 +12,6 @@ import { dirname, join } from 'node:path'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { must } from '../../../protocols/outcome.ts'
 import type { ContainerSettings } from '../../../storage/images/container-settings.ts'
-import { textOf } from '../../base/files.ts'
 import { bytesMovedBelow, isAlive, signalProcess } from '../../base/processes.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { macOf } from '../network/mac.ts'
@@ -44,9 +43,13 @@ import { type Card, networkCard, userCard } from './cards.ts'
 import { homeOf } from './container.ts'
 import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
 import { whyNoContainers } from './needs.ts'
-import { planOf, writePlan } from './plan.ts'
+import { type Planned, planOf, writePlan } from './plan.ts'
 import { IDS } from './runc-config.ts'
 import { checkRoom } from './room.ts'
+import { foldersOf } from '../../vm/container-folders.ts'
+import { membersOf } from '../../vm/container-members.ts'
+import { portOf } from '../network/linux/bridge-ports.ts'
+import { emptyingOf } from '../qemu/disk-folder/emptying.ts'
 
 /** Without a byte read or written by CHECKERS, which take hours for a large volume and should not be interrupted. */
 const STALL_MS = 1_800_000
@@ -63,23 +66,40 @@ const UNSHARE = ['--mount', '--propagation=slave', '--pid', '--kill-child']
 const SUPERVISOR = join(import.meta.dirname, 'supervisor.pl')
 
 export type Host = {
-  readonly settingsOf: (machine: QemuMachine) => Promise<ContainerSettings>
+  readonly settingsOf: (machine: QemuMachine, slot: number) => Promise<ContainerSettings>
+  readonly folders: Readonly<Record<string, string>>
   readonly taps?: Taps
   readonly work: WorkInProgress
 }
 
-/** Resolves once its command has started. That may have ended again. */
+/** Resolves once its command has started. That may have ended again. @param isIdle It only mounts its disks, until it is killed. */
 export async function startContainer(
   machine: QemuMachine,
   folder: MachineFolder,
   host: Host,
+  isIdle = false,
 ): Promise<{ record: MachineRecord; processes: Processes }> {
   const { epoch, name, spec, vm } = machine
-  await checkStart(machine, folder)
-  const command = must(processOf(await host.settingsOf(machine), { ...spec, name }, spec.cloudInit?.userData))
-  if (Math.max(command.user.uid, ...command.user.groups) >= IDS.size)
-    throw qemuFailure(name, `its user and groups need ids below ${IDS.size}, or \`isolation: vm\``)
-  const cards = await cardsOf(machine, host.taps)
+  await checkStart(isIdle ? { ...machine, spec: { ...spec, nics: [] } } : machine, folder)
+  const missing = foldersOf(spec).find((each) => !Object.hasOwn(host.folders, each))
+  if (missing !== undefined)
+    throw qemuFailure(name, `its host has no folder ${missing}: add it to \`folders\` in its configuration`)
+  const members: Planned[] = []
+  for (const member of membersOf(spec)) {
+    const settings = await host.settingsOf(machine, member.slot)
+    const command = must(
+      processOf(
+        settings,
+        { ...spec, container: member.keys, name },
+        spec.cloudInit?.userData,
+        member.sidecar,
+      ),
+    )
+    if (Math.max(command.user.uid, ...command.user.groups) >= IDS.size)
+      throw qemuFailure(name, `its user and groups need ids below ${IDS.size}, or \`isolation: vm\``)
+    members.push({ ...member, command, emptying: emptyingOf(machine, member.slot) })
+  }
+  const cards = isIdle ? [] : await cardsOf(machine, host.taps)
   const disks = await Promise.all(
     machine.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
   )
@@ -100,11 +120,15 @@ export async function startContainer(
     startedAt: new Date().toISOString(),
     served: servedAmong(disks),
     spec: writeSpec(withoutUserData(spec)),
+    ...(isIdle && { isIdle }),
   }
   try {
     await writeRecord(folder, record, token)
     await mkdir(dirname(folder.socket('console')), { recursive: true, mode: 0o700 })
-    const plan = planOf({ ...machine, disks }, { folder, command, cards, groups, arch: process.arch })
+    const plan = planOf(
+      { ...machine, disks },
+      { folder, members, cards, groups, folders: host.folders, isIdle, arch: process.arch },
+    )
     await writeFile(folder.file('plan'), writePlan(plan), { mode: 0o600 })
     const args = [...UNSHARE, 'perl', SUPERVISOR, folder.file('plan')]
     const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'unshare', args })
@@ -113,7 +137,7 @@ export async function startContainer(
       whileChecking(processes.guest.pid, onProgress, async () => runs() || !(await isAlive(processes.guest))),
     )
     const hasRun = runs() || (await messages(folder)).includes('started')
-    if (hasRun && !(await failsAtOnce(folder))) return { record, processes }
+    if (hasRun && (isIdle || !(await failsAtOnce(folder)))) return { record, processes }
     await signalProcess(processes.guest, 'SIGKILL')
     throw await startFailure(
       folder,
@@ -179,11 +203,10 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promi
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
     if (bridge === undefined) return userCard(nic)
-    const number = (file: string): number => Number(textOf(`/sys/class/net/${bridge}/${file}`))
-    if (number('mtu') === 0) throw qemuFailure(name, `its host has no bridge ${bridge}`)
     // Linux removes the port of an earlier start some time after its end.
-    const port = { name: `gwc${randomUUID().slice(-10)}`, untagged: number('bridge/default_pvid') }
-    return { ...nic, mtu: number('mtu'), port }
+    const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
+    if (port.mtu === 0) throw qemuFailure(name, `its host has no bridge ${bridge}`)
+    return { ...nic, mtu: port.mtu, port }
   })
   return Promise.all(cards)
 }

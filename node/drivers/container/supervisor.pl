@@ -1,4 +1,4 @@
-# The supervisor of one container. It is process 1 of a namespace that has the container and all its helpers, so none of them outlives
+# The supervisor of one container and its sidecars, its *members*. It is process 1 of a namespace that has the container and all its helpers, so none of them outlives
 # it, and neither does a mount. It performs the steps of plan.ts, and then relays the container's output until that has ended. In Perl,
 # because neither sh nor Node has these system calls, and it takes 2 MiB.
 #
@@ -19,7 +19,10 @@ my $REPEAT_SECONDS = 60;
 my ($O_RDWR, $O_CREAT, $O_NOCTTY, $O_NONBLOCK, $F_SETFL) = (2, 0100, 0400, 04000, 4);
 my ($CLONE_NEWNS, $CLONE_NEWUSER, $CLONE_NEWNET, $MS_BIND) = (0x20000, 0x10000000, 0x40000000, 4096);
 my @RUNC = qw(runc --root runc --log runc.log);
-my (%helpers, @kept, @groups, @at_boot, $log_path, $log, $listener, $client, $output, $input, @stdio, $is_system);
+# With sidecars a member that fails starts again alone, after a pause that doubles. All end when one has failed so often without having
+# run for a while.
+my ($FAILURES_MAX, $WELL_SECONDS) = (6, 60);
+my (%helpers, @kept, @groups, @limits, @at_boot, $log_path, $log, $listener, $client, @members, %next, $is_system);
 
 sub text { open my $in, '<', $_[0] or return ''; local $/; <$in> }
 sub put { my $out; open($out, '>', $_[0]) && print($out $_[1]) && close($out) or die "$_[0]: $!\n" }
@@ -111,7 +114,14 @@ $STEP{namespaces} = sub {
 
 $STEP{etc} = sub { put("etc/$_[0]", $_[1]); chmod 0644, "etc/$_[0]"; chown $FIRST_ID, $FIRST_ID, "etc/$_[0]" };
 $STEP{script} = sub { put(@_); chmod 0755, $_[0] };
-$STEP{config} = sub { put('config.json', $_[0] =~ s/"hostID":-1/"hostID":$FIRST_ID/gr) };
+$STEP{limits} = sub { @limits = @_ };
+
+# A system that was imported from Proxmox keeps its own names, so the mounts in @names are left out.
+$STEP{config} = sub {
+  my ($bundle, $text, @names) = @_;
+  if (inside('disks/0', 'etc/vzdump/pct.conf')) { $text =~ s/\Q$_// for @names }
+  put("$bundle/config.json", $text =~ s/"hostID":-1/"hostID":$FIRST_ID/gr);
+};
 
 # A program without which the container ends. It gets a mount namespace of its own: a storage daemon that was the last process in that of
 # its own disks would unmount them as it dies, and wait for itself.
@@ -120,6 +130,7 @@ $STEP{helper} = sub {
   $helpers{ spawn(sub { sys('unshare', $CLONE_NEWNS); output_to("$name.log") }, @command) } = $name;
 };
 $STEP{wait} = \&wait_for;
+$STEP{backlog} = sub { status_of($^X, $_[0], grep $helpers{$_} eq $_[1], keys %helpers) };
 
 # One request to slirp4netns.
 $STEP{ask} = sub {
@@ -142,47 +153,74 @@ $STEP{console} = sub {
 
 # They belong to the command's user, who may open /dev/stdout again.
 $STEP{pipes} = sub {
-  pipe($stdio[0], $input) && pipe($output, $stdio[1]) or die "pipe: $!\n";
-  chown $FIRST_ID + $_[0], $FIRST_ID, @stdio;
+  pipe($next{stdin}, $next{input}) && pipe($next{output}, $next{stdout}) or die "pipe: $!\n";
+  chown $FIRST_ID + $_[0], $FIRST_ID, @next{qw(stdin stdout)};
 };
 
 # `console` becomes /dev/console of a system.
 $STEP{terminal} = sub {
   my ($TIOCSPTLCK, $TIOCGPTN, $number) = (0x40045431, 0x80045430, pack 'i', 0);
-  sysopen $output, '/dev/ptmx', $O_RDWR | $O_NOCTTY or die "/dev/ptmx: $!\n";
+  sysopen my $output, '/dev/ptmx', $O_RDWR | $O_NOCTTY or die "/dev/ptmx: $!\n";
   ioctl $output, $_, $number or die "/dev/ptmx: $!\n" for $TIOCSPTLCK, $TIOCGPTN;
   my $path = '/dev/pts/' . unpack 'i', $number;
   sysopen my $terminal, $path, $O_RDWR | $O_NOCTTY or die "$path: $!\n";
   chown $FIRST_ID, $FIRST_ID, $terminal;
   put('console', ''), bind_at($path, 'console');
-  ($is_system, $input, @stdio) = (1, $output, $terminal, $terminal);
+  ($is_system, @next{qw(input output stdin stdout)}) = (1, $output, $output, $terminal, $terminal);
 };
 
+# Follows `pipes` or `terminal`. $name is empty for the first.
+$STEP{member} = sub {
+  @next{qw(id bundle signal name)} = @_;
+  fcntl $_, $F_SETFL, $O_NONBLOCK for @next{qw(input output)};
+  push @members, {%next};
+  %next = ();
+};
+
+sub who { $_[0]{name} ne '' ? "its sidecar $_[0]{name}" : 'its command' }
+
 sub runc {
+  my ($member, @words) = @_;
   # The container reads its limits in the groups that runc makes.
-  waitpid spawn(sub { umask 022; open STDIN, '<&', $stdio[0]; open $_, '>&', $stdio[1] for \*STDOUT, \*STDERR }, @RUNC, @_), 0;
+  my $prepare = sub { umask 022; open STDIN, '<&', $member->{stdin}; open $_, '>&', $member->{stdout} for \*STDOUT, \*STDERR };
+  waitpid spawn($prepare, @RUNC, @words, $member->{id}), 0;
   return if $? == 0;
   my $why = last_line('runc.log') =~ /msg="(?:runc \w+ failed: )?(?:unable to start container process: )?(.*)"/ ? $1 : 'runc ' . ending($?);
-  die 'its command cannot start: ' . ($why =~ s/\\"/"/gr) . "\n";
+  die who($member) . ' cannot start: ' . ($why =~ s/\\"/"/gr) . "\n";
 }
 
-# Returns the container's process 1, which becomes a child of this one.
+# Its process 1 becomes a child of this one. With $is_idle that waits before its command.
 sub boot {
+  my ($member, $is_idle) = @_;
+  my $file = "$member->{bundle}/init";
   run(@$_) for @at_boot;
-  runc($is_system ? 'create' : qw(run --detach), qw(--pid-file init it));
-  if ($is_system) {
+  runc($member, qw(delete --force)) if -e "runc/$member->{id}";
+  runc($member, $is_system || $is_idle ? 'create' : qw(run --detach), '--bundle', $member->{bundle}, '--pid-file', $file);
+  if ($is_system && !$is_idle) {
     # Its init may make groups below its own. The files with the limits stay the host's.
     for my $group (grep { -e "$_/cgroup.controllers" || m{^/sys/fs/cgroup/systemd/} } @groups) {
       chown $FIRST_ID, $FIRST_ID, map "$group/$_", qw(. cgroup.procs cgroup.threads cgroup.subtree_control tasks);
     }
-    runc(qw(start it));
+    runc($member, 'start');
   }
-  text('init') + 0 or die "runc has named no process\n";
+  @$member{qw(pid since)} = (text($file) + 0 || die("runc has named no process\n"), uptime());
+  while (my ($name, $value) = splice @limits, 0, 2) { put($_, $value) for grep -e, map "$_/$name", @groups }
 }
 
-# Neither a full disk nor a slow reader holds the container up: they lose output.
-sub relay_output {
-  sysread $output, my $bytes, 65536 or return 0;
+sub boot_all {
+  boot($_, @_) for @members;
+  put('started', $members[0]{pid});
+  syswrite STDOUT, "started\n";
+}
+
+# Neither a full disk nor a slow reader holds the container up: they lose output. The lines of a sidecar begin with its name.
+sub show {
+  my ($member, $bytes) = @_;
+  if ($member->{name} ne '') {
+    my $is_inside = $member->{is_inside};
+    $member->{is_inside} = $bytes !~ /\n\z/;
+    $bytes = ($is_inside ? '' : "$member->{name} | ") . $bytes =~ s/\n(?!\z)/\n$member->{name} | /gr;
+  }
   if (-s $log >= $LOG_BYTES_MAX) {
     my $next;
     rename($log_path, "$log_path.1") && open($next, '>>', $log_path) ? ($log = $next) : truncate $log, 0;
@@ -191,6 +229,8 @@ sub relay_output {
   syswrite $client, $is_system ? $bytes : $bytes =~ s/\n/\r\n/gr if $client;
   1;
 }
+
+sub relay_output { my $bytes; sysread($_[0]{output}, $bytes, 65536) && show($_[0], $bytes) }
 
 # A pipe has no line discipline, so its echo is made here.
 sub read_keys {
@@ -211,65 +251,97 @@ sub hears {
 sub oom_kills { join('', map text($_), map { ("$_/memory.events", "$_/memory.oom_control") } @groups) =~ /^oom_kill (\d+)/m && $1 }
 sub bits_of { my $bits = ''; vec($bits, fileno $_, 1) = 1 for grep $_, @_; $bits }
 
-# Until process 1 has ended. Returns its status and the last order: `stop`, `kill` or `reset`.
+# What follows when a member has ended unasked: undefined if the others go on, else `stop`, `reset`, or why all have failed.
+sub after_end {
+  my ($member, $status, $why) = @_;
+  # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
+  return $member == $members[0] ? 'stop' : undef if $status == 0 || $is_system && $status == 2;
+  # A system that reboots at once must not keep its host busy.
+  nap(1), return 'reset' if $is_system && $status == 1;
+  $member->{failures} = 0 if uptime() > $member->{since} + $WELL_SECONDS;
+  return $why if @members == 1 || ++$member->{failures} > $FAILURES_MAX;
+  $member->{again_at} = uptime() + 2**($member->{failures} - 1);
+  show($member, "godwit: $why, and starts again\n");
+  undef;
+}
+
+# Until all members have ended. Returns the last order, `stop`, `kill` or `reset`, or why they have failed.
 sub watch {
-  my ($init, $orders, $signal) = @_;
-  my ($status, $order, $ordered_at, $deaf_at, $keys);
+  my ($orders, $out_of_memory) = @_;
+  my ($first, $order, $ordered_at, $failure, $keys) = $members[0];
+  my $obey = sub {
+    my ($word) = @_;
+    return if !defined $word || $order eq 'kill' || $order eq $word && uptime() < $ordered_at + $REPEAT_SECONDS;
+    ($failure, $word) = ($word, 'stop') if $word =~ / /;
+    ($order, $ordered_at) = ($word, uptime());
+    for my $member (grep $_->{pid}, @members) { $order eq 'stop' ? ($member->{is_asked} = 0) : kill 'KILL', $member->{pid} }
+  };
+  delete @$_{qw(is_asked again_at)} for @members;
   while (1) {
+    my %ended;
     while ((my $pid = waitpid -1, 1) > 0) {
-      $status = $? if $pid == $init;
+      $ended{$pid} = $?;
       die lost(delete $helpers{$pid}) if $helpers{$pid};
     }
     # After the wait, because the peer kills right after its order.
     sysread $orders, my $words, 4096;
-    for (split ' ', $words) {
-      next if $order eq 'kill' || $order eq $_ && uptime() < $ordered_at + $REPEAT_SECONDS;
-      ($order, $ordered_at) = ($_, uptime());
-      $order eq 'stop' ? ($deaf_at = $ordered_at + $DEAF_SECONDS) : kill 'KILL', $init;
+    $obey->($_) for split ' ', $words;
+    for my $member (@members) {
+      if (defined(my $status = $ended{ $member->{pid} })) {
+        delete $member->{pid};
+        unlink "$member->{bundle}/init";
+        my $why = who($member) . ' ' . ending($status) . (oom_kills() ? ": $out_of_memory" : '');
+        $obey->(scalar after_end($member, $status, $why)) if !$order;
+      } elsif (!$order && $member->{again_at} && uptime() > $member->{again_at}) {
+        delete $member->{again_at};
+        $member->{since} = uptime();
+        eval { boot($member); put('started', $first->{pid}) if $member == $first; 1 } or $obey->(scalar after_end($member, 256, $@ =~ s/\n//r));
+      }
     }
-    return ($status, $order) if defined $status;
-    # One that has just started gets its handler soon.
-    if ($deaf_at) {
-      if (hears($init, $signal)) { undef $deaf_at } elsif (!$is_system && uptime() > $deaf_at) { kill 'KILL', $init }
-      kill $signal, $init;
+    return $order eq 'stop' && $failure || $order if $order && !grep $_->{pid}, @members;
+    for my $member (grep { $_->{pid} && $order eq 'stop' } @members) {
+      # Nobody is left to kill the others of a member that has failed.
+      kill 'KILL', $member->{pid} if $failure && uptime() > $ordered_at + $REPEAT_SECONDS;
+      next if $member->{is_asked};
+      # One that has just started gets its handler soon.
+      $member->{is_asked} = hears(@$member{qw(pid signal)});
+      kill 'KILL', $member->{pid} if !$member->{is_asked} && !$is_system && uptime() > $ordered_at + $DEAF_SECONDS;
+      kill $member->{signal} + 0, $member->{pid};
     }
-    my ($readable, $writable) = (bits_of($output, $orders, $listener, !length $keys && $client), bits_of(length $keys && $input));
+    my $readable = bits_of(map($_->{output}, @members), $orders, $listener, !length $keys && $client);
+    my $writable = bits_of(length $keys && $first->{input});
     # SIGCHLD ends this wait, unless it came just before.
-    select($readable, $writable, undef, $order ? 0.1 : 2) > 0 or next;
-    relay_output() if vec $readable, fileno $output, 1;
+    select($readable, $writable, undef, $order || grep($_->{again_at}, @members) ? 0.1 : 2) > 0 or next;
+    relay_output($_) for grep vec($readable, fileno $_->{output}, 1), @members;
     $keys = read_keys() if $client && vec $readable, fileno $client, 1;
-    substr $keys, 0, syswrite($input, $keys), '' if length $keys;
+    substr $keys, 0, syswrite($first->{input}, $keys), '' if length $keys;
     accept($client, $listener) && fcntl $client, $F_SETFL, $O_NONBLOCK if vec $readable, fileno $listener, 1;
   }
 }
 
 # Returns the exit status.
-$STEP{supervise} = sub {
-  my ($signal, $out_of_memory) = @_;
+sub supervise {
+  my ($is_idle, $out_of_memory) = @_;
   sys('mknodat', -100, 'orders', 010600, 0);
   sysopen my $orders, 'orders', $O_RDWR | $O_NONBLOCK or die "orders: $!\n";
-  fcntl $_, $F_SETFL, $O_NONBLOCK for $input, $output;
   while (1) {
-    my $init = boot();
-    put('started', $init);
-    syswrite STDOUT, "started\n";
-    my ($status, $order) = do { local $SIG{CHLD} = sub { }; watch($init, $orders, $signal + 0) };
-    return 137 if $order eq 'kill';
-    # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
-    return 0 if $order eq 'stop' || $status == 0 || $is_system && $status == 2;
-    if ($order ne 'reset' && !($is_system && $status == 1)) {
-      die 'its command ' . ending($status) . (oom_kills() ? ": $out_of_memory" : '') . "\n";
-    }
-    runc(qw(delete --force it));
-    # A system that reboots at once must not keep its host busy.
-    nap(1) if $order ne 'reset';
+    boot_all($is_idle);
+    my $end = do { local $SIG{CHLD} = sub { }; watch($orders, $out_of_memory) };
+    return $end eq 'kill' ? 137 : 0 if $end eq 'kill' || $end eq 'stop';
+    die "$end\n" if $end ne 'reset';
   }
-};
+}
+$STEP{supervise} = sub { supervise(0, @_) };
+$STEP{idle} = sub { supervise(1, @_) };
 
 # Also after a step has failed.
 sub clean_up {
-  status_of(@RUNC, qw(delete --force it)) if -e 'runc/it';
-  1 while -e 'orders' && relay_output();
+  # One of `vm cp` would keep the disks mounted.
+  kill 'KILL', grep { /^\d+$/ && text("/proc/$_/comm") eq "tar\n" } entries_of('/proc');
+  for my $member (@members) {
+    status_of(@RUNC, qw(delete --force), $member->{id}) if -e "runc/$member->{id}";
+    1 while relay_output($member);
+  }
   unmount_all();
   # The storage daemon stores its bitmaps now.
   kill 'TERM', keys %helpers;

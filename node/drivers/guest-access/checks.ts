@@ -5,7 +5,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { all, firstFound, orAfter } from '../../base/tasks.ts'
 import { type Guest, guestAddresses, type GuestAddresses } from './addresses.ts'
 import type { CommandResult, GuestPort, ServerAddress } from '../guest-port.ts'
-import { type ServerCheck, serverOf } from '../../vm/check-text.ts'
+import { commandOf, type ServerCheck, serverOf } from '../../vm/check-text.ts'
 
 type Ports = { readonly clock: Clock; readonly guests: GuestPort }
 
@@ -61,7 +61,11 @@ function runCommand(
     end(`no answer within ${timeoutMs / 1_000} s`)
   }
   const finish = orAfter(clock, timeoutMs, late, end)
-  const command = { path: '/bin/sh', args: ['-c', text], input: new Uint8Array(0) }
+  const {
+    sidecar,
+    words: [path = '', ...args],
+  } = commandOf(text, guest.spec.os)
+  const command = { path, args, sidecar, input: new Uint8Array(0) }
   const stop = guests.run(guest, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
 }
 

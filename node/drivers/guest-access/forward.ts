@@ -12,8 +12,19 @@ import { type Splice, splice } from './splice.ts'
 /** Addresses on bridges that are tried; each may take seconds. */
 const ADDRESSES_MAX = 3
 
+export const forward = (guests: GuestPort, guest: Guest, port: number, channel: Channel): GuestStream =>
+  joinSocket(
+    (done) => dial(guests, guest, port, done),
+    channel,
+    ({ errored }) => unreachable(guest, port, errored === null ? 'ended' : 'the connection was reset'),
+  )
+
 /** The operator's end closes the channel, after `exit` or `bye`: a close from here could lose data in flight. */
-export function forward(guests: GuestPort, guest: Guest, port: number, channel: Channel): GuestStream {
+export function joinSocket(
+  open: (done: Done<GuestSocket>) => void,
+  channel: Channel,
+  whyCut: (socket: GuestSocket) => Failure,
+): GuestStream {
   let joined: Splice | undefined
   let isClosed = false
   const stream = new GuestStream(channel, {
@@ -23,7 +34,7 @@ export function forward(guests: GuestPort, guest: Guest, port: number, channel: 
   })
   const fail = (failure: Failure): void => stream.end({ kind: 'bye', failure: encodeFailure(failure) })
   channel.onClose(() => (isClosed = true))
-  dial(guests, guest, port, (outcome) => {
+  open((outcome) => {
     if (!outcome.ok) return fail(outcome.failure)
     const socket = outcome.value
     if (isClosed) return void socket.destroy()
@@ -31,7 +42,7 @@ export function forward(guests: GuestPort, guest: Guest, port: number, channel: 
     socket.on('error', () => {})
     socket.on('close', () => {
       if (socket.readableEnded) stream.end({ kind: 'exit', code: 0 })
-      else fail(unreachable(guest, port, socket.errored === null ? 'ended' : 'the connection was reset'))
+      else fail(whyCut(socket))
     })
     stream.control({ kind: 'connected' })
     joined = splice(stream, socket, socket)

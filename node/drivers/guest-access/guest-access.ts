@@ -21,9 +21,9 @@ import type { Events } from '../../base/events/event-log.ts'
 import type { Guest } from './addresses.ts'
 import { tryChecks } from './checks.ts'
 import { ConsoleHub, endWith, type Watcher } from './console-hub.ts'
-import type { GuestPort, GuestVm, Wire } from '../guest-port.ts'
+import type { GuestPort, GuestSocket, GuestVm, Wire } from '../guest-port.ts'
 import type { Reading } from '../point-files.ts'
-import { forward } from './forward.ts'
+import { forward, joinSocket } from './forward.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
 import { isCommand } from '../../vm/check-text.ts'
@@ -40,7 +40,13 @@ export type Visit = {
   | { readonly kind: 'console'; readonly mayType: boolean; readonly takes: boolean }
   | { readonly kind: 'screen' }
   | { readonly kind: 'forward'; readonly spec: Guest['spec']; readonly port: number }
-  | { readonly kind: 'exec'; readonly path: string; readonly args: readonly string[] }
+  | {
+      readonly kind: 'exec'
+      readonly path: string
+      readonly args: readonly string[]
+      readonly sidecar?: string | undefined
+    }
+  | { readonly kind: 'copy'; readonly does: string; readonly open: (done: Done<GuestSocket>) => void }
   | {
       readonly kind: 'files'
       readonly read: (take: (bytes: Uint8Array) => boolean, done: Done<void>) => Reading
@@ -188,6 +194,11 @@ export class GuestAccess {
         return this.#files(visit, channel, note)
       case 'exec':
         return this.#exec(visit, channel, note)
+      case 'copy':
+        note(visit.does)
+        return joinSocket(visit.open, channel, ({ errored }) =>
+          errored === null ? { code: 'CANCELLED', what: 'the copy' } : failureOf(errored),
+        )
       case 'forward':
         return this.#forward(visit, who, channel, note)
     }
@@ -290,7 +301,7 @@ export class GuestAccess {
   }
 
   /** The agent takes standard input as a whole, so the command starts when that has ended. */
-  #exec({ vm, path, args }: Visit & { kind: 'exec' }, channel: Channel, note: Note): GuestStream {
+  #exec({ vm, path, args, sidecar }: Visit & { kind: 'exec' }, channel: Channel, note: Note): GuestStream {
     const input: Uint8Array[] = []
     let inputBytes = 0
     let stop = (): void => {}
@@ -304,7 +315,7 @@ export class GuestAccess {
       },
       ended: () => {
         note(`runs ${path.slice(0, 100)} in`)
-        const command = { path, args, input: Buffer.concat(input) }
+        const command = { path, args, sidecar, input: Buffer.concat(input) }
         stop = this.guests.run(vm, command, (outcome) => {
           if (!outcome.ok) return endWith(stream, outcome.failure)
           const { code, errors, isCut, output, signal } = outcome.value

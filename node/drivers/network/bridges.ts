@@ -1,6 +1,6 @@
 /**
- * Bridges of the host that guests join. A helper program of QEMU does it, for the bridges that /etc/qemu/bridge.conf allows;
- * without the file for none, root's guests included.
+ * Bridges of the host that guests join: those that /etc/qemu/bridge.conf allows, and without the file none. QEMU's helper obeys that file
+ * for a peer that is not root, and this code for one that is.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { appendFile, mkdir, readFile } from 'node:fs/promises'
@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { textOf } from '../../base/files.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { howToGetVlans, vlanBridge } from '../../vm/vlans.ts'
 
 const BRIDGE_CONF = '/etc/qemu/bridge.conf'
 const NETWORKS = '/sys/class/net'
@@ -34,7 +35,7 @@ export async function allowBridges(
   file: string = BRIDGE_CONF,
 ): Promise<void> {
   const text = await ruleTextOf(file)
-  const missing = bridges.filter((bridge) => !isAllowed(text ?? '', bridge))
+  const missing = bridges.filter((bridge) => !says('allow', text ?? '', bridge))
   if (missing.length === 0) return
   const lines = missing.map((bridge) => `allow ${bridge}\n`).join('')
   try {
@@ -65,11 +66,14 @@ export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE
   const text = await ruleTextOf(file)
   for (const { bridge, vlan } of bridges) {
     if (text !== undefined && !isAllowed(text, bridge))
-      refuse(`QEMU may not join bridge ${bridge}: add the line \`allow ${bridge}\` to ${file}`)
-    if (vlan === undefined || filtersVlans(bridge)) continue
+      refuse(
+        `QEMU may not join bridge ${bridge}: ${says('deny', text, bridge) ? `${file} denies it` : `add the line \`allow ${bridge}\` to ${file}`}`,
+      )
+    if (vlan === undefined || filtersVlans(bridge) || hostBridges().includes(vlanBridge(bridge, vlan)))
+      continue
     if (existsSync(join(NETWORKS, bridge, 'bridge')) && !existsSync(join(NETWORKS, bridge, FILTERING)))
       refuse(`the kernel of this host has no VLANs on bridges: it was built without ${KERNEL_OPTION}`)
-    refuse(`bridge ${bridge} has no VLANs: ip link set ${bridge} type bridge vlan_filtering 1`)
+    refuse(`bridge ${bridge} has no VLANs: ${howToGetVlans(bridge, vlan)}`)
   }
 }
 
@@ -82,9 +86,17 @@ async function ruleTextOf(file: string): Promise<string | undefined> {
   }
 }
 
-/** Other files may be included, which QEMU reads itself. */
 const isAllowed = (text: string, bridge: string): boolean =>
-  text
-    .split('\n')
-    .map((line) => line.trim().split(/\s+/))
-    .some(([verb, name]) => verb === 'include' || (verb === 'allow' && (name === bridge || name === 'all')))
+  says('allow', text, bridge) && !says('deny', text, bridge)
+
+/** Files may include each other. */
+const INCLUDES_MAX = 8
+
+/** An included file that cannot be read may allow it, which the helper finds out. */
+const says = (wanted: 'allow' | 'deny', text: string, bridge: string, depth = 0): boolean =>
+  text.split('\n').some((line) => {
+    const [verb, name = ''] = line.trim().split(/\s+/)
+    if (verb !== 'include') return verb === wanted && (name === bridge || name === 'all')
+    const included = textOf(name, 'utf8') || (process.getuid?.() === 0 ? '' : 'allow all')
+    return depth < INCLUDES_MAX && says(wanted, included, bridge, depth + 1)
+  })

@@ -21,9 +21,9 @@ export type LocalCard = {
   readonly isLeaving?: boolean | undefined
 }
 
-export type PublishedPort = {
-  readonly protocol: 'tcp' | 'udp'
-  readonly port: number
+export type HostPort = { readonly protocol: 'tcp' | 'udp'; readonly port: number }
+
+export type PublishedPort = HostPort & {
   /** New connections are spread over these addresses. Without any they are refused. */
   readonly targets: readonly string[]
   readonly targetPort: number
@@ -39,7 +39,7 @@ export type RouterPlan = {
   readonly cards: readonly LocalCard[]
   /** The host of each address that is not here. A card that has one is arriving, unless it leaves: it gets only what other hosts send here. */
   readonly routes: Readonly<Record<string, PeerId>>
-  /** Answers by full name, such as `web.hill.internal`. */
+  /** Answers by full name, such as `web.hill.internal`. A service without a healthy VM has none. */
   readonly names: Readonly<Record<string, readonly string[]>>
   readonly rules: readonly NetworkRule[]
   readonly default: NetworkRule['action']
@@ -57,8 +57,8 @@ export type RouterPlan = {
   }
 }
 
-/** `network` is a name. */
-export type RouterFault = { readonly network: string; readonly why: string }
+/** `network` is a name. `isFirewall`: the router is right, and another program drops its packets. */
+export type RouterFault = { readonly network: string; readonly why: string; readonly isFirewall?: boolean }
 
 export type Probe = {
   readonly address: string

@@ -15,6 +15,7 @@ import { type Program, programAt } from './calls.ts'
 import { openNotes } from './notes.ts'
 import type { Description, Report } from './protocol.ts'
 import { Workload } from './workload.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 
 /** Twice for each reading of the history of load. */
 const LOOK_MS = 5_000
@@ -152,6 +153,11 @@ export async function openProgram({
   return {
     guests,
     disks: { ...NO_DISKS, remove: withDone(async (vm: VmId) => workloads.get(vm)?.remove()) },
+    migrate: withDone(async (vm: VmId, spec: VmSpec, host: string) => {
+      const workload = managed().find((each) => each.vm === vm)
+      if (workload === undefined) throw new GodwitError({ code: 'BUSY', vm: spec.name, by: 'its next grant' })
+      return workload.migrate(spec, host)
+    }),
     lacks: () => description?.lacks ?? undefined,
     follow: (vms) => void (granted = vms),
     look,

@@ -4,7 +4,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 
 export const PROTOCOL = 1
 
-/** The time limit of each verb. They are below the deadlines of node/reconcile/steps.ts, so that a failure names the program. */
+/** The time limit of each verb. But for `migrate` they are below the deadlines of node/reconcile/steps.ts, so that a failure names the program. */
 export const LIMITS_MS = {
   describe: 20_000,
   inspect: 20_000,
@@ -16,6 +16,9 @@ export const LIMITS_MS = {
   pause: 20_000,
   resume: 20_000,
   reset: 20_000,
+  resize: 20_000,
+  /** It may copy disks. */
+  migrate: 24 * 3_600_000,
 } as const
 
 export type Verb = keyof typeof LIMITS_MS
@@ -69,6 +72,10 @@ export type Subject = {
   readonly cpus: number
   readonly memoryMiB: number
   readonly settings: Readonly<Record<string, string>>
+  /** For `resize`: which of `cpus` and `memoryMiB` an operator has changed. */
+  readonly changed?: readonly string[]
+  /** For `migrate`: the name of a peer. */
+  readonly to?: string
 }
 
 export const subjectOf = (id: string, { cpus, memoryMiB, name, settings = {} }: VmSpec): Subject => ({

@@ -13,6 +13,7 @@ import type { Machine, MachineConfig, MachineEvent } from '../guests.ts'
 import type { Program } from './calls.ts'
 import type { Note, Notes } from './notes.ts'
 import { type Report, type Subject, subjectOf, type Verb } from './protocol.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 
 /** Between two looks at a workload that shuts down. */
 const ENDING_MS = 500
@@ -69,7 +70,9 @@ export class Workload {
     const mayReboot = before !== undefined && this.#ending === undefined && last?.state !== report.state
     if (mayReboot || !this.note.isAlive) return
     // One that ended while no peer ran may have lost its power with the host.
-    const why = this.#ending ?? (before === undefined || report.state === 'crashed' ? 'crashed' : 'shutdown')
+    // One that was taken over and has vanished may have been moved. Its next start says so.
+    const isLost = report.state === 'crashed' || (report.state === 'absent' && !this.note.isMade)
+    const why = this.#ending ?? (before === undefined || isLost ? 'crashed' : 'shutdown')
     this.machine = this.#ending = undefined
     const noted = this.#noteAlive(false)
     const detail = `runtime ${this.#ports.runtime}: ${report.why || report.state}`
@@ -92,6 +95,7 @@ export class Workload {
         throw new GodwitError({ code: 'STALE', what: `the epoch of ${spec.name}`, expected, found })
       }
       await this.#stopping?.call.catch(() => {})
+      await this.#resize(spec)
       // First, so that a full disk fails before anything is made.
       await this.#write({ epoch, spec: writeSpec(spec) })
       let report = await this.#ask()
@@ -150,6 +154,25 @@ export class Workload {
     if (report.state !== wanted) throw this.#unchanged(verb, report)
   }
 
+  /** No report counts until the result is disposed of. Otherwise the host would start it again before the site has its new host. */
+  migrate(spec: VmSpec, to: string): Promise<Disposable> {
+    const [moved, noted] = [Promise.withResolvers<Disposable>(), Promise.withResolvers<void>()]
+    this.#unobserved(async () => {
+      if (!(await this.#can('migrate'))) throw this.#failure('it cannot move workloads')
+      await this.#resize(spec)
+      await this.#order('migrate', undefined, { to })
+      const report = await this.#ask()
+      if (report.state !== 'absent') throw this.#unchanged('migrate', report)
+      await this.#write({ isMade: false })
+      moved.resolve({ [Symbol.dispose]: noted.resolve })
+      await noted.promise
+      this.#ending = 'killed'
+      this.#knownAtMs = 0
+      await this.see(report, 0)
+    }).catch(moved.reject)
+    return moved.promise
+  }
+
   remove(): Promise<void> {
     return this.#unobserved(async () => {
       if (!this.note.isMade) return
@@ -174,6 +197,19 @@ export class Workload {
         state: this.machine.state,
         wanted,
       })
+  }
+
+  /** Only what has changed since the note: one that was taken over has a size of its own. */
+  async #resize(spec: VmSpec): Promise<void> {
+    const changed = (['cpus', 'memoryMiB'] as const).filter((key) => spec[key] !== specOf(this.note)[key])
+    if (changed.length === 0 || !(await this.#can('resize')) || (await this.#ask()).state === 'absent') return
+    await this.#order('resize', undefined, { ...subjectOf(this.vm, spec), changed })
+  }
+
+  async #can(verb: Verb): Promise<boolean> {
+    const { can, lacks } = await this.#ports.program.describe()
+    if (lacks) throw this.#failure(lacks)
+    return can.includes(verb)
   }
 
   /** Outside of the turns: the call may last as long as the shutdown, and a kill does not wait for that. */
@@ -210,10 +246,12 @@ export class Workload {
     throw this.#failure(report.why ?? 'its state is unknown')
   }
 
-  async #order(verb: Verb, signal?: AbortSignal): Promise<void> {
-    await this.#ports.program.order(verb, this.subject, signal).catch(({ message }: Error) => {
-      throw this.#failure(message)
-    })
+  async #order(verb: Verb, signal?: AbortSignal, more: Partial<Subject> = {}): Promise<void> {
+    await this.#ports.program
+      .order(verb, { ...this.subject, ...more }, signal)
+      .catch(({ message }: Error) => {
+        throw this.#failure(message)
+      })
   }
 
   #machineIn({ state }: Report): Machine {

@@ -6,8 +6,8 @@
  * find other hardware after a move or restart. For other hardware add a layout. test/node/drivers/qemu/command-line.test.ts
  * compares with recorded command lines.
  */
-import { createHash } from 'node:crypto'
-import type { VmId } from '../../../protocols/ids.ts'
+import { uuidOf } from '../../vm/uuid.ts'
+import { layoutFour, memoryOf, processorsOf } from './layouts/four.ts'
 import { layoutOne } from './layouts/one.ts'
 import { escaped, INPUT_USB } from './layouts/parts.ts'
 import { layoutThree } from './layouts/three.ts'
@@ -21,7 +21,7 @@ import { type Arch, archOf } from '../../vm/hardware.ts'
 /** The oldest QEMU that has the machine types. */
 export const QEMU_MIN = '7.2'
 
-const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
+const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree, 4: layoutFour }
 
 /**
  * At an address that no layout uses. QEMU only stops the guest, and stays in its state `watchdog`: so a peer that was away still learns of
@@ -48,8 +48,8 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
     ['-uuid', uuidOf(vm)],
     ['-machine', [machineOf(archOf(spec), accelerator), ...firmwareOf(paths)].join(',')],
     ['-cpu', cpuOf(spec, accelerator)],
-    ['-smp', `cpus=${spec.cpus}`],
-    ['-m', `size=${spec.memoryMiB}M`],
+    ['-smp', processorsOf(spec)],
+    ['-m', memoryOf(spec)],
     ['-nodefaults', '-no-user-config'],
     ['-display', 'none'],
     ['-rtc', spec.os === 'windows' ? 'base=localtime,driftfix=slew' : 'base=utc'],
@@ -100,11 +100,3 @@ const sandbox = ({ spec }: QemuMachine, { taps }: MachinePaths): string =>
 
 const firmwareOf = ({ firmware }: MachinePaths): string[] =>
   firmware === undefined ? [] : ['pflash0=firmware0', 'pflash1=firmware1']
-
-/** The guest's SMBIOS UUID, derived from the VM's id so that it survives moves: version 8 of RFC 9562. */
-export function uuidOf(vm: VmId): string {
-  const bytes = createHash('sha256').update(`uuid ${vm}`).digest().subarray(0, 16)
-  bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x80
-  bytes[8] = (bytes.readUInt8(8) & 0x3f) | 0x80
-  return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, '$1-$2-$3-$4-$5')
-}

@@ -22,7 +22,7 @@ import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { ALWAYS_THERE } from '../../../storage/files/mount.ts'
 import type { DiskChange } from '../../vm/disk-slots.ts'
 import { answer, turnsByKey, withDone } from '../common/waits.ts'
-import type { Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
+import type { Disks, KeptCopy, KeptChanges, KeptCopyDetails } from '../disks.ts'
 import type { Capture } from '../driver.ts'
 import { CaptureTurns } from './capture-turns.ts'
 import { Background } from './disk-folder/background.ts'
@@ -39,6 +39,7 @@ import type { DiskFile } from './machine.ts'
 import { outgrownBy } from './merging/layers.ts'
 import { diskPath, usedBytes } from './overlays.ts'
 import type { Disk } from './staged-disks.ts'
+import { keepChanges } from './disk-folder/emptying.ts'
 
 /** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
@@ -180,6 +181,9 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
         ),
         done,
       ),
+    keepChanges: withDone((vm: VmId, terms: KeptChanges) =>
+      alone('vms', vm, (here) => keepChanges(here, vm, terms)),
+    ),
     changeOpen: (vm, changes, open) =>
       folders.in('vms', vm, async (here) => {
         const images = changes.flatMap(({ image }) => image ?? [])

@@ -27,7 +27,7 @@ const modelsSchema = z.array(
 )
 
 /** Of the machine that this QEMU runs. */
-export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Engine>> {
+export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Omit<Engine, 'cards'>>> {
   const ask = async <T>(schema: z.ZodType<T>, command: string, args = {}): Promise<T> =>
     schema.parse(await qmp.execute(command, args, timeoutMs))
   const read = (path: string, property: string) => ask(z.unknown(), 'qom-get', { path, property })
@@ -114,7 +114,10 @@ async function platformOfArm64(driver: Accelerator): Promise<Platform> {
 }
 
 /** Before layout 3 a guest claims 40 bits, also on a host with 39. It cannot be using more than its host has. */
-export function withReachableBits(engine: Required<Engine>, host: Platform | undefined): Engine {
+export function withReachableBits(
+  engine: Required<Omit<Engine, 'cards'>>,
+  host: Platform | undefined,
+): Engine {
   const { cpu, driver } = engine
   if (host?.driver !== driver) return engine
   return { ...engine, cpu: { ...cpu, addressBits: Math.min(cpu.addressBits, host.cpu.addressBits) } }

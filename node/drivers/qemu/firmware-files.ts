@@ -3,7 +3,7 @@
  *
  * swtpm replaces its file by a rename, so the guest's user owns the folder `tpm`. Invariant: the peer follows no link in it.
  */
-import { constants } from 'node:fs'
+import { constants, watch } from 'node:fs'
 import { mkdir, open, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -17,6 +17,10 @@ export const TPM_FOLDER = 'tpm'
 const TPM_FILE = 'tpm2-00.permall'
 /** An empty file that says that the TPM has had a state. */
 const TPM_MARK = 'tpm.made'
+/** The last state that was whole, and synced. */
+const TPM_COPY = 'tpm.synced'
+
+const UNFOLLOWED = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
 /** Called after each start: swtpm has made its state by then. @param own The folder of swtpm. */
 export async function markTpm(own: string): Promise<void> {
@@ -25,10 +29,46 @@ export async function markTpm(own: string): Promise<void> {
     await writeWhole(mark, () => Promise.resolve())
 }
 
-/** @throws GodwitError DATA_CORRUPT if the state is gone. A new TPM would lack the keys of the guest's disks. */
+/** swtpm syncs nothing, so a power cut could leave its file empty. @returns What ends the watch. */
+export function watchTpm(own: string): () => void {
+  let last = Promise.resolve()
+  let isDue = false
+  const keep = (): void => {
+    if (isDue) return
+    isDue = true
+    last = last.then(async () => {
+      isDue = false
+      await keepTpm(own).catch(() => {})
+    })
+  }
+  keep()
+  try {
+    const watcher = watch(own, { persistent: false }, keep).on('error', () => {})
+    return () => watcher.close()
+  } catch {
+    return () => {}
+  }
+}
+
+async function keepTpm(own: string): Promise<void> {
+  await using file = await open(join(own, TPM_FILE), UNFOLLOWED)
+  await file.sync()
+  await syncFolder(own)
+  const state = await readStart(join(own, TPM_FILE), TPM_STATE_BYTES_MAX)
+  if (isWholeTpm(state))
+    await writeWhole(join(dirname(own), TPM_COPY), (copy) => copy.writeFile(state), 0o600)
+}
+
+/** Its header ends with its length. */
+const isWholeTpm = (state: Buffer): boolean => state.length > 10 && state.readUInt32BE(6) === state.length
+
+/** Repairs a state that a power cut has torn. @throws GodwitError DATA_CORRUPT if it is gone. A new TPM would lack the keys of the guest's disks. */
 export async function checkTpm(folder: string): Promise<void> {
-  const mark = join(folder, TPM_MARK)
-  if (!(await exists(mark)) || (await exists(join(folder, TPM_FOLDER, TPM_FILE)))) return
+  const [mark, path] = [join(folder, TPM_MARK), join(folder, TPM_FOLDER, TPM_FILE)]
+  if (!(await exists(mark)) || isWholeTpm(await readStart(path, TPM_STATE_BYTES_MAX))) return
+  const copy = await readStart(join(folder, TPM_COPY), TPM_STATE_BYTES_MAX)
+  if (isWholeTpm(copy)) return putTpm(folder, copy)
+  if (await exists(path)) return
   const why = `its state is missing. Restore the VM, or for an empty TPM delete ${mark}`
   throw new GodwitError({ code: 'DATA_CORRUPT', what: 'the TPM', why })
 }
@@ -44,12 +84,15 @@ export async function putVariables(folder: string, packed: Uint8Array | undefine
   if (packed === undefined) return
   const { tpm, uefi } = unpackState(packed)
   if (uefi.length > 0) await writeWhole(join(folder, VARIABLES_FILE), (file) => file.writeFile(uefi))
-  if (tpm.length === 0) return
+  if (tpm.length > 0) await putTpm(folder, tpm)
+}
+
+async function putTpm(folder: string, tpm: Uint8Array): Promise<void> {
   const own = join(folder, TPM_FOLDER)
   await mkdir(own, { recursive: true, mode: 0o700 })
   await writeWhole(join(folder, TPM_FILE), (file) => file.writeFile(tpm), 0o600)
   await rename(join(folder, TPM_FILE), join(own, TPM_FILE))
-  await syncFolder(own)
+  await keepTpm(own)
   await markTpm(own)
 }
 
@@ -59,7 +102,7 @@ export const readFlash = (path: string): Promise<Buffer> => readStart(path, UEFI
 /** Empty when there is no such file. */
 async function readStart(path: string, bytesMax: number): Promise<Buffer> {
   try {
-    await using file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
+    await using file = await open(path, UNFOLLOWED)
     const bytes = Buffer.alloc(Math.min(bytesMax, (await file.stat()).size))
     return bytes.subarray(0, (await file.read(bytes, 0, bytes.length, 0)).bytesRead)
   } catch (error) {

@@ -42,7 +42,7 @@ export class GuestProcess {
   #closed = false
   /** Ends the pause between two checks early. */
   #pause = new AbortController()
-  #engine: Required<Engine> | undefined
+  #engine: Required<Omit<Engine, 'cards'>> | undefined
   #learning: Promise<void> | undefined
   #fence = UNFENCED
   readonly #inTurn = turns()
@@ -80,7 +80,7 @@ export class GuestProcess {
   }
 
   /** What runs the guest, and its CPU. A QEMU that has not told that yet is asked again; until then its guest moves only when it is off. */
-  get engine(): Required<Engine> | undefined {
+  get engine(): Required<Omit<Engine, 'cards'>> | undefined {
     if (this.#engine === undefined) void this.learnEngine()
     return this.#engine
   }

@@ -21,7 +21,7 @@ import type { Machine } from '../guests.ts'
 import type { Taps } from '../network/taps.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
-import { uuidOf } from './command-line.ts'
+import { uuidOf } from '../../vm/uuid.ts'
 import { makeGroup, removeGroup } from '../common/control-group.ts'
 import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { Guest } from './guest.ts'
@@ -37,10 +37,12 @@ import {
 } from '../common/machine-folder.ts'
 import { markTpm } from './firmware-files.ts'
 import { createMachineFiles } from './machine-files.ts'
+import { runProgram } from '../../base/program.ts'
+import { forwardsOf } from '../../vm/forwards.ts'
 import { findProcess } from '../../base/processes.ts'
 import { explained } from './start-messages.ts'
 import type { QemuMachine } from './machine.ts'
-import { identityOf, toolMissing } from '../common/tools.ts'
+import { BACKLOG, identityOf, toolMissing } from '../common/tools.ts'
 import { SYSTEMS } from './architectures.ts'
 import { archOf } from '../../vm/hardware.ts'
 import type { Devices } from './devices/on-demand.ts'
@@ -63,8 +65,11 @@ type StartOptions = {
   readonly onLack: (what: string, why: string) => void
 }
 
-export async function startGuest(machine: QemuMachine, options: StartOptions): Promise<Guest> {
+export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
   const { folder, host, onChange, onLack, arrival: m } = options
+  // A guest that boots gets all its memory in one piece.
+  const { pluggedMiB: _, ...whole } = config.spec
+  const machine = m === undefined ? { ...config, spec: whole } : config
   const { vm, name, epoch } = machine
   const { accelerator, hasDiskThread, why } = host
   const qemu = SYSTEMS[archOf(machine.spec)].program
@@ -84,6 +89,7 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
     accelerator,
     passed,
     taps: options.taps,
+    isArriving: m !== undefined,
   })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
@@ -116,6 +122,8 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
       await guest.link.find()
       // The guest runs, so a full disk must not fail its start.
       if (paths.tpm !== undefined) await markTpm(paths.tpm).catch(() => {})
+      if (forwardsOf(machine.spec.nics).length > 0)
+        await runProgram(['perl', BACKLOG, String(processes.guest.pid)]).catch(() => {})
       return guest
     }
     guest.close()

@@ -26,7 +26,10 @@ export function openGuestTransfer(
   listeningFor: (peer: PeerId) => Promise<Listening | undefined>,
 ): GuestTransfer<DiskFile> {
   return {
-    engine: (vm) => hypervisor.engineOf(vm),
+    engine(vm) {
+      const [engine, cards] = [hypervisor.engineOf(vm), hypervisor.cardsOf(vm)]
+      return engine && { ...engine, ...(cards && { cards }) }
+    },
     platform: (arch) => hypervisor.host.platform(arch),
     estimateMemory(vm, { to: peer, images, memoryBytes }, done) {
       const estimateMemory = async (): Promise<MemoryEstimate> => {

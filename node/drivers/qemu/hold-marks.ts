@@ -41,8 +41,9 @@ export async function continueCpus(qmp: Qmp, marks: Marks): Promise<void> {
 export async function thaw(agent: Pick<GuestAgent, 'execute'>, marks: Marks): Promise<number> {
   if (!(await isMarked(marks, 'frozen'))) return 0
   const count = await agent.execute('guest-fsfreeze-thaw').then(Number, async (error: unknown) => {
-    // An agent that refuses to thaw may have refused to freeze, too.
-    if ((await agent.execute('guest-fsfreeze-status')) === 'thawed') return 0
+    // The agent may have refused to freeze. That of Windows thaws by itself after 10 s, and then refuses to thaw.
+    if ((await agent.execute('guest-fsfreeze-status')) === 'thawed')
+      await rm(markPath(marks, 'frozen'), { force: true })
     throw error
   })
   await rm(markPath(marks, 'frozen'), { force: true })

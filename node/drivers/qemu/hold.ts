@@ -115,7 +115,11 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
     await fix()
   } finally {
     // The count shows that the guest was still frozen. After a failure the guard goes on trying.
-    if ((await thaw(agent, order).catch(() => 0)) > 0) isFrozen = true
+    const count = await thaw(agent, order).catch((error: unknown) => {
+      whyNotFrozen ??= describeFailure(failureOf(error))
+      return 0
+    })
+    if (count > 0) isFrozen = true
   }
   if (isFrozen && whyNotFrozen === undefined) return { isFrozen }
   return { whyNotFrozen: whyNotFrozen ?? 'its agent has kept no file system frozen' }
@@ -124,7 +128,7 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
 const chardevsSchema = z.array(z.object({ label: z.string(), 'frontend-open': z.boolean() }))
 
 /** Whether a program in the guest has opened the agent's port. A question to an agent that does not run would cost a timeout. */
-const hasAgent = async (qmp: Qmp): Promise<boolean> =>
+export const hasAgent = async (qmp: Qmp): Promise<boolean> =>
   chardevsSchema
     .parse(await qmp.execute('query-chardev'))
     .some((each) => each.label === 'agent0' && each['frontend-open'])

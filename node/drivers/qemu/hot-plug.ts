@@ -1,5 +1,5 @@
 /**
- * Gives a running guest larger disks, other discs, and more disks and network cards (node/vm/plugging.ts).
+ * Gives a running guest larger disks, other discs, and more disks, network cards, CPUs and memory (node/vm/plugging.ts).
  *
  *   QEMU opens or grows the disk ─▶ disks.json ─▶ QEMU shows the device to the guest ─▶ machine.json gets the spec
  *
@@ -22,6 +22,8 @@ import type { QemuDisks } from './disks.ts'
 import { wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import type { Guest } from './guest.ts'
+import { hasAgent } from './hold.ts'
+import { bringOnline, grow } from './hot-growth.ts'
 import { hasDirectIo } from './launch.ts'
 import { diskNode, netdev } from './layouts/parts.ts'
 import type { Qmp } from './qmp.ts'
@@ -48,7 +50,11 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
       else await addDisk(qmp, slot)
     }
     for (const index of plugs.cards) if (!has(`nic${index}`)) await addCard(qmp, vm, plugs, index)
-    return await guest.noteSpec(writeSpec(plugs.spec))
+    const grows = plugs.keys.includes('cpus') || plugs.keys.includes('memoryMiB')
+    if (grows) await grow(qmp, plugs.spec)
+    const machine = await guest.noteSpec(writeSpec(plugs.spec))
+    if (grows && (await hasAgent(qmp))) await bringOnline(guest.agent, plugs.spec).catch(() => {})
+    return machine
   } finally {
     end()
     await guest.link.checkTracks().catch(() => {})

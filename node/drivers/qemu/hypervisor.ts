@@ -37,6 +37,7 @@ import { removeGroup } from '../common/control-group.ts'
 import { withReachableBits } from './engine.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
+import { watchTpm } from './firmware-files.ts'
 import { Guest } from './guest.ts'
 import { wasTerminated } from '../common/keeper.ts'
 import { LOCK_SECONDS, READY_MS, refuseForeignGuest, startGuest } from './guest-start.ts'
@@ -277,6 +278,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
     return engine && withReachableBits(engine, host)
   }
 
+  cardsOf(vm: VmId): string[] | undefined {
+    return this.#running.get(vm)?.record.cards
+  }
+
   /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
   async receive(machine: QemuMachine, m: string): Promise<WaitingGuest> {
     const { vm, name } = machine
@@ -421,6 +426,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   }
 
   #watch(guest: Guest): void {
+    if (guest.record.tpm !== undefined) void guest.ended.then(watchTpm(guest.record.tpm))
     const { vm, name } = guest.record
     this.#running.set(vm, guest)
     void guest.ended.then(async () => {

@@ -5,7 +5,7 @@
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
- *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on: it may lack a feature that an older guest has negotiated
+ *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on (vhost.ts)
  *   disks bypass the host's cache           where the file system has direct I/O. Bases do not, because guests share them
  */
 import { constants } from 'node:fs'
@@ -20,11 +20,11 @@ import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 import { servedAmong } from './served-disks.ts'
 import { programsOf } from '../common/tools.ts'
 import { mainProgram, SYSTEMS } from './architectures.ts'
+import { cardsOn, VHOST } from './vhost.ts'
 import { tpmStarter } from './tpm.ts'
 import { archOf } from '../../vm/hardware.ts'
 import type { Passed } from './devices/terms.ts'
 
-const VHOST = '/dev/vhost-net'
 /** The number of the system call, by Node's name of the architecture. */
 const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
 /**
@@ -36,7 +36,7 @@ const CACHED = new Set([0x9123_683e, 0x2fc1_2fc1, 0x0102_1994])
 export type Launch = {
   readonly command: readonly string[]
   /** What the guest's record needs. */
-  readonly recorded: Pick<MachineRecord, 'confinement' | 'served' | 'whyRoot'>
+  readonly recorded: Pick<MachineRecord, 'cards' | 'confinement' | 'served' | 'tpm' | 'whyRoot'>
 }
 
 type Host = {
@@ -45,6 +45,7 @@ type Host = {
   readonly accelerator: Accelerator
   readonly taps?: Taps | undefined
   readonly passed?: Passed | undefined
+  readonly isArriving?: boolean
 }
 
 export async function launchOf(
@@ -53,14 +54,20 @@ export async function launchOf(
 ): Promise<Launch> {
   const { spec } = config
   const { program } = SYSTEMS[archOf(spec)]
-  const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
-    bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
-  )
+  const cards: string[] = []
+  for (const [index, nic] of spec.nics.entries()) {
+    if (nic.bridge === undefined) continue
+    const { bridge, vlans } = (await import('../network/linux/bridge-ports.ts')).portOf(nic)
+    cards.push(String(tapDescriptor(index)), bridge, vlans.join(':'))
+  }
   const joiner = cards.length === 0 ? [] : joinerOf(cards)
   const networks = await networkJoiner(config, host.taps)
   const hasTaps = cards.length + networks.length > 0 && joiner !== undefined
-  const hasVhost =
-    hasTaps && accelerator === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
+  const { hasVhost, cards: features } = await cardsOn(
+    config,
+    hasTaps && accelerator === 'kvm',
+    host.isArriving === true,
+  )
   const disks = await Promise.all(
     config.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
   )
@@ -92,7 +99,10 @@ export async function launchOf(
     ...(passed?.args ?? []),
   ]
   const served = servedAmong(confined?.disks ?? disks)
-  return { command, recorded: { confinement: confined?.confinement, served, whyRoot } }
+  return {
+    command,
+    recorded: { confinement: confined?.confinement, served, whyRoot, cards: features, tpm: host.paths.tpm },
+  }
 }
 
 const NO_PERL = 'a guest on a bridge needs Perl, and this host has none'

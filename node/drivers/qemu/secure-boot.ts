@@ -8,6 +8,7 @@
  *
  * So keys that a guest has enrolled by itself, and its updates of the list of revoked programs, stay.
  */
+import { CERTIFICATES_2023 } from './secure-boot-certificates.ts'
 
 const MARK = 'GodwitSecureBoot'
 const KEYS = ['PK', 'KEK', 'db', 'dbx']
@@ -22,6 +23,12 @@ const STATE = { added: 0x3f, beingReplaced: 0x3e }
 /** Non-volatile, and hidden from the operating system. */
 const MARK_ATTRIBUTES = 3
 const ERASED = 0xff
+/** Of an EFI_SIGNATURE_LIST: the GUIDs of its type and of its owner. */
+const LIST = {
+  headBytes: 28,
+  x509: 'a159c0a5e494a74a87b5ab155c2bf072',
+  microsoft: 'bd9afa775903324dbd6028f4e78f784b',
+}
 
 type Variable = { readonly name: string; readonly bytes: Buffer }
 
@@ -34,7 +41,8 @@ export function withSecureBoot(flash: Buffer, template: Buffer): Buffer | undefi
   const added = (variablesOf(template) ?? []).filter(
     ({ name }) => SWITCHES.includes(name) || (KEYS.includes(name) && !has(name)),
   )
-  return holding(flash, [...own.filter(({ name }) => ![MARK, ...SWITCHES].includes(name)), ...added, mark()])
+  const kept = own.filter(({ name }) => ![MARK, ...SWITCHES].includes(name))
+  return holding(flash, [...kept, ...added.map(withNewCertificates), mark()])
 }
 
 export function withoutSecureBoot(flash: Buffer): Buffer {
@@ -42,6 +50,40 @@ export function withoutSecureBoot(flash: Buffer): Buffer {
   const kept = own.filter(({ name }) => name !== MARK && name !== 'PK')
   return (own.some(({ name }) => name === MARK) ? holding(flash, kept) : undefined) ?? flash
 }
+
+/** Of imported variables. The firmware's menu turns the checks off, and keeps the keys. */
+export function checksSignatures(flash: Buffer): boolean {
+  const named = (name: string): Buffer | undefined =>
+    variablesOf(flash)?.findLast((each) => each.name === name)?.bytes
+  const choice = named('SecureBootEnable')
+  return named('PK') !== undefined && choice?.[HEADER.bytes + choice.readUInt32LE(HEADER.nameBytes)] !== 0
+}
+
+/** Appends a signature list for each that it lacks. Keys that a guest has already are left alone: BitLocker measures them. */
+function withNewCertificates({ bytes, name }: Variable): Variable {
+  const end = HEADER.bytes + bytes.readUInt32LE(HEADER.nameBytes) + bytes.readUInt32LE(HEADER.dataBytes)
+  const lists = lacking({ bytes, name }).map((der) => {
+    const sizes = Uint32Array.of(LIST.headBytes + 16 + der.length, 0, 16 + der.length)
+    return Buffer.concat([
+      Buffer.from(LIST.x509, 'hex'),
+      Buffer.from(sizes.buffer),
+      Buffer.from(LIST.microsoft, 'hex'),
+      der,
+    ])
+  })
+  const added = Buffer.concat(lists)
+  const longer = Buffer.concat([bytes.subarray(0, end), added], aligned(end + added.length))
+  longer.writeUInt32LE(bytes.readUInt32LE(HEADER.dataBytes) + added.length, HEADER.dataBytes)
+  return { name, bytes: longer }
+}
+
+const lacking = ({ bytes, name }: Variable): Buffer[] =>
+  (CERTIFICATES_2023[name] ?? [])
+    .map((text) => Buffer.from(text, 'base64'))
+    .filter((der) => !bytes.includes(der))
+
+export const lacksNewCertificates = (template: Buffer): boolean =>
+  (variablesOf(template) ?? []).some((each) => lacking(each).length > 0)
 
 const endOf = (flash: Buffer): number => Math.min(flash.length, STORE.at + flash.readUInt32LE(STORE.sizeAt))
 const aligned = (bytes: number): number => Math.ceil(bytes / 4) * 4

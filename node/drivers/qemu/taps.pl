@@ -1,9 +1,9 @@
 # Joins bridges for a guest before its QEMU starts, so that QEMU needs neither privileges nor a helper. Becomes the program, which inherits
-# each card's network device (tap) as a file descriptor. In Perl, because neither sh nor Node can receive one from QEMU's bridge helper.
+# each card's network device (tap) as a file descriptor. In Perl, because neither sh nor Node can make one, or receive one from QEMU's helper.
 #
-#   perl taps.pl RECVMSG JOIN [DESCRIPTOR BRIDGE VLAN]... -- PROGRAM ARGUMENT...
+#   perl taps.pl RECVMSG JOIN [DESCRIPTOR BRIDGE VLANS]... -- PROGRAM ARGUMENT...
 #
-# RECVMSG is the number of that system call, JOIN the path of bridge-vlan.sh. VLAN is empty for a card without one.
+# RECVMSG is the number of that system call, JOIN the path of bridge-vlan.sh, which explains VLANS.
 use strict;
 use warnings;
 use POSIX ();
@@ -15,6 +15,25 @@ $^F = 1023;
 
 while ($ARGV[0] ne '--') {
   my ($wanted, $bridge, $vlan) = splice @ARGV, 0, 3;
+  my $tap = $> == 0 ? own_tap($bridge, $vlan) : helpers_tap($bridge, $vlan);
+  POSIX::dup2($tap, $wanted) // die "dup2: $!\n";
+  POSIX::close($tap) if $tap != $wanted;
+}
+shift;
+exec { $ARGV[0] } @ARGV or die "$ARGV[0]: $!\n";
+
+# It goes with its last descriptor. The flags are IFF_TAP, IFF_NO_PI and IFF_VNET_HDR.
+sub own_tap {
+  my ($bridge, $vlan) = @_;
+  my ($TUNSETIFF, $request) = (0x400454ca, pack 'Z16 S x22', 'tap%d', 0x5002);
+  open my $tap, '+<', '/dev/net/tun' or die "/dev/net/tun: $!\n";
+  ioctl $tap, $TUNSETIFF, $request or die "no device for bridge $bridge: $!\n";
+  system('/bin/sh', $join, $$, $vlan, "--br=$bridge", '--tap=' . unpack 'Z16', $request) == 0 or exit 1;
+  POSIX::dup(fileno $tap);
+}
+
+sub helpers_tap {
+  my ($bridge, $vlan) = @_;
   socketpair(my $ours, my $theirs, AF_UNIX, SOCK_STREAM, 0) or die "socketpair: $!\n";
   my @helper = ('/bin/sh', $join, $$, $vlan, '--use-vnet', '--fd=' . fileno($theirs), "--br=$bridge");
   my $helper = fork // die "fork: $!\n";
@@ -24,12 +43,8 @@ while ($ARGV[0] ne '--') {
   waitpid $helper, 0;
   # The helper has said why.
   exit 1 if $? != 0 || !defined $tap;
-  close $ours;
-  POSIX::dup2($tap, $wanted) // die "dup2: $!\n";
-  POSIX::close($tap) if $tap != $wanted;
+  $tap;
 }
-shift;
-exec { $ARGV[0] } @ARGV or die "$ARGV[0]: $!\n";
 
 # One byte with one descriptor. The structures are those of 64-bit Linux: iovec, msghdr and cmsghdr.
 sub receive {

@@ -1,7 +1,8 @@
 /**
- * Which backups of one VM are deleted. Pure. Invariants: the newest and snapshots always stay. Ages count back from the newest backup and
+ * When the next backup of one VM is due, and which are deleted. Pure. Invariants: the newest and snapshots always stay. Ages count back from the newest backup and
  * not from now, so nothing expires while no backups are made.
  */
+import type { WallTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { lifetimeMs } from '../../vm/protection.ts'
 
@@ -9,6 +10,25 @@ type Schedule = NonNullable<Backup['schedule']>
 
 /** Stands for "for ever" in a record. */
 const KEEP_MS_MAX = 2 ** 50
+
+const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000]
+
+/** @param at Minutes from midnight. A backup that was late does not move the hour of the next. */
+export function nextMs(
+  lastMs: number,
+  everyMs: number,
+  at: number | undefined,
+  wallTime: (ms: number) => WallTime,
+): number {
+  if (at === undefined) return lastMs + everyMs
+  const period = Math.min(everyMs, DAY_MS) / MINUTE_MS
+  const minutesTo = (ms: number): number => (((at - wallTime(ms).minute) % period) + period) % period
+  const fromMs = (Math.floor((lastMs + Math.max(0, everyMs - DAY_MS)) / MINUTE_MS) + 1) * MINUTE_MS
+  const plainMs = fromMs + minutesTo(fromMs) * MINUTE_MS
+  // The clocks may be set back or forward until then.
+  const near = [0, 60, -60].map((minutes) => plainMs + minutes * MINUTE_MS)
+  return near.find((ms) => ms >= fromMs && minutesTo(ms) === 0) ?? plainMs
+}
 
 /** The newest that a schedule has made, whatever the clocks have shown. */
 export const lastScheduled = (backups: readonly Backup[]): Backup | undefined =>

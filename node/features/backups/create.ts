@@ -13,6 +13,7 @@ import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
 import { findPoint } from '../points/catalog.ts'
+import type { Order } from '../points/host/capturer.ts'
 import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
@@ -36,7 +37,7 @@ export const BACKUP_CREATION = {
     if (params.point === undefined && atMs === undefined) {
       const vm = yield* requireVm(context, name)
       return yield* startVmJob(context, 'backup', vm, function* (job) {
-        const point = yield* capture(context, job, vm.id)
+        const point = yield* capture(context, job, vm.id, params.freeze)
         return describeBackup(yield* write(context, job, path, { point }), path)
       })
     }
@@ -49,23 +50,25 @@ export const BACKUP_CREATION = {
   },
 
   'backup.capture': (context, { params }) =>
-    captureSoon(context, undefined, params.name, { cause: 'backup', keepMs: POINT_KEEP_MS }),
+    captureSoon(context, undefined, params.name, orderOf(params.freeze)),
 } satisfies Handlers
 
+const orderOf = (freeze = true): Order => ({ cause: 'backup', keepMs: POINT_KEEP_MS, moment: { freeze } })
+
 /** Makes a new point of the VM. All of it is on this peer until the job ends. */
-export function* capture(context: Context, job: Job, vm: VmId): Routine<Point> {
-  if (context.vms.grantOf(vm) === undefined) return yield* captureAtHost(context, job, vm)
-  const point = yield* captureSoon(context, job, vm, { cause: 'backup', keepMs: POINT_KEEP_MS })
+export function* capture(context: Context, job: Job, vm: VmId, freeze = true): Routine<Point> {
+  if (context.vms.grantOf(vm) === undefined) return yield* captureAtHost(context, job, vm, freeze)
+  const point = yield* captureSoon(context, job, vm, orderOf(freeze))
   usePoint(context, job, point)
   return point
 }
 
-function* captureAtHost(context: Context, job: Job, vm: VmId): Routine<Point> {
+function* captureAtHost(context: Context, job: Job, vm: VmId, freeze: boolean): Routine<Point> {
   const { config, points } = context
   const { host, name } = yield* requireVm(context, vm)
   if (host === config.identity.peer) refuse({ code: 'BUSY', vm: name, by: 'its arrival on this host' })
   job.phase('capturing')
-  const made = yield* followCapture(context, job, host, vm)
+  const made = yield* followCapture(context, job, host, vm, freeze)
   if (made.vm !== vm) refuse({ code: 'FRAME_INVALID', at: 'point', expected: 'one of that VM' })
   const found = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
   const point = yield* fetchPoint(context, job, found)
@@ -75,11 +78,11 @@ function* captureAtHost(context: Context, job: Job, vm: VmId): Routine<Point> {
   return point
 }
 
-function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId): Routine<Point> {
+function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId, freeze: boolean): Routine<Point> {
   const { clock } = context.ports
-  const capturing = yield* spawn(
-    ask(context, host, 'backup.capture', { name: vm }, { timeoutMs: CAPTURE_MS }),
-  )
+  // An older host does not know the key.
+  const params = { name: vm, ...(!freeze && { freeze }) }
+  const capturing = yield* spawn(ask(context, host, 'backup.capture', params, { timeoutMs: CAPTURE_MS }))
   for (let heardMs = clock.nowMs(); ;) {
     const made = yield* capturing.outcomeWithin(LOOK_MS)
     if (made !== undefined) return must(made)
@@ -106,6 +109,7 @@ export function* write(
 
 export const describeBackup = ({ addedBytes, point }: Backup, place: string): JobResult => ({
   ...describePoint(point),
+  guest: point.guest,
   place,
   addedBytes: String(addedBytes),
 })

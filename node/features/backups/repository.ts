@@ -7,6 +7,7 @@ import type {
   Opened,
   Opening,
   Order,
+  Swept,
   Task,
   Verified,
 } from '../../../storage/backup/backups.ts'
@@ -41,7 +42,7 @@ export function repositoryAt(context: Context, place: string) {
     verify: (backups: readonly Backup[], task: Task) =>
       metered<Verified>(task, (...rest) => port.verify(place, backups, ...rest)),
     forget: (backups: readonly Named[]) => waitFor((done) => port.forget(place, backups, done)),
-    sweep: (task: Task) => metered<number | undefined>(task, (...rest) => port.sweep(place, ...rest)),
+    sweep: (task: Task) => metered<Swept | undefined>(task, (...rest) => port.sweep(place, ...rest)),
     lastDrill: (vm: string) => waitFor<Drill | undefined>((done) => port.lastDrill(place, vm, done)),
     noteDrill: (vm: string, drill: Drill) => waitFor((done) => port.noteDrill(place, vm, drill, done)),
   }

@@ -7,6 +7,7 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { parseTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, attemptIsolated, ownRunner, type Routine, sleep, spawn } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -18,7 +19,7 @@ import { requireVm } from '../../toolkit/resolver.ts'
 import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import { reportingTo } from '../points/point-jobs.ts'
-import { lastScheduled, overdue, scheduleAfter } from './backup-expiry.ts'
+import { lastScheduled, nextMs, overdue, scheduleAfter } from './backup-expiry.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { type DueTurn, msOf } from './backup-turns.ts'
 import { capture, describeBackup, write } from './create.ts'
@@ -102,7 +103,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number> {
   const repository = repositoryAt(context, rule.to)
   const { backups } = yield* repository.list(vm)
   const last = lastScheduled(backups)
-  const backupInMs = dueInMs(context, last?.storedMs, rule.every)
+  const backupInMs = dueInMs(context, last?.storedMs, rule)
   if (last === undefined || backupInMs === 0) {
     yield* runBackupJob(context, subject, backups)
     return 0
@@ -110,15 +111,20 @@ function* tend(context: Context, subject: DueTurn): Routine<number> {
   if (rule.drill === undefined) return backupInMs
   const lastDrill = yield* repository.lastDrill(vm)
   turn.drillWhy = lastDrill?.why ?? turn.drillWhy
-  const drillInMs = dueInMs(context, lastDrill?.atMs, rule.drill)
+  const drillInMs = dueInMs(context, lastDrill?.atMs, { every: rule.drill })
   if (drillInMs === 0) yield* spawn(startDrill(context, subject, last, msOf(rule.drill)))
   return Math.min(backupInMs, drillInMs || DRILL_LOOK_MS)
 }
 
 /** If the last backup or drill seems to be of the future, the next one is due at once. */
-function dueInMs({ ports }: Context, lastMs: number | undefined, every: string): number {
-  const ageMs = ports.clock.wallMs() - (lastMs ?? -Infinity)
-  return ageMs < 0 ? 0 : Math.max(0, msOf(every) - ageMs)
+function dueInMs(
+  { config, ports }: Context,
+  lastMs: number | undefined,
+  { at, every }: Pick<BackupRule, 'at' | 'every'>,
+): number {
+  const nowMs = ports.clock.wallMs()
+  if (lastMs === undefined || lastMs > nowMs) return 0
+  return Math.max(0, nextMs(lastMs, msOf(every), parseTime(at ?? ''), config.limits.wallTime) - nowMs)
 }
 
 /** Waits for the end of the job, and fails with it. */
@@ -153,8 +159,8 @@ function* prune(context: Context, job: Job, place: string, old: readonly Backup[
   const repository = repositoryAt(context, place)
   yield* repository.forget(old)
   if (!turns.isSweepDue(place, old.length > 0)) return
-  const freedBytes = yield* repository.sweep(taskOf(job))
-  if (freedBytes !== undefined) turns.swept(place)
+  const swept = yield* repository.sweep(taskOf(job))
+  if (swept !== undefined) turns.swept(place)
 }
 
 function* startDrill(context: Context, subject: DueTurn, backup: Backup, everyMs: number): Routine {

@@ -15,6 +15,9 @@ import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 
+const KEPT_VERSIONS =
+  'the bucket keeps old versions of what is deleted: its room is free only when a lifecycle rule expires noncurrent versions'
+
 export const BACKUP_UPKEEP = {
   *'backup.open'(context, { params: { path, ...opening } }) {
     const { peerName, siteName } = context.config.identity
@@ -52,8 +55,9 @@ export const BACKUP_UPKEEP = {
     return yield* startJob(context, { kind: 'backup-prune', subject: path }, function* (job) {
       if (dryRun) return { wouldDelete: deleted, left }
       yield* repository.forget(chosen)
-      const bytes = yield* repository.sweep(taskOf(job))
-      if (bytes !== undefined) return { deleted, left, freedBytes: String(Math.max(0, bytes)) }
+      const swept = yield* repository.sweep(taskOf(job))
+      const note = swept?.areVersionsKept === true && { note: KEPT_VERSIONS }
+      if (swept !== undefined) return { deleted, left, freedBytes: String(Math.max(0, swept.bytes)), ...note }
       const why = `another job uses it, so no space was freed; ${chosen.length} backups were deleted`
       refuse({ code: 'BACKUP_PLACE', place: path, why, next: `godwit backup prune ${path}, later` })
     })

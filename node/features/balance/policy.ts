@@ -23,7 +23,11 @@ type Change = {
 export const POLICY = {
   *'policy.show'(context, call) {
     yield* atNamedSite(context, call, { timeoutMs })
-    return show(context, versionOf(context, call.params.version))
+    const { timeZone } = context.config.limits
+    return {
+      ...show(context, versionOf(context, call.params.version)),
+      ...(timeZone && { timeZone: timeZone() }),
+    }
   },
 
   *'policy.apply'(context, call) {

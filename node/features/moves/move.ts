@@ -34,6 +34,8 @@ import { checkSecretsAt } from '../vms/secrets.ts'
 import { whyBound } from '../vms/fleet-locks.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
+import { moveWorkload } from './workload-move.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -50,6 +52,7 @@ export const MOVES = {
     const found = yield* atHost(context, call)
     if (assigned && assigned.host !== found.host)
       refuse({ code: 'MOVE_REFUSED', vm: found.name, why: 'another command has just moved it' })
+    if (isOfProgram(specOf(found))) return yield* moveWorkload(context, found, params)
     const timed = withCheapestWindow(context, params)
     const checked = yield* attempt(checkAndPermit(context, found, params))
 
@@ -104,6 +107,7 @@ export function beginAgain(
 
 function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Routine<MoveForecast> {
   const vm = yield* atHost(context, call)
+  if (isOfProgram(specOf(vm))) refuse({ code: 'UNSUPPORTED', what: 'a forecast for a driver program' })
   const params = withCheapestWindow(context, call.params)
   const to = yield* check(context, vm, params)
   return yield* forecastTo(context, vm, params, to)

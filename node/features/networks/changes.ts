@@ -32,7 +32,8 @@ export const NETWORK_CHANGES = {
   *'network.applied'(context, { params }) {
     yield* catchUpAfterCommit(context)
     yield* untilRouted(context, params.network)
-    return {}
+    const warnings = context.ports.routers.faults().flatMap(({ isFirewall, why }) => (isFirewall ? why : []))
+    return warnings.length > 0 ? { warnings } : {}
   },
 } satisfies Handlers
 
@@ -59,7 +60,7 @@ export function* currentNetwork(context: Context, typed: string): Routine<MeshNe
 /** Ends once this host's router of that network matches its plan. */
 export function* untilRouted({ agreement, ports, routing }: Context, id: string): Routine {
   const applied = yield* attempt(waitFor((done) => routing.whenApplied(done)))
-  const faults = ports.routers.faults()
+  const faults = ports.routers.faults().filter(({ isFirewall }) => !isFirewall)
   const name = agreement.mesh.state.networks?.[id]?.name
   const isOfOthers = faults.length > 0 && faults.every(({ network }) => network !== name)
   if (!isOfOthers) must(applied)
@@ -85,7 +86,7 @@ export function* commit(context: Context, change: Change): Routine<NetworkChange
     applied: [],
     unreachable: [],
     failed: [],
-    notes,
+    notes: [...notes],
   }
   if (dryRun) return answer
   const opener = command.kind === 'way-open' ? command.host : undefined
@@ -104,6 +105,8 @@ export function* commit(context: Context, change: Change): Routine<NetworkChange
   for (const [at, outcome] of outcomes.entries()) {
     const peer = hosts[at] as PeerId
     const host = uniqueNameOf(context, peer)
+    if (outcome.ok && peer === opener)
+      answer.notes.push(...(outcome.value.warnings ?? []).map((why) => `warning: ${host}: ${why}`))
     if (outcome.ok) answer.applied.push(host)
     else if (outcome.failure.code === 'PEER_UNREACHABLE' && peer !== opener) answer.unreachable.push(host)
     else answer.failed.push({ host, why: describeFailure(outcome.failure) })

@@ -9,6 +9,7 @@ import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isContainer } from '../../vm/runtimes.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import { showVm } from '../vms/list.ts'
 import { type Found, otherHolders, readPoint } from './catalog.ts'
@@ -45,9 +46,7 @@ export function* captureSoon(
     job?.progress({ phase: capturePhase(vms.view(vm)?.state), step: work ?? null })
   })
   const grant = vms.grantOf(vm)
-  // A container is always frozen: it needs no agent for that, and its unsynced files would be missing.
-  const freezes = grant !== undefined && isContainer(specOf(grant))
-  const terms = { ...(freezes && { moment: { freeze: true } }), ...order }
+  const terms = grant === undefined ? order : withFreeze(order, specOf(grant))
   job?.phase('capturing')
   for (;;) {
     job?.endIfCancelled('the recovery point')
@@ -60,6 +59,13 @@ export function* captureSoon(
     if (made.failure.code !== 'BUSY' || ports.clock.nowMs() >= progressMs + BUSY_MS) refuse(made.failure)
     yield* sleep(AGAIN_MS)
   }
+}
+
+/** A container is frozen unless the operator says otherwise: it needs no agent for that, and its unsynced files would be missing. */
+function withFreeze(order: Order, spec: VmSpec): Order {
+  const { moment = isContainer(spec) ? { freeze: true } : undefined } = order
+  if (moment === undefined) return order
+  return { ...order, moment: spec.freeze === false ? { ...moment, freeze: false } : moment }
 }
 
 /** Brings all of a point to this peer, where it stays until the job ends. */

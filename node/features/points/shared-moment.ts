@@ -18,6 +18,7 @@ import { memory } from '../../toolkit/feature.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** Without a question for so long, the leading peer is dead or cut off. */
@@ -117,11 +118,14 @@ export const SHARED_MOMENT = {
   },
 
   *'point.meet'(context, call) {
-    const { id, name } = yield* atHost(context, call)
+    const { id, name, spec } = yield* atHost(context, call)
     const member = membersOf(context).get(`${id} ${call.params.group}`)
     if (member === undefined)
       refuse({ code: 'CANCELLED', what: `the snapshot of ${name}, by a move or a restart of its peer,` })
-    return must(member.ask(call.params))
+    return {
+      ...must(member.ask(call.params)),
+      ...(specOf({ spec }).os === 'windows' && { freezesLast: true }),
+    }
   },
 } satisfies Handlers
 
@@ -132,8 +136,18 @@ function* lead(
   vms: readonly { readonly id: VmId; readonly name: string }[],
   terms: Omit<Params<'vm.snapshot'>, 'name'>,
 ): Routine<string> {
+  let seen: readonly Progress[] = []
+  const waitsToFreeze = (at: number): boolean =>
+    seen[at]?.freezesLast === true && seen.some(({ freezesLast, reached }) => !freezesLast && reached < 2)
   const askAll = (passed: number, isAborted: boolean): Routine<Progress[]> =>
-    parallel(vms, ({ id }) => askHere(context, 'point.meet', { name: id, group: job.id, passed, isAborted }))
+    parallel([...vms.entries()], ([at, { id }]) =>
+      askHere(context, 'point.meet', {
+        name: id,
+        group: job.id,
+        passed: waitsToFreeze(at) ? 0 : passed,
+        isAborted,
+      }),
+    )
   job.phase('capturing')
   try {
     yield* parallel(vms, ({ id }) => askHere(context, 'vm.snapshot', { ...terms, group: job.id, name: id }))
@@ -141,7 +155,7 @@ function* lead(
     for (;;) {
       const answers = yield* attempt(askAll(passed, false))
       job.endIfCancelled('the snapshot')
-      const seen = must(answers)
+      seen = must(answers)
       if (seen.every(({ guest }) => guest !== undefined))
         return vms.map(({ name }, at) => `${name} ${seen[at]?.guest}`).join(', ')
       const reached = Math.min(...seen.map((each) => each.reached))

@@ -1,5 +1,5 @@
 /** `site protect`: the rule for the VMs of this site whose spec has none. */
-import { PAIRS } from '../../../protocols/features.ts'
+import { PAIRS, STACKS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -8,6 +8,7 @@ import { whyNoReplicas } from '../../state/replica-targets.ts'
 import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { isSynchronous, whyMisread } from '../../vm/protection.ts'
+import { hasHour } from '../../vm/spec-levels.ts'
 import { protection } from '../../vm/spec-protection.ts'
 import { whyCopiesStay } from '../vms/automatic-failover.ts'
 import { siteRule } from '../../vm/site-rule.ts'
@@ -29,6 +30,7 @@ function* changeRule(context: Context, { changes }: Params<'site.protect'>): Rou
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   const place = { site: config.identity.site, hosts: agreement.site.state.hosts }
   if (isSynchronous(rule)) refuseIf(agreement.site.lacks(PAIRS))
+  if (hasHour(rule)) refuseIf(agreement.site.lacks(STACKS))
   refuseIf(whyNoReplicas(agreement.mesh.state, place, rule, siteRule(before)))
   refuseIf(whyCopiesStay(agreement.site.state, rule))
   const text = JSON.stringify(rule)

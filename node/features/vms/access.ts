@@ -14,6 +14,10 @@ import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
+import { shellOf } from '../../vm/check-text.ts'
+import { membersOf } from '../../vm/container-members.ts'
+import { sharesKernel } from '../../vm/runtimes.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 
 const ANSWER_MS = 10_000
 
@@ -38,9 +42,31 @@ export const GUEST_ACCESS = {
     return admit(context, call, { kind: 'console', takes, mayType: !watch })
   },
 
-  'vm.exec'(context, call) {
-    const [path = '', ...args] = call.params.command
-    return admit(context, call, { kind: 'exec', path, args })
+  *'vm.exec'(context, call) {
+    const { by, command, sidecar } = call.params
+    const vm = yield* atHost(context, call, ANSWER_MS)
+    const { id, name, spec } = guestOf(context, vm)
+    checkSidecar(spec, sidecar)
+    const isLine = command[0] === '/bin/sh' && command[1] === '-c'
+    const [path = '', ...args] = isLine ? [...shellOf(spec.os), ...command.slice(2)] : command
+    return ticketFor(context, { id, name }, by, { kind: 'exec', path, args, sidecar })
+  },
+
+  *'vm.cp'(context, call) {
+    const { by, entry, keepsOwners, path, sidecar } = call.params
+    const { id, name, spec } = guestOf(context, yield* atHost(context, call, ANSWER_MS))
+    if (!sharesKernel(spec)) {
+      const why = `${name} has a kernel of its own, so its host does not open its files`
+      refuse({ code: 'USAGE', why, next: `godwit vm ssh ${name}, vm exec, or vm files` })
+    }
+    checkSidecar(spec, sidecar)
+    const order = { vm: { id, name }, entry, keepsOwners, path, sidecar }
+    const does = `copies files ${entry === undefined ? 'out of' : 'into'}`
+    return ticketFor(context, order.vm, by, {
+      kind: 'copy',
+      does,
+      open: (done) => context.vms.copyFiles(order, done),
+    })
   },
 
   *'vm.forward'(context, call) {
@@ -67,6 +93,15 @@ export const GUEST_ACCESS = {
   'guest.connect': ({ ports }, { params }) =>
     waitFor((done) => ports.guestAccess.connect(params.peer, params.ticket, done)),
 } satisfies Handlers
+
+function checkSidecar(spec: VmSpec, sidecar: string | undefined): void {
+  const all = membersOf(spec).map((member) => member.sidecar)
+  if (!all.includes(sidecar))
+    refuse({
+      code: 'USAGE',
+      why: `${spec.name} has no sidecar ${sidecar}${all.length > 1 ? `, but ${all.slice(1).join(', ')}` : ''}`,
+    })
+}
 
 type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
 

@@ -170,6 +170,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
   const facts: DiskFacts = {
     shown,
     newestImage: params.newestImage,
+    sidecar: params.sidecar,
     newestKernel: params.newestKernel,
     recorded: vm.disks,
     volume,

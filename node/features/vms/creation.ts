@@ -45,7 +45,7 @@ import { findSleeper } from '../placement/sleep-placement.ts'
 import { termsFor } from '../placement/terms.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
 import { createElsewhere, siteAsked } from './create-away.ts'
-import { specWarnings } from './spec-warnings.ts'
+import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -168,7 +168,10 @@ function* create(context: Context, order: Order): Routine<Created> {
     ...(order.origin && { origin: order.origin }),
     ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
   } as const
-  const warnings = specWarnings(context, entry)
+  const warnings = [
+    ...specWarnings(context, entry),
+    ...(dryRun ? yield* missingProtection(context, id, spec) : []),
+  ]
   const answer = { ...created, ...(warnings.length > 0 && { warnings }) }
   const commit = (): Routine<unknown> =>
     withAddresses(context, vm, (addresses) =>

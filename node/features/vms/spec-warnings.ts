@@ -1,9 +1,16 @@
 /** What a new or changed spec costs, where that may pass and so is no reason to refuse it. */
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { portsOf } from '../../placement/taken-ports.ts'
 import { isArmed, standbyOf } from '../../state/pair-status.ts'
-import type { SiteVm } from '../../state/site.ts'
+import { isWitness, type SiteVm } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
-import { isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
+import { ask } from '../../toolkit/ask.ts'
+import { findPeer, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
+import { isSynchronous } from '../../vm/protection.ts'
+import { siteRule } from '../../vm/site-rule.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 import type { Context } from './context.ts'
 
 type Planned = Pick<SiteVm, 'host' | 'name' | 'spec' | 'wanted'>
@@ -12,6 +19,33 @@ export const specWarnings = (context: Context, vm: Planned): string[] => [
   ...silentVolumes(context, vm),
   ...disarmedVms(context, vm),
 ]
+
+/** A peer that has a repository answers at once, unless the repository is slow. */
+const REPOSITORY_MS = 3_000
+
+/** For a dry run: the protection that a new VM asks for, and would not get. */
+export function* missingProtection(context: Context, vm: VmId, spec: VmSpec): Routine<string[]> {
+  const { agreement } = context
+  const { hosts, protect } = agreement.site.state
+  const rule = spec.protect ?? siteRule(protect)
+  const isAlone = Object.values(hosts).filter((host) => !isWitness(host)).length < 2
+  const standby =
+    isAlone && isSynchronous(spec.protect ?? {})
+      ? [`${spec.name} gets no standby until its site has a second host`]
+      : []
+  const places = yield* parallel(rule.backups ?? [], function* (backups) {
+    const writer = findPeer(context, backups.via)
+    const terms = { timeoutMs: REPOSITORY_MS }
+    const asked = writer.ok
+      ? yield* attempt(ask(context, writer.value.id, 'backup.exists', { name: vm, rule: backups }, terms))
+      : writer
+    if (asked.ok || !['BACKUP_KEY', 'BACKUP_PLACE', 'NOT_FOUND'].includes(asked.failure.code)) return []
+    return [
+      `${spec.name} gets no backups from ${backups.via}: ${describeFailure(asked.failure)}; one \`godwit vm backup VM --to ${backups.to}\` there opens it`,
+    ]
+  })
+  return [...standby, ...places.flat()]
+}
 
 function silentVolumes(context: Context, vm: Planned): string[] {
   return volumesOf(vm).flatMap(({ isRemoved, volume }) => {

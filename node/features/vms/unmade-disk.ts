@@ -6,7 +6,7 @@ import { isRemoved } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { recordNamed } from '../../state/volumes.ts'
 import { diskIn, slotted } from '../../vm/disk-slots.ts'
-import { IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
+import { isContainer, isImageOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from './context.ts'
 
@@ -30,7 +30,7 @@ export function findUnmadeDisk(
     // A host makes the disks of the VM's record before it applies any change, so it needs those even after their removal.
     if (image === vm.disks[slot]?.image) return { ...found, kind: isNew ? 'initial' : 'essential' }
     if (diskIn(spec, slot) === undefined) continue
-    const isEssential = isContainer(spec) && (slot === IMAGE_SLOT || media === 'cdrom')
+    const isEssential = isImageOf(spec, disk) || (isContainer(spec) && media === 'cdrom')
     return { ...found, kind: isEssential ? 'essential' : 'added' }
   }
   return undefined

@@ -39,7 +39,10 @@ async function send({ from, server, to }: MailTerms, message: AlertMessage): Pro
     'error',
     () => {},
   )
+  const sender = from || (user.includes('@') ? user : `godwit@${hostname()}`)
   const transport = createTransport({
+    // For a name without a dot the library would greet as [127.0.0.1], which strict relays refuse.
+    name: hostname().includes('.') ? hostname() : sender.replace(/.*@/, ''),
     host,
     connection,
     secure,
@@ -51,7 +54,6 @@ async function send({ from, server, to }: MailTerms, message: AlertMessage): Pro
     greetingTimeout: ANSWER_MS,
     socketTimeout: ANSWER_MS,
   })
-  const sender = from || (user.includes('@') ? user : `godwit@${hostname()}`)
   try {
     await once(connection, 'connect', { signal: AbortSignal.timeout(ANSWER_MS) })
     await transport.sendMail({

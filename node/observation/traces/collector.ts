@@ -72,8 +72,9 @@ function exporterTo(
   const url = new URL(config.endpoint)
   url.pathname = url.pathname.replace(/(\/v1\/traces)?\/?$/, '/v1/traces')
   const headers: Record<string, string> = { 'content-type': 'application/x-protobuf', 'user-agent': 'godwit' }
+  // Guides print them for OTEL_EXPORTER_OTLP_HEADERS, whose values are percent-encoded.
   for (const [name = '', value = ''] of config.headers.map((header) => header.split(/=(.*)/)))
-    headers[name] = value
+    headers[name] = value.replaceAll(/%[2-7][\da-f]/gi, decodeURIComponent)
   let isFailing = false
   let sending = Promise.resolve()
   return {

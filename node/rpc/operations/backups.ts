@@ -31,6 +31,8 @@ const ofVm = atPlace.extend({ name: typedName, ...CHOICE })
 const onFiles = { reaches: 'files', ...startsJob } as const
 const secret = z.string().min(1).max(256).optional()
 
+const freeze = z.boolean().optional().describe("false: the guest's agent does not freeze its file systems")
+
 const endpoint = z
   .string()
   .max(256)
@@ -85,7 +87,7 @@ export const BACKUPS = {
     reaches: 'files',
   },
   /** Of a point, or without one of the VM as it is now. */
-  'backup.create': { params: ofVm, ...onFiles },
+  'backup.create': { params: ofVm.extend({ freeze }), ...onFiles },
   /** For a VM that the mesh has, its job ends once this peer holds the point. */
   'backup.restore': { params: restoreOrder, ...onFiles },
   /** As `backup.restore`, but its job also takes such a VM back to that point. */
@@ -104,7 +106,7 @@ const vm = z.string().regex(VM_ID)
 export const BACKUP_QUESTIONS = {
   /** At the VM's host: makes a point for a backup. */
   'backup.capture': {
-    params: z.strictObject({ name: vm }),
+    params: z.strictObject({ name: vm, freeze }),
     answer: shaped(point),
     askers: 'mesh',
     changes: true,

@@ -77,7 +77,12 @@ const policy = { answer: policyView, kind: 'policy', askers: 'mesh', foundIn: ['
 const balance = { ...policy, answer: balanceView, kind: 'plan' } as const
 
 export const BALANCE = {
-  'policy.show': { ...policy, params: ofSite.extend({ version }), changes: false },
+  'policy.show': {
+    ...policy,
+    params: ofSite.extend({ version }),
+    answer: policy.answer.extend({ timeZone: z.string().optional().describe('of its hours and prices') }),
+    changes: false,
+  },
   'policy.apply': {
     ...policy,
     params: ofSite.extend({

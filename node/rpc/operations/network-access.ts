@@ -165,7 +165,11 @@ const echo = z.object({ state: z.enum(['open', 'closed', 'silent']), rttMs: z.nu
 
 export const NETWORK_ACCESS_QUESTIONS = {
   /** Answered once this host's router matches the mesh's log. */
-  'network.applied': { params: z.strictObject({ network }), answer: z.object({}), askers: 'mesh' },
+  'network.applied': {
+    params: z.strictObject({ network }),
+    answer: z.object({ warnings: z.array(z.string().max(400)).max(16).optional() }),
+    askers: 'mesh',
+  },
   /** What this host has to offer as a way in. PORT_IN_USE if `wanted` is. */
   'network.entrance': {
     params: z.strictObject({ network, wanted: z.strictObject({ protocol: transport, port }).optional() }),

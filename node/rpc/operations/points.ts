@@ -178,7 +178,12 @@ export const POINT_QUESTIONS = {
       passed: z.int().min(0).max(16),
       isAborted: z.boolean(),
     }),
-    answer: z.object({ reached: z.int().min(0).max(16), guest: z.string().max(16).optional() }),
+    answer: z.object({
+      reached: z.int().min(0).max(16),
+      guest: z.string().max(16).optional(),
+      // Windows stays frozen for 10 s at most.
+      freezesLast: z.boolean().optional(),
+    }),
     askers: 'mesh',
   },
   /** Deletes a point that this peer has made as the VM's host. */

@@ -12,6 +12,7 @@ const ticket = z.object({
   vm: z.string(),
   ticket: z.string(),
 })
+const sidecar = z.string().max(32).optional()
 const entersGuest = {
   answer: ticket,
   kind: 'guest-ticket',
@@ -45,7 +46,24 @@ export const VM_ACCESS = {
   },
   'vm.screen': { params: visit, ...entersGuest },
   'vm.exec': {
-    params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
+    params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256), sidecar }),
+    ...entersGuest,
+  },
+  /** A tar archive, into or out of a container that runs or is off. */
+  'vm.cp': {
+    params: visit.extend({
+      path: z
+        .string()
+        .max(4_096)
+        .regex(/^\/[^\0]*$/),
+      entry: z
+        .string()
+        .max(256)
+        .optional()
+        .describe('the archive goes in, and has this one name at its top, or is the content of a folder: .'),
+      keepsOwners: flag,
+      sidecar,
+    }),
     ...entersGuest,
   },
   /** One TCP connection. */

@@ -24,6 +24,7 @@ const abilities = z.object({
     .object({ lacks: z.array(z.string()), lans: z.array(z.string()) })
     .optional()
     .describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
+  folders: z.array(z.string()).optional().describe('names of its folders that containers may mount'),
   runtimes: z
     .array(z.object({ name: z.string(), lacks: z.string().optional() }))
     .optional()
@@ -39,6 +40,7 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
+      sidecar: z.string().max(32).optional().describe('the sidecar that `newestImage` means'),
       newestImage: z
         .literal(true)
         .optional()

@@ -14,6 +14,7 @@ import {
   MOVES_ACROSS_RECOVERIES,
   PLACEMENT,
   RENAMED_DEPENDENCIES,
+  STACKS,
 } from '../../../protocols/features.ts'
 import { peerId, siteId, ulid, vmId } from '../../../protocols/ids.ts'
 import { FAILED_MOVES_KEPT } from '../../../protocols/limits.ts'
@@ -164,6 +165,24 @@ export const MOVES = {
       if (vm === undefined || compareEpochs(command.epoch, vm.epoch) <= 0) return ok(vm?.epoch)
       vm.epoch = command.epoch
       endMove(vm, 'cancelled', reasonAt({ say: 'by-force' }, level))
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** Another system has moved the workload of a driver program, which has no disks. It is there already, so no room is asked for. */
+  'vm-migrated': siteRow({ vm: vmId, host: peerId, epoch })({
+    level: STACKS,
+    by: HOST,
+    uncommitted: 'applied',
+    apply(state, { host, ...command }) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.host === host) return ok(vm.epoch)
+      if (vm.deleting) return beingDeleted(vm, { say: 'moved' })
+      if (!hasEpoch(vm, command.epoch) || vm.disks.length > 0 || state.hosts[host] === undefined)
+        return staleEpoch(vm, command.epoch)
+      vm.host = host
+      vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       return ok(vm.epoch)
     },
   }),

@@ -10,7 +10,7 @@
  *
  * Below level TRANSITIONS a step is an entry of its own. Logs have such entries, so the rows of the steps are frozen.
  */
-import { TRANSITIONS } from '../../../protocols/features.ts'
+import { STACKS, TRANSITIONS } from '../../../protocols/features.ts'
 import { diskRevision, type DiskRevision } from '../../../protocols/fleets.ts'
 import { failed } from '../../../protocols/outcome.ts'
 import { optional } from '../../../protocols/shape.ts'
@@ -73,6 +73,9 @@ export const TRANSITION = {
         vm.spec = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
         delete vm.renewal
       }
+      // A standby that was in sync has lost nothing.
+      const isSynchronous = kind === 'pair-take' && !('force' in step && step.force)
+      if (at.level >= STACKS && origin !== undefined && !isSynchronous) vm.restoredBy = origin.id
       // Disks without an origin are the VM's newest, so a volume that they lack was released.
       if (before !== undefined && origin !== undefined) loseVolumes(state, before, vm)
       settleTrial(state, kind, before, vm, revision)

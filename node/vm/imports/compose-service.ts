@@ -2,10 +2,14 @@
 import { FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { variablesIn } from '../env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
-import { readEnvFile, secondsIn, shellLine, type Variables, wordsIn } from './compose-text.ts'
+import { readEnvFile, secondsIn, type Variables, wordsIn } from './compose-text.ts'
 import { forCommand, forShell, type Passwords, SECRET_NAME } from './compose-passwords.ts'
 import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
+import { shellLine } from '../shell-words.ts'
+
+/** `name`: inside the folder, or empty. */
+export type TextFile = { readonly name: string; readonly text: string; readonly isProgram?: boolean }
 
 export type Project = {
   readonly name: string
@@ -14,7 +18,15 @@ export type Project = {
   readonly root: Value
   readonly variables: Variables
   /** Paths are relative to the Compose file. */
-  readonly files: { isFile(path: string): boolean; read(path: string): string }
+  readonly files: {
+    absolute(path: string): string
+    kindOf(path: string): 'file' | 'folder' | undefined
+    read(path: string): string
+    /** Of a file or a folder. Undefined unless all are text that every user may read, and together this small. */
+    textsAt(path: string, bytesMax: number): TextFile[] | undefined
+  }
+  /** Absolute paths of folders that stay on the host. */
+  readonly hostFolders: readonly string[]
   readonly volumeSize: string
   readonly after: string[]
   readonly leave: (value: { key: string }, why: string) => undefined
@@ -35,7 +47,7 @@ export function programOf(service: Value, passwords: Passwords): Keys {
   }
 }
 
-export function limitsOf({ leave }: Project, service: Value): Keys {
+export function limitsOf({ leave }: Project, service: Value): { cpus: number; memoryMiB: number } {
   const limit = (key: string, older: string, read: typeof numberIn): number | undefined =>
     [`deploy.resources.limits.${key}`, older]
       .map((path) => service.at(path).as((text) => (text === '-1' ? 0 : read('it', text))))
@@ -47,13 +59,17 @@ export function limitsOf({ leave }: Project, service: Value): Keys {
   return { cpus: Math.ceil(cpus ?? 1), memoryMiB: Math.max(16, mibOf(bytes) ?? 512) }
 }
 
-export const NO_FILES = 'no file is passed in: use a variable, or put it into the image'
 const URL_WITH_LOGIN = /:\/\/[^/@:]*:[^/@]*@/
 
 /** `ofFiles`: the names that an env file has. */
-type Environment = { readonly all: Map<string, string | undefined>; readonly ofFiles: ReadonlySet<string> }
+export type Environment = {
+  readonly all: Map<string, string | undefined>
+  readonly ofFiles: ReadonlySet<string>
+  readonly secrets: ReturnType<typeof secretsOf>
+}
 
-export function variablesOf({ files, leave, variables }: Project, service: Value): Environment {
+export function variablesOf(project: Project, service: Value): Environment {
+  const { files, leave, variables } = project
   const all = new Map<string, string | undefined>()
   for (const item of service.at('env_file').items()) {
     const option = (key: string): string | undefined =>
@@ -63,8 +79,9 @@ export function variablesOf({ files, leave, variables }: Project, service: Value
       option('required') === 'false',
       option('format') === 'raw',
     ]
-    if (!files.isFile(path) && !isOptional) item.fail(`there is no file ${path}`)
-    const text = files.isFile(path) ? files.read(path) : ''
+    const isThere = files.kindOf(path) === 'file'
+    if (!isThere && !isOptional) item.fail(`there is no file ${path}`)
+    const text = isThere ? files.read(path) : ''
     const known = { ...variables, get: (name: string) => variables.get(name) ?? all.get(name) }
     for (const [name, value] of isRaw ? variablesIn(text) : item.within(() => readEnvFile(text, path, known)))
       all.set(name, value)
@@ -77,47 +94,41 @@ export function variablesOf({ files, leave, variables }: Project, service: Value
       : written.texts().map((text) => text.split(/=(.*)/s))
   for (const [name = '', value = variables.get(name)] of pairs)
     all.set(name, value ?? leave(written, `${name} has no value here`))
-  return { all, ofFiles }
+  return { all, ofFiles, secrets: secretsOf(project, service, all) }
 }
 
 /** Every peer may read `env`. So what looks secret, and what is in an env file, goes into the user data. */
 export function environmentOf(
   project: Project,
   service: Value,
-  { all, ofFiles }: Environment,
+  { all, ofFiles, secrets }: Environment,
   passwords: Passwords,
-): Record<'cloudInit' | 'env' | 'secrets', Keys | undefined> {
+): { env: Keys | undefined; userData: string[] } {
   const [{ leave }, written] = [project, service.at('environment')]
   const env: [string, string][] = []
-  const secrets = secretsOf(project, service, all)
-  let userData = ''
+  const userData: string[] = []
   for (const [name, value] of new Map([...all, ...passwords.used])) {
     if (value === undefined || secrets.some(({ variable }) => name === `${variable}_FILE`)) continue
     const isSecret =
       ofFiles.has(name) || SECRET_NAME.test(name) || URL_WITH_LOGIN.test(value) || passwords.has(value)
     const isLine = /^[\w.-]+$/.test(name) && !/[\r\n\0]|\$\{secret\./.test(value)
-    if (isSecret && isLine) userData += `${name}=${value}\n`
+    if (isSecret && isLine) userData.push(`${name}=${value}`)
     else env.push([name, value])
     if (isSecret && !isLine) leave(written, `${name} fits no line of user data, so every peer may read it`)
   }
   for (const { name, variable } of secrets) {
-    userData += `${variable}=\${secret.${name}}\n`
+    userData.push(`${variable}=\${secret.${name}}`)
     leave(written, `${variable}_FILE: the secret is in ${variable}`)
   }
-  return {
-    env: env.length > 0 ? Object.fromEntries(env) : undefined,
-    cloudInit: userData === '' ? undefined : { userData },
-    secrets:
-      secrets.length > 0 ? Object.fromEntries(secrets.map(({ name, source }) => [name, source])) : undefined,
-  }
+  return { env: env.length > 0 ? Object.fromEntries(env) : undefined, userData }
 }
 
 /** By a convention of images, a program that takes NAME_FILE also takes NAME. */
 function secretsOf(
-  { leave, root }: Project,
+  { root }: Project,
   service: Value,
   env: ReadonlyMap<string, string | undefined>,
-): { name: string; variable: string; source: Keys }[] {
+): { item: Value; name: string; variable: string; source: Keys }[] {
   return service
     .at('secrets')
     .items()
@@ -133,25 +144,48 @@ function secretsOf(
         ([key, value]) =>
           /^\w*[^\W_]_FILE$/.test(key) && [target, `/run/secrets/${target}`].includes(value ?? ''),
       )
-      if (users.length === 0 || !(file ?? variable)) return leave(item, NO_FILES) ?? []
-      return users.map(([key]) => ({ name: nameFor(name), variable: key.replace(/_FILE$/, ''), source }))
+      if (!(file ?? variable)) return []
+      return users.map(([key]) => ({
+        item,
+        name: nameFor(name),
+        variable: key.replace(/_FILE$/, ''),
+        source,
+      }))
     })
 }
 
 /** A network publishes a port at every address. So one that is bound to an address is forwarded to a second card. */
-export function cardsOf({ after, leave, network }: Project, vm: string, service: Value): Keys[] {
-  // All ports are open on the network.
-  service.at('expose')
-  const mode = service.at('network_mode')
-  if (mode.text() === 'none') return []
-  if (mode.kind !== 'absent') leave(mode, 'it has a card of its own, and only its `ports` are opened')
+export function cardsOf({ after, leave, network }: Project, vm: string, services: readonly Value[]): Keys[] {
+  if (services.every((service) => service.at('network_mode').text() === 'none')) return []
   const forwards = new Set<string>()
-  for (const item of service.at('ports').items())
-    for (const { address, port, target } of portsIn(item, leave)) {
+  const listeners = new Map<string, Value>()
+  for (const service of services) {
+    const mode = service.at('network_mode')
+    if (mode.kind !== 'absent' && !mode.text()?.startsWith('service:'))
+      leave(mode, 'it has a card of its own, and only its `ports` are opened')
+    const ports = service
+      .at('ports')
+      .items()
+      .flatMap((item) => portsIn(item, leave))
+    for (const { address, port, target } of ports)
       if (network && address === '')
         after.push(`godwit network publish ${network} ${vm}:${target} --port ${port}`)
       else forwards.add(`${address && `${address}:`}${port}:${target}`)
+    // All ports are open on the network.
+    const exposed = service
+      .at('expose')
+      .texts()
+      .map((port) => port.replace(/\/tcp$/, ''))
+    for (const port of new Set([...ports.map(({ target }) => target), ...exposed])) {
+      const other = listeners.get(port) ?? service
+      if (other !== service)
+        leave(
+          service,
+          `the port ${port}, which ${other.key} has too: one of them fails until it gets another`,
+        )
+      listeners.set(port, other)
     }
+  }
   const user =
     forwards.size > 0 ? [{ kind: 'user', forwards: [...forwards] }] : network ? [] : [{ kind: 'user' }]
   return [...(network ? [{ kind: 'network', network }] : []), ...user]
@@ -180,72 +214,6 @@ function portsIn(item: Value, leave: Project['leave']): { address: string; port:
   }))
 }
 
-/** Files, sockets and folders of the host's own system. */
-const NO_DATA =
-  /^\/(dev|proc|sys|run|var\/run|lib)(\/|$)|^\/(etc\/(localtime|timezone))?$|[^/]\.[a-z]{2,10}$/i
-
-/** The disks of each service. A volume has one holder: the first service that writes to it. */
-export function volumesOf(
-  { files, leave, name, root, volumeSize }: Project,
-  services: readonly [string, Value][],
-): Map<string, Keys[]> {
-  const disks = new Map(services.map(([key]) => [key, [] as Keys[]]))
-  const holders = new Map<string, string>()
-  const mounts = services.flatMap(([key, service]) =>
-    service
-      .at('volumes')
-      .items()
-      .map((item) => ({ key, item, ...mountIn(item) })),
-  )
-  for (const { isReadOnly, item, key, source, target, type } of mounts.toSorted(
-    (a, b) => Number(a.isReadOnly) - Number(b.isReadOnly),
-  )) {
-    const isFolder = type === 'bind' && !isReadOnly && !NO_DATA.test(source) && !files.isFile(source)
-    if ((type !== 'volume' && !isFolder) || /^\/(dev|proc|sys)(\/|$)/.test(target)) {
-      leave(
-        item,
-        type === 'bind'
-          ? `${source} of the host is not mounted: put it into the image`
-          : `nothing is mounted at ${target}`,
-      )
-      continue
-    }
-    const declared = type === 'volume' && source !== '' ? root.at('volumes').member(source) : undefined
-    const own =
-      declared?.at('name').text() ??
-      (declared?.at('external').kind === 'text' && declared.at('external').isOn() ? source : undefined)
-    const volume = nameFor(own ?? `${name}-${declared ? source : `${key}-${target}`}`)
-    const holder = holders.get(volume)
-    if (holder !== undefined) {
-      leave(item, `${target} is not mounted: a volume has one holder, and ${holder} has ${volume}`)
-      continue
-    }
-    holders.set(volume, key)
-    if (source !== '')
-      leave(item, `the files that ${source} has now: they are not copied to the volume ${volume}`)
-    disks.get(key)?.push({ volume, mount: target, size: volumeSize, readOnly: isReadOnly || undefined })
-  }
-  return disks
-}
-
-function mountIn(item: Value): { type: string; source: string; target: string; isReadOnly: boolean } {
-  if (item.kind === 'map') {
-    const [type = 'volume', source = '', target = ''] = ['type', 'source', 'target'].map((key) =>
-      item.at(key).text(),
-    )
-    return { type, source, target, isReadOnly: item.at('read_only').isOn() }
-  }
-  const [, source = '', target = '', options = ''] =
-    /^(?:((?:[a-z]:[/\\])?[^:]*):)?(\/[^:]*)(?::([\w,]+))?$/i.exec(item.text() ?? '') ??
-    item.fail('write NAME:/PATH')
-  return {
-    type: /^[.~]|[/\\]/.test(source) ? 'bind' : 'volume',
-    source,
-    target,
-    isReadOnly: options.split(',').includes('ro'),
-  }
-}
-
 /** With the defaults of Docker, which also restarts no container for its health. */
 export function healthOf(
   { leave }: Project,
@@ -263,10 +231,11 @@ export function healthOf(
   }
   // The name of a service answers only once its check has passed.
   const marked = passwords.marked(words)
-  const line = forShell(form === 'CMD' ? shellLine(...marked) : marked.join(' ')).replaceAll(
-    /(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g,
-    (host) => (host === key ? 'localhost' : host),
-  )
+  const written = form === 'CMD' ? shellLine(...marked) : marked.join(' ')
+  // Only a shell puts a password in.
+  const line = (
+    form === 'CMD' && forShell(written) === written ? `exec:${written}` : forShell(written)
+  ).replaceAll(/(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g, (host) => (host === key ? '127.0.0.1' : host))
   return {
     checks: [line],
     interval: span('interval', check.at('interval'), 30),

@@ -1,6 +1,7 @@
 /** The small languages within a Compose file: variables, env files, command lines and durations. */
 import { durationMs } from '../../base/duration.ts'
 import { MIB, refuse } from './foreign-vm.ts'
+import { wordsOf } from '../shell-words.ts'
 
 /** `unset` collects the names that were used without a value or a default. */
 export type Variables = { readonly get: (name: string) => string | undefined; readonly unset: Set<string> }
@@ -65,26 +66,7 @@ export function readEnvFile(written: string, file: string, outer: Variables): Ma
   return values
 }
 
-/** Splits as a shell does, and expands nothing. */
-export function wordsIn(line: string): string[] {
-  const words: string[] = []
-  let word: string | undefined
-  for (const [piece, single, double, escaped] of `${line} `.matchAll(
-    /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|./gs,
-  )) {
-    if (piece === '"' || piece === "'") refuse('a quote has no end')
-    if (!/^[ \t\r\n]$/.test(piece) && escaped !== '\n')
-      word = (word ?? '') + (single ?? double?.replaceAll(/\\(["\\$`])/g, '$1') ?? escaped ?? piece)
-    else if (word !== undefined) {
-      words.push(word)
-      word = undefined
-    }
-  }
-  return words
-}
-
-export const shellLine = (...words: string[]): string =>
-  words.map((word) => (/^[\w./:@%+,=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')
+export const wordsIn = (line: string): string[] => wordsOf(line) ?? refuse('a quote has no end')
 
 /** Of `1m30s`, rounded up. */
 export function secondsIn(text: string): number {

@@ -1,6 +1,6 @@
 /**
- * Translates a Compose file into documents for `apply`. Each service becomes the container PROJECT-SERVICE. Several share one network, on
- * which each carries its own name as a service.
+ * Translates a Compose file into documents for `apply`. Each service becomes the container PROJECT-SERVICE, or a sidecar of one
+ * (compose-stacks.ts). Several share one network, on which each carries its own name as a service.
  */
 import { crc32 } from 'node:zlib'
 import type { YamlDocument } from '../../base/config/yaml.ts'
@@ -9,13 +9,12 @@ import {
   environmentOf,
   healthOf,
   limitsOf,
-  NO_FILES,
+  type Environment,
   programOf,
   type Project,
   variablesOf,
-  volumesOf,
 } from './compose-service.ts'
-import { shellLine } from './compose-text.ts'
+import { shellLine } from '../shell-words.ts'
 import { Passwords } from './compose-passwords.ts'
 import { Value } from './compose-value.ts'
 import {
@@ -26,8 +25,20 @@ import {
   NO_SUCH_SETTING,
   withoutUndefined,
 } from './foreign-vm.ts'
+import { mountedBy, withInherited } from './compose-mounts.ts'
+import {
+  disksOf,
+  healthOfAll,
+  orderOf,
+  type Service,
+  sidecarIn,
+  type Stack,
+  stacksOf,
+} from './compose-stacks.ts'
+import { Storage, TEXT_BYTES_MAX } from './compose-storage.ts'
+import { spellingsOf } from '../service-names.ts'
 
-export type ComposeTerms = Pick<Project, 'files' | 'variables' | 'volumeSize'> & {
+export type ComposeTerms = Pick<Project, 'files' | 'hostFolders' | 'variables' | 'volumeSize'> & {
   /** Of the project, before that in the file. */
   readonly name?: string | undefined
   /** The name of the file's folder. */
@@ -40,6 +51,8 @@ export type Composed = {
   /** Commands to type before `apply`, and after it. */
   readonly before: readonly string[]
   readonly after: readonly string[]
+  /** Files have to be copied in before the first start: `apply --no-start`. */
+  readonly startsLater: boolean
   readonly documents: readonly Keys[]
   readonly leftBehind: readonly LeftBehind[]
 }
@@ -48,7 +61,7 @@ export type Composed = {
 const SERVICES_MAX = 256
 const RESOLVE = 'is not followed; this resolves it: docker compose config | godwit import -'
 const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
-  [/(^|\.)(secrets|configs)$/, NO_FILES],
+  [/^volumes\..*\.driver/, 'it becomes a new volume on the host, without the files of that share'],
   [
     /\.(privileged|cap_add|security_opt|devices|pid|ipc)$/,
     "a container gets no more rights on its host's kernel",
@@ -69,68 +82,162 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
   const written = root.at('name').text()
   const name = nameFor(terms.name ?? written ?? terms.folder) || root.fail('its project needs a name: --name')
   const services = activeServices(root.at('services'), terms, leave)
-  const names = new Map(services.map(([key]) => [key, nameFor(`${name}-${key}`)]))
-  if (new Set(names.values()).size < names.size)
+  if (new Set(services.map(([key]) => nameFor(`${name}-${key}`))).size < services.length)
     root.at('services').fail('two of them would get the same name')
   const network = services.length > 1 ? name : undefined
   const project: Project = { ...terms, name, network, root, leave, after: [] }
-  const images = new Map<string, { name: string; command: string }>()
-  const volumes = volumesOf(project, services)
-  const environments = services.map(([, service]) => variablesOf(project, service))
-  const specs = services.map(([key, service], at) => {
-    const vm = names.get(key) ?? ''
-    const source = sourceOf(project, key, service)
-    const image = images.get(source('')) ?? { name: vm, command: source(vm) }
-    images.set(source(''), image)
-    const own = environments[at] as (typeof environments)[number]
-    const others = environments.flatMap(({ all }) => [...all])
-    const harmless = [...names.keys(), ...source('').split(/\W+/)]
-    const passwords = new Passwords(() => [...own.all, ...others, ...interpolated], own.all, harmless)
-    const program = programOf(service, passwords)
-    const health = healthOf(project, key, service.at('healthcheck'), passwords)
-    const { cloudInit, env, secrets } = environmentOf(project, service, own, passwords)
-    const container = withoutUndefined({ ...program, env })
-    const spec = withoutUndefined({
-      name: vm,
-      runtime: 'container',
-      ...limitsOf(project, service),
-      container: Object.keys(container).length > 0 ? container : undefined,
-      disks: [{ image: image.name }, ...(volumes.get(key) ?? [])],
-      nics: cardsOf(project, vm, service),
-      services: aliasesOf(project, key, service),
-      dependsOn: dependenciesOf(project, service, names),
-      health,
-      cloudInit,
-    })
-    if (service.at('restart').text() !== undefined)
-      leave(
-        service.at('restart'),
-        'it is started again after a failure and a boot, but not after exit status 0',
-      )
-    service.within(() => checkedSpec(spec))
-    return { ...spec, ...(secrets && { secrets }) }
-  })
+  const environments = new Map(services.map(([key, service]) => [key, variablesOf(project, service)]))
+  const storage = storageOf(project, services, environments)
+  const stacks = stacksOf(project, services, [...storage.volumes.values()])
+  const whole: Whole = { project, storage, environments, interpolated, images: new Map() }
+  const order = orderOf(project, stacks)
+  const specs = stacks.map((stack) => specOf(whole, stack, [...(order.get(stack) ?? [])]))
   if (root.at('networks').kind !== 'absent')
     leave(root.at('networks'), 'all services share one network; godwit network rule keeps them apart')
-  root.at('volumes')
+  for (const key of ['volumes', 'configs', 'secrets']) root.at(key)
   for (const key of root.unread())
     leave({ key }, REASONS.find(([pattern]) => pattern.test(key))?.[1] ?? NO_SUCH_SETTING)
   for (const variable of terms.variables.unset)
     leave({ key: `\${${variable}}` }, 'it is not set, and counts as empty')
+  const folders = [...storage.hostFolders].map(([folder, path]) => `${folder}: ${JSON.stringify(path)}`)
+  const copies = copiesOf(whole, stacks)
+  const start = shellLine('godwit', 'vm', 'start', ...stacks.map((stack) => vmOf(project, stack)))
   return {
     name,
-    before: [...images.values()].map(({ command }) => command),
-    after: project.after,
+    before: [
+      ...whole.images.values().map(({ command }) => command),
+      ...(folders.length > 0
+        ? [`# in the configuration of its host: folders: { ${folders.join(', ')} }`]
+        : []),
+    ],
+    after: [...copies, ...(copies.length > 0 ? [start] : []), ...project.after],
+    startsLater: copies.length > 0,
     documents: [...(network ? [{ network, subnet: terms.subnet ?? subnetFor(name) }] : []), ...specs],
     leftBehind: left,
   }
+}
+
+/** What the services of a file have in common. `images`: by the command that imports them. */
+type Whole = {
+  readonly project: Project
+  readonly storage: Storage
+  readonly environments: ReadonlyMap<string, Environment>
+  readonly interpolated: ReadonlyMap<string, string | undefined>
+  readonly images: Map<string, { name: string; command: string }>
+}
+
+const vmOf = ({ name }: Project, [[key]]: Stack): string => nameFor(`${name}-${key}`)
+
+function storageOf(
+  project: Project,
+  services: readonly Service[],
+  environments: Whole['environments'],
+): Storage {
+  const asVariables = new Set(environments.values().flatMap(({ secrets }) => secrets.map(({ item }) => item)))
+  const own = new Map(services.map(([key, service]) => [key, mountedBy(project, key, service, asVariables)]))
+  return new Storage(
+    project,
+    services.flatMap(([key, service]) => withInherited(project, key, service, own)),
+  )
+}
+
+function specOf(whole: Whole, stack: Stack, needs: readonly Stack[]): Keys {
+  const { project, storage } = whole
+  const vm = vmOf(project, stack)
+  const room = { bytes: TEXT_BYTES_MAX }
+  const members = stack.map((service) => ({
+    sidecar: sidecarIn(stack, service[0]),
+    ...memberOf(whole, service, room),
+  }))
+  const [first, ...sidecars] = members
+  const aliases = stack.flatMap((service) => aliasesOf(project, service))
+  const userData = members.flatMap(({ sidecar, userData }) =>
+    userData.map((line) => `${sidecar ? `${sidecar}/` : ''}${line}\n`),
+  )
+  const spec = withoutUndefined({
+    name: vm,
+    runtime: 'container',
+    cpus: Math.max(...members.map(({ cpus }) => cpus)),
+    memoryMiB: members.reduce((sum, { memoryMiB }) => sum + memoryMiB, 0),
+    container: Object.keys(first?.keys ?? {}).length > 0 ? first?.keys : undefined,
+    sidecars:
+      sidecars.length > 0
+        ? Object.fromEntries(sidecars.map(({ keys, sidecar }) => [sidecar, keys]))
+        : undefined,
+    // Sidecars come last, so that a further one moves no volume to another slot.
+    disks: [
+      { image: first?.image },
+      ...disksOf(project, stack, [...storage.volumes.values()]),
+      ...sidecars.map(({ image, sidecar }) => ({ image, sidecar })),
+    ],
+    nics: cardsOf(
+      project,
+      vm,
+      stack.map(([, service]) => service),
+    ),
+    services: project.network && [...new Set(aliases)],
+    dependsOn: needs.length > 0 ? needs.map((other) => vmOf(project, other)) : undefined,
+    health: healthOfAll(
+      project,
+      stack,
+      members.map(({ health }) => health),
+    ),
+    cloudInit: userData.length > 0 ? { userData: userData.join('') } : undefined,
+  })
+  stack[0][1].within(() => checkedSpec(spec))
+  const secrets = members.flatMap((member) => member.secrets.map(({ name, source }) => [name, source]))
+  return secrets.length > 0 ? { ...spec, secrets: Object.fromEntries(secrets) } : spec
+}
+
+type Member = ReturnType<typeof limitsOf> &
+  Pick<Environment, 'secrets'> & { image: string; keys: Keys; health: Keys | undefined; userData: string[] }
+
+function memberOf(whole: Whole, [key, service]: Service, room: { bytes: number }): Member {
+  const { environments, images, interpolated, project, storage } = whole
+  const source = sourceOf(project, key, service)
+  const name = nameFor(`${project.name}-${key}`)
+  const image = images.get(source('')) ?? { name, command: source(name) }
+  images.set(source(''), image)
+  const own = environments.get(key) as Environment
+  const others = [...environments.values()].flatMap(({ all }) => [...all])
+  const harmless = [...environments.keys(), ...source('').split(/\W+/)]
+  const passwords = new Passwords(() => [...own.all, ...others, ...interpolated], own.all, harmless)
+  const program = programOf(service, passwords)
+  const health = healthOf(project, key, service.at('healthcheck'), passwords)
+  const { env, userData } = environmentOf(project, service, own, passwords)
+  const mounts = storage.mountsOf(key, room, (text) => passwords.has(text))
+  const keys = withoutUndefined({ ...program, env, mounts: mounts.length > 0 ? mounts : undefined })
+  const limits = limitsOf(project, service)
+  if (service.at('restart').text() !== undefined)
+    project.leave(
+      service.at('restart'),
+      'it is started again after a failure and a boot, but not after exit status 0',
+    )
+  return { ...limits, image: image.name, keys, health, userData, secrets: own.secrets }
+}
+
+/** A folder keeps its owners. A file belongs to the container's user, who may not be its owner here. */
+function copiesOf({ project, storage }: Whole, stacks: readonly Stack[]): string[] {
+  return storage.copies.map(({ from, isFolder, mount: { key, target } }) => {
+    const stack = stacks.find((each) => each.some(([name]) => name === key)) as Stack
+    const sidecar = sidecarIn(stack, key)
+    const flags = [...(isFolder ? ['--archive'] : []), ...(sidecar ? ['--sidecar', sidecar] : [])]
+    return shellLine(
+      'godwit',
+      'vm',
+      'cp',
+      ...flags,
+      isFolder ? `${from}/.` : from,
+      `${vmOf(project, stack)}:${target}`,
+    )
+  })
 }
 
 /** The same at each import, and seldom that of another project. */
 const subnetFor = (name: string): string =>
   `10.${128 + ((crc32(name) >>> 6) % 64)}.${4 * (crc32(name) % 64)}.0/22`
 
-function activeServices(all: Value, { variables }: ComposeTerms, leave: Project['leave']): [string, Value][] {
+function activeServices(all: Value, { variables }: ComposeTerms, leave: Project['leave']): Service[] {
   const active = (variables.get('COMPOSE_PROFILES') ?? '').split(',')
   const services = all.entries().filter(([, service]) => {
     if (service.at('extends').kind !== 'absent') service.at('extends').fail(RESOLVE)
@@ -155,33 +262,14 @@ function sourceOf({ name }: Project, key: string, service: Value): (image: strin
     `docker compose -p ${name} build ${shellLine(key)} && docker save ${shellLine(reference ?? `${name}-${key}`)} | ${command(image, '-')}`
 }
 
-function aliasesOf({ leave, network }: Project, key: string, service: Value): string[] | undefined {
+/** A network's names answer with `_` in place of `-` too. */
+function aliasesOf({ leave }: Project, [key, service]: Service): string[] {
   const networks = service.at('networks')
   const aliases =
     networks.kind === 'map' ? networks.entries().flatMap(([, each]) => each.at('aliases').texts()) : []
   const all = [key, ...service.at('container_name').texts(), ...aliases]
-  if (network === undefined) return undefined
   for (const name of all)
-    if (nameFor(name) !== name.toLowerCase())
+    if (!spellingsOf(nameFor(name)).includes(name.toLowerCase()))
       leave(service, `the name ${name}: others find it as ${nameFor(name)}`)
-  return [...new Set(all.map(nameFor))]
-}
-
-function dependenciesOf(
-  { leave }: Project,
-  service: Value,
-  names: ReadonlyMap<string, string>,
-): string[] | undefined {
-  const all = service.at('depends_on')
-  const others = (
-    all.kind === 'map' ? all.entries() : all.texts().map((key) => [key, undefined] as const)
-  ).flatMap(([key, terms]) => {
-    const [condition, isOptional] = [terms?.at('condition'), terms?.at('required').text() === 'false']
-    if (condition?.text() === 'service_completed_successfully')
-      return leave(condition, `it does not wait for ${key} to end`) ?? []
-    if (condition?.text() === 'service_healthy')
-      leave(condition, `it waits until ${key} runs, whose name answers once it is healthy`)
-    return names.get(key) ?? (isOptional ? [] : all.fail(`there is no active service ${key}`))
-  })
-  return others.length > 0 ? [...new Set(others)] : undefined
+  return all.map(nameFor)
 }

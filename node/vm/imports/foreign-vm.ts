@@ -42,6 +42,7 @@ export type ForeignCard = {
   /** Absent when no kind of card stands for that link. */
   readonly kind: 'bridge' | 'user' | undefined
   readonly vlan?: number | undefined
+  readonly trunks?: string | undefined
   readonly mac?: string | undefined
   readonly model?: (typeof CARD_MODELS)[number]
 }
@@ -200,7 +201,7 @@ function linkOf(card: ForeignCard, links: Choices['links'], left: LeftBehind[]):
   const { key, kind, link, vlan } = card
   const name = namesOf(card).find((each) => links.has(each)) ?? link
   const to = links.get(name) ?? (kind === 'bridge' ? { kind, bridge: link } : { kind: 'user' })
-  if (to['kind'] === 'bridge') return { vlan: name === link ? vlan : undefined, ...to }
+  if (to['kind'] === 'bridge') return { vlan: name === link ? vlan : undefined, trunks: card.trunks, ...to }
   if (kind === undefined && !links.has(name))
     left.push({ key, why: `its network "${link}": the card is behind NAT, unless --map names another` })
   return to

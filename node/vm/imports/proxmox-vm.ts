@@ -128,10 +128,17 @@ function addCard(vm: ForeignVm, key: string, card: Settings): void {
   const [mac, bridge] = [card.take(model) ?? card.take('macaddr'), card.take('bridge')]
   const vlan = numberIn(`${key}.tag`, card.take('tag'))
   if (card.isOn('link_down')) return vm.leave(key, DISCONNECTED)
+  const trunks = card.take('trunks')
+  if (bridge && (vlan ?? trunks) === undefined)
+    vm.leave(
+      key,
+      `if ${bridge} is VLAN aware, the card had all its tagged VLANs; a router needs \`trunks: 2-4094\``,
+    )
   vm.cards.push({
     key,
     mac,
     vlan,
+    trunks,
     link: bridge ?? 'user',
     kind: bridge ? 'bridge' : 'user',
     model: vm.modelFor(key, model),

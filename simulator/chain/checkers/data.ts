@@ -6,7 +6,7 @@
 import { volumeIn } from '../../../node/state/volumes.ts'
 import { diskIn, type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
 import { packState } from '../../../node/vm/firmware-state.ts'
-import { IMAGE_SLOT, isContainer } from '../../../node/vm/runtimes.ts'
+import { isImageOf } from '../../../node/vm/runtimes.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../../protocols/epoch.ts'
 import { isSameMachine } from '../../../node/vm/twins.ts'
@@ -110,8 +110,7 @@ export class Data {
       this.#writtenMs.set(guest.life, nowMs)
       if (guest.spec.tpm === true) this.#useTpm(guest)
       for (const disk of slotted(guest.spec))
-        if (disk.media !== 'cdrom' && !(isContainer(guest.spec) && disk.slot === IMAGE_SLOT))
-          this.#use(guest, disk)
+        if (disk.media !== 'cdrom' && !isImageOf(guest.spec, disk)) this.#use(guest, disk)
     }
   }
 

@@ -2,29 +2,36 @@
 import { createHash } from 'node:crypto'
 import { open } from 'node:fs/promises'
 import { CONTAINER_BYTES_MAX } from '../../../protocols/limits.ts'
-import { type EntryCheck, TOO_LARGE } from '../../images/container-archives.ts'
+import { type EntryCheck, isUnusualDevice, TOO_LARGE } from '../../images/container-archives.ts'
 import { CUT_SHORT } from '../../images/file-kinds.ts'
 import { refusal } from '../../images/oci.ts'
+import { BLOCK_BYTES, toNullDevice } from '../../images/tar-header.ts'
 import { ByteStream, type Parts } from '../byte-stream.ts'
 import { entriesOf } from '../tar.ts'
 import type { Workspace } from './workspace.ts'
 
 export type Copy = { readonly digest: string; readonly size: number }
 
-/** @param needsEnd Without a digest, only the blocks at its end show that an archive is whole. */
-export const copyTar = (
+/**
+ * A device of the archive becomes /dev/null in the copy, so that no disk or memory of this host ever has a name in the workspace.
+ *
+ * @param needsEnd Without a digest, only the blocks at its end show that an archive is whole.
+ */
+export async function copyTar(
   work: Workspace,
   parts: Parts,
   name: string,
   check: EntryCheck,
   needsEnd: boolean,
-): Promise<Copy> =>
-  copy(work, parts, name, async (stream) => {
+): Promise<Copy> {
+  const devices: number[] = []
+  const copied = await copy(work, parts, name, async (stream) => {
     const entries = entriesOf(stream, '')
     let next = await entries.next()
     for (; next.done !== true; next = await entries.next()) {
       const why = check.fault(next.value)
       if (why !== undefined) throw refusal(why)
+      if (isUnusualDevice(next.value)) devices.push(next.value.start - BLOCK_BYTES)
     }
     if (needsEnd && !next.value.hasEnd) throw refusal(CUT_SHORT)
     // A header that was overwritten with zeros looks like the end.
@@ -35,6 +42,14 @@ export const copyTar = (
         throw refusal('its tar archive is damaged: it goes on after its end')
     }
   })
+  await using file = await open(work.path(name), 'r+')
+  for (const position of devices) {
+    const { buffer } = await file.read(Buffer.alloc(BLOCK_BYTES), { position })
+    toNullDevice(buffer)
+    await file.write(buffer, { position })
+  }
+  return copied
+}
 
 /** Programs fill an archive up to a record, usually of 10 KiB. */
 const FILLING_BYTES_MAX = 16 * 1024 ** 2

@@ -13,6 +13,7 @@ import {
   encodeSettings,
   SETTINGS_BYTES,
 } from '../../images/container-settings.ts'
+import { LOGIN_RECORDS } from '../../images/container-archives.ts'
 import type { ContainerTerms } from '../../images/container-source.ts'
 import { refusal } from '../../images/oci.ts'
 import { type Archive, unpackArchive } from './archive.ts'
@@ -61,15 +62,19 @@ export async function convert(
     // A link would lead the next steps to the files of this host.
     if (!(await lstat(work.path(root))).isDirectory()) throw refusal('its root is no folder')
     const settings = encoded({ godwitContainer: 1, ...run, ...(await accountsIn(work.path(root))) })
-    await settle(Buffer.from(work.path(root)), begunMs, work.signal)
+    const changes = new Set<string>()
+    await settle(Buffer.from(work.path(root)), { begunMs, changes, signal: work.signal })
     await work.run(['find', root, '-exec', 'perl', '-e', SORT_ATTRIBUTES, '{}', '+'])
-    await work.run(['mkfs.erofs', ...EROFS, 'image', root], { env: { SOURCE_DATE_EPOCH } })
+    await work.run(['mkfs.erofs', ...EROFS, ...(await blockSize(work)), 'image', root], {
+      env: { SOURCE_DATE_EPOCH },
+    })
     await work.remove(root)
     const path = work.path('image')
     await truncate(path, Math.ceil(((await stat(path)).size + SETTINGS_BYTES) / MIB) * MIB - SETTINGS_BYTES)
     await appendFile(path, settings)
     const { arch, command, entrypoint, system } = run
     const notes = [
+      ...changes,
       ...(arch === (terms.arch ?? OWN_ARCH) ? [] : [`it is for ${arch} only`]),
       ...(command.length + entrypoint.length > 0
         ? []
@@ -97,20 +102,42 @@ function encoded(settings: ContainerSettings): Buffer {
   return bytes
 }
 
-/** Deletes devices, which the runtime provides. Folders that have the time of this conversion get the time 0. */
-async function settle(folder: Buffer, begunMs: number, signal: AbortSignal): Promise<void> {
+/** Newer versions take this host's page size, and a host with smaller pages could not mount that. Older ones have no such option. */
+async function blockSize(work: Workspace): Promise<string[]> {
+  const hasOption = await work.run(['mkfs.erofs', '-b4096', '--version']).then(Boolean, () => false)
+  return hasOption ? ['-b4096'] : []
+}
+
+/** `changes`: gets notes for the operator. */
+type Settling = { readonly begunMs: number; readonly changes: Set<string>; readonly signal: AbortSignal }
+
+/** Deletes devices, which the runtime provides, and cuts LOGIN_RECORDS. Folders that have the time of this conversion get the time 0. */
+async function settle(folder: Buffer, terms: Settling): Promise<void> {
+  const { begunMs, changes, signal } = terms
   signal.throwIfAborted()
   const { mtimeMs } = await lstat(folder)
   // A name need not be UTF-8.
   for await (const entry of await opendir(folder, { encoding: 'latin1' })) {
     const path = Buffer.concat([folder, Buffer.from(`/${entry.name}`, 'latin1')])
-    if (entry.isDirectory()) await settle(path, begunMs, signal)
-    else if (entry.isCharacterDevice() || entry.isBlockDevice()) await unlink(path)
+    if (entry.isDirectory()) await settle(path, terms)
+    else if (entry.isCharacterDevice() || entry.isBlockDevice()) {
+      await unlink(path)
+      if (!/\/dev\//.test(String(path))) changes.add('device nodes are left out')
+    } else if (entry.isFile() && LOGIN_RECORDS.path.test(String(path)) && (await cut(path)))
+      changes.add(`/var/log/${entry.name} has lost the last logins of users with ids above 57,000`)
   }
   // Builders round to whole seconds, also upwards.
   const isOwn = mtimeMs >= begunMs && mtimeMs <= Date.now() + 1 && mtimeMs % 1_000 !== 0
   const time = new Date(isOwn ? 0 : mtimeMs)
   await lutimes(folder, time, time)
+}
+
+async function cut(path: Buffer): Promise<boolean> {
+  const { atime, mtime, size } = await lstat(path)
+  if (size <= LOGIN_RECORDS.bytesMax) return false
+  await truncate(path, LOGIN_RECORDS.bytesMax)
+  await lutimes(path, atime, mtime)
+  return true
 }
 
 /**

@@ -83,6 +83,7 @@ test.serial('a viewer keeps forecasts; with checks they are another operation, f
 const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.exec', { command: ['id'] }],
   ['vm.files', { action: 'ls', path: '/' }],
+  ['vm.cp', { path: '/' }],
   ['vm.console', {}],
   ['vm.screen', {}],
   ['vm.forward', { port: 22 }],
@@ -121,7 +122,8 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
       t.is(codeOf(typed('bb-2', method, params)), 'GUESTS_CLOSED', method)
     t.deepEqual(reached, [])
     for (const [method, params] of WAYS_IN)
-      for (const at of ['aa-1', 'aa-2']) t.is(codeOf(typed(at, method, params)), 'ok', `${method} at ${at}`)
+      for (const at of ['aa-1', 'aa-2'])
+        t.is(codeOf(typed(at, method, params)), method === 'vm.cp' ? 'USAGE' : 'ok', `${method} at ${at}`)
     t.is(codeOf(typed('bb-2', 'vm.show', {})), 'ok')
     t.is(codeOf(typed('bb-2', 'vm.forecast', { to: 'aa-2' })), 'ok')
   })

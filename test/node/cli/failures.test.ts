@@ -127,7 +127,7 @@ const slips: [argv: string[], said: RegExp][] = [
   [['vm', 'remove'], /godwit vm has no command remove; did you mean delete\? \(list, show/],
   [['vm', 'kill', 'web'], /did you mean stop --kill\?.*\n {2}try: godwit vm stop --help/],
   [['start', 'web'], /did you mean vm start\?/],
-  [['vm', 'cp', 'web', 'web2'], /did you mean copy\?.*\n {2}try: godwit vm copy --help/],
+  [['vm', 'cp', 'web', 'web2'], /did you mean copy\?.*\n {2}try: .*godwit vm copy --help/],
   [['peer', 'undrain', 'heron'], /did you mean drain --undo\?/],
   [['reboot', 'web'], /did you mean vm restart\?/],
   [['vms'], /did you mean vm\?/],

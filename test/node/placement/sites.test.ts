@@ -36,6 +36,53 @@ test('the cheapest hours may cross midnight, in a zone that is half an hour off'
   t.deepEqual(best, { atMs: 17.5 * 3_600_000, from: 23 * 60, until: 120, price: -0.05 })
 })
 
+test("dates, weekdays and offsets put each price at the site's hour", (t) => {
+  const cheapAt = (length: number, time: (day: number, hour: string) => string, head = ''): number => {
+    const rows = Array.from(
+      { length },
+      (_, at) => `${time(Math.floor(at / 24), String(at % 24).padStart(2, '0'))};${at === 4 ? 5 : 30}`,
+    )
+    return hourlyPrices([head, ...rows].join('\n'), 'f', 'Europe/London').indexOf(5)
+  }
+  t.is(
+    cheapAt(24, (_, hour) => `2026-07-01T${hour}:00:00+02:00`),
+    3,
+  )
+  t.is(
+    cheapAt(24, (_, hour) => `01.07.2026 ${hour}:00`, 'time (UTC);price'),
+    5,
+  )
+  t.is(
+    cheapAt(24, (_, hour) => `2026-07-01 ${hour}:00-${String(Number(hour) + 1).padStart(2, '0')}:00`),
+    4,
+  )
+  // Each begins on a Wednesday.
+  t.is(
+    cheapAt(168, (day, hour) => `${15 + day}.07.2026 ${hour}:00`),
+    52,
+  )
+  t.is(
+    cheapAt(168, (day, hour) => `7/${1 + day}/26 ${hour}:00`),
+    52,
+  )
+  t.is(
+    cheapAt(168, (day, hour) => `2026-07-${15 + day}T${hour}:00Z`),
+    53,
+  )
+  t.is(
+    cheapAt(168, (day, hour) => `${'Mi Do Fr Sa So Mo Di'.split(' ')[day]};${hour}:00`),
+    52,
+  )
+  t.is(
+    cheapAt(168, (_, hour) => `${hour}:00`),
+    4,
+  )
+  t.throws(() => cheapAt(168, (day, hour) => `${15 + day} Jul;${hour}:00`), { message: /no week/ })
+  t.throws(() => cheapAt(168, (day, hour) => `2026-03-${25 + day}T${hour}:00Z`), {
+    message: /clocks may change/,
+  })
+})
+
 test('a table of prices is read as spreadsheets save it, or refused', (t) => {
   const read = (head: string, row: (price: number, hour: number) => string): number[] =>
     hourlyPrices([head, ...DAY.map(row)].join('\r\n'), 'f')

@@ -38,8 +38,8 @@ test('a disk grows, a disc is changed, and a gap and a free port are filled', (t
 
 test('all else is refused with its reason', (t) => {
   const cases: [object, RegExp][] = [
-    [{ cpus: 2 }, /no empty sockets for CPUs/],
-    [{ memoryMiB: 1024 }, /no empty sockets for memory/],
+    [{ cpus: 2 }, /no empty sockets.*--machine 4/],
+    [{ memoryMiB: 1024 }, /no empty sockets.*--machine 4/],
     [{ firmware: 'uefi' }, /firmware is fixed/],
     [{ disks: [first] }, /disk 2 goes only while the guest is off/],
     [{ disks: [drive, first] }, /order of its disks/],

@@ -16,7 +16,7 @@ type Hang = () => () => void
 async function outlasts(t: ExecutionContext, placeIn: (folder: string) => [string, Hang]): Promise<void> {
   const host = await newHost(t)
   const [place, hang] = placeIn(host.folder)
-  const backups = openBackups(host.folder, 'peer', host, 300)
+  const backups = openBackups(host.folder, 'peer', host, { silentMs: 300 })
   t.teardown(() => backups.close())
   const order = { point: await pointOf(host, ['a']), storedMs: 1 }
   await toPromise((done) => backups.open(place, { plain: true, writes: true, isNew: false }, done))

@@ -54,7 +54,7 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
 
 test('a place that hangs says so, holds no other, and its job can be cancelled', async (t) => {
   const host = await newHost(t)
-  const backups = openBackups(host.folder, 'peer', host, 300)
+  const backups = openBackups(host.folder, 'peer', host, { silentMs: 300 })
   t.teardown(() => backups.close())
   const [nas, usb] = [join(host.folder, 'nas'), join(host.folder, 'usb')]
   const order = { point: await pointOf(host, ['a']), storedMs: 1 }

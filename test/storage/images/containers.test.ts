@@ -36,22 +36,23 @@ test('the entries of ordinary images pass, and those that leave the tree do not'
     'lib>usr/lib lib/a>../../etc/a',
     '| var/run>/run | var/run/a /ko-app/a',
     '| a>a | .wh.a a/b',
+    'etc/localtime>../../usr/share/zoneinfo/UTC var/lib/docker/backing#240:9',
   ])
     t.is(faultOf(archive), undefined, archive)
   for (const archive of [
     '/a',
     '| a/../../b',
-    'a/b>../../c',
+    'a/b>../../c a/b/d',
     'a>/etc a/b',
     'a>/etc b=a/c',
-    'a>. a/b>..',
-    'a/b>.. c=a/b',
+    'a>. a/b>.. b/c',
+    'a/b>.. c=a/b c/d',
     'a>a a/b',
     '| .wh...',
   ])
     t.regex(faultOf(archive) ?? '', /leaves the archive/, archive)
   t.regex(faultOf('| .>/') ?? '', /replaces the root/)
-  t.regex(faultOf('dev/null#1:1') ?? '', /is a device/)
+  t.regex(faultOf('| dev/null#1:1') ?? '', /is a device/)
   t.regex(faultOf('ä/'.repeat(400)) ?? '', /a path of more than/)
 })
 

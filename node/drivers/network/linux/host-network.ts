@@ -12,8 +12,12 @@ import { run } from './programs.ts'
 const SYSCTLS = '/proc/sys/net'
 /** Of Docker, Podman, libvirt, LXC and Incus. They may start after the peer, and would have turned forwarding on. */
 const MANAGED = /^((docker|podman|cni-podman|cni|virbr|lxcbr|lxdbr|incusbr)\d+|br-[0-9a-f]{12})$/
-const FORWARDING_TABLE = 'godwit-forwarding'
+export const FORWARDING_TABLE = 'godwit-forwarding'
 
+/** Devices of guests and routers. */
+const OWN = /^(gw[a-z]|tap\d)/
+
+const keyOf = (device: string): string => `ipv4/conf/${device}/forwarding`
 const sysctlOf = (key: string): string => textOf(`${SYSCTLS}/${key}`, 'utf8').trim()
 
 /** Does nothing where the kernel lacks the key. */
@@ -22,6 +26,8 @@ export function setSysctl(key: string, value: string): void {
 }
 
 export const hostDevices = (): string[] => readdirSync(`${SYSCTLS}/ipv4/conf`)
+
+export const managedDevices = (): string[] => hostDevices().filter((name) => MANAGED.test(name))
 
 /** The ports at which programs of the host serve other machines. */
 export function servedPorts(protocol: 'tcp' | 'udp'): Set<number> {
@@ -59,7 +65,6 @@ export class Forwarding {
   /** @param tables What `nft list tables` has just printed. */
   async turnOn(tables?: string): Promise<void> {
     const devices = hostDevices().filter((name) => /^[\w.@-]+$/.test(name))
-    const keyOf = (device: string): string => `ipv4/conf/${device}/forwarding`
     if (sysctlOf('ipv4/ip_forward') === '0') {
       const keys = ['ipv4/conf/all/accept_redirects', ...devices.map(keyOf)]
       replaceFile(this.#file, JSON.stringify(Object.fromEntries(keys.map((key) => [key, sysctlOf(key)]))))
@@ -69,7 +74,7 @@ export class Forwarding {
     const isFiltered = sysctlOf('bridge/bridge-nf-call-iptables') === '1'
     const text = forwardingRuleset(FORWARDING_TABLE, {
       forwarding: devices.filter((each) => before[keyOf(each)] === '1'),
-      managed: devices.filter((each) => MANAGED.test(each)),
+      earlier: devices.filter((each) => keyOf(each) in before && !MANAGED.test(each) && !VETH.test(each)),
       filtered: isFiltered ? hostBridges().filter((each) => devices.includes(each)) : [],
     })
     if (text !== this.#loaded || tables?.includes(FORWARDING_TABLE) === false)
@@ -83,7 +88,8 @@ export class Forwarding {
     const [before, devices] = [this.#before(), hostDevices()]
     if (before === undefined) return true
     if (devices.some((each) => VETH.test(each))) return false
-    if (!devices.some((each) => MANAGED.test(each)))
+    // A program that has made a device since, such as a VPN, may have turned it on too.
+    if (devices.every((each) => !MANAGED.test(each) && (keyOf(each) in before || OWN.test(each))))
       for (const [key, value] of Object.entries({ 'ipv4/ip_forward': '0', ...before })) setSysctl(key, value)
     await loadRuleset(`${this.#file}.nft`, noTable(FORWARDING_TABLE))
     this.#loaded = ''

@@ -11,12 +11,12 @@ import { gatewayOf, NETWORK_MTU } from '../../../../protocols/networks.ts'
 import { textOf } from '../../../base/files.ts'
 import { type ProcessId, signalProcess } from '../../../base/processes.ts'
 import * as batches from '../render/batches.ts'
-import { dhcpConfig, dnsConfig, forwarderConfig, namesFile } from '../render/dnsmasq.ts'
+import { dhcpConfig, dnsConfig, forwarderConfig, localNamesFile, namesFile } from '../render/dnsmasq.ts'
 import { hostRuleset, hostTableOf } from '../render/host-ruleset.ts'
 import { noTable } from '../render/nftables.ts'
 import { routerRuleset } from '../render/router-ruleset.ts'
 import { freeLink, tapOf, VETH, type Wiring, wiringOf } from '../render/wiring.ts'
-import type { RouterPlan } from '../router.ts'
+import type { HostPort, RouterPlan } from '../router.ts'
 import { steered } from '../steering.ts'
 import type { Tap, Veth } from '../taps.ts'
 import { keepDnsmasq, replaceFile } from './dnsmasq.ts'
@@ -48,6 +48,7 @@ export class LinuxRouter {
   readonly #id: string
   readonly #terms: RouterTerms
   readonly #onBroken: () => void
+  readonly #published: () => readonly HostPort[]
   /** What each part was last made from. */
   readonly #applied = new Map<string, string>()
   /** Until when, by address. */
@@ -66,8 +67,15 @@ export class LinuxRouter {
   /** Why a way in is left out. */
   #clash: string | undefined
 
-  /** @param taken The addresses that other routers have on the host. */
-  constructor(id: string, terms: RouterTerms, taken: readonly string[], onBroken: () => void) {
+  /** @param taken The addresses that other routers have on the host. @param published The ports of all of them. */
+  constructor(
+    id: string,
+    terms: RouterTerms,
+    taken: readonly string[],
+    onBroken: () => void,
+    published: () => readonly HostPort[],
+  ) {
+    this.#published = published
     this.#id = id
     this.#terms = terms
     this.#onBroken = onBroken
@@ -245,9 +253,14 @@ export class LinuxRouter {
       if (plan.routes[address] !== undefined && isLeaving !== true) this.#moved.set(address, nowMs + MOVED_MS)
     for (const [address, untilMs] of this.#moved) if (untilMs < nowMs) this.#moved.delete(address)
     const own = hostAddresses().flatMap(({ address, device }) => (VETH.test(device) ? [] : [address]))
-    const inner = routerRuleset(plan, this.wiring, { hostAddresses: own, moved: [...this.#moved.keys()] })
+    const published = this.#published()
+    const inner = routerRuleset(plan, this.wiring, {
+      hostAddresses: own,
+      moved: [...this.#moved.keys()],
+      published,
+    })
     await this.#once('router', inner, () => loadRuleset(this.#file('router.nft'), inner, namespace))
-    const outer = hostRuleset(this.#withoutClashes(plan), this.wiring)
+    const outer = hostRuleset(this.#withoutClashes(plan), this.wiring, published)
     await this.#once('host', outer, () => loadRuleset(this.#file('host.nft'), outer))
   }
 
@@ -259,7 +272,7 @@ export class LinuxRouter {
     const loaded = textOf(this.#file('host.nft'), 'utf8')
     const taken = entry.ports.filter(
       ({ port, protocol }) =>
-        !loaded.includes(`${protocol} dport ${port} `) && servedPorts(protocol).has(port),
+        !loaded.includes(`${protocol} dport ${port} dnat`) && servedPorts(protocol).has(port),
     )
     const lan = entry.routesLan ? hostAddresses().find(({ cidr }) => overlaps(cidr, subnet)) : undefined
     if (taken[0] !== undefined)
@@ -377,10 +390,12 @@ export class LinuxRouter {
   }
 
   #writeNames(): void {
-    const text = this.#plan && namesFile(this.#plan)
-    if (text === undefined || text === this.#applied.get('names')) return
-    replaceFile(this.#file('names'), text)
-    this.#applied.set('names', text)
+    if (this.#plan === undefined) return
+    const [hosts, local] = [namesFile(this.#plan), localNamesFile(this.#plan)]
+    if (hosts + local === this.#applied.get('names')) return
+    replaceFile(this.#file('names'), hosts)
+    replaceFile(this.#file('names.local'), local)
+    this.#applied.set('names', hosts + local)
     if (this.#dns !== undefined) void signalProcess(this.#dns, 'SIGHUP')
   }
 

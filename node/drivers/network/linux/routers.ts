@@ -4,9 +4,11 @@ import { join } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { whyMalformed } from '../render/plan-check.ts'
+import { VETH } from '../render/wiring.ts'
 import type { RouterFault, RouterPlan } from '../router.ts'
 import type { CardPath } from '../taps.ts'
-import { Forwarding } from './host-network.ts'
+import { hostFirewalls, passDocker } from './host-firewalls.ts'
+import { Forwarding, hostDevices } from './host-network.ts'
 import { whyNoRouters } from './needs.ts'
 import { run, setupFailure } from './programs.ts'
 import { LinuxRouter, type RouterTerms } from './router.ts'
@@ -15,6 +17,8 @@ import { LinuxRouter, type RouterTerms } from './router.ts'
 const REPAIR_MS = 2_000
 /** Between two looks for tables that the host's firewall has flushed, each of which starts a program. */
 const TABLES_MS = 10_000
+/** Between two looks at all rules of the host, which may be many thousands. */
+const FIREWALLS_MS = 60_000
 
 export class LinuxRouters {
   readonly routers = new Map<string, LinuxRouter>()
@@ -25,7 +29,8 @@ export class LinuxRouters {
   #running: Promise<void> = Promise.resolve()
   #next: Promise<void> | undefined
   #timer: NodeJS.Timeout | undefined
-  #tablesMs = performance.now()
+  #tablesMs = -Infinity
+  #firewalls = { atMs: -Infinity, whys: [] as readonly string[] }
   #isClosed = false
   #sparesGuests = true
 
@@ -56,10 +61,15 @@ export class LinuxRouters {
   }
 
   faults(): RouterFault[] {
-    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({
+    const failed = [...this.#malformed, ...this.#faults].map(({ error, network }) => ({
       network,
-      why: error.message.slice(0, 380),
+      why: error.message,
     }))
+    const network = this.routers.values().find(({ plan }) => plan)?.plan?.name
+    const dropped = this.#firewalls.whys.flatMap((why) =>
+      network === undefined ? [] : { network, why, isFirewall: true },
+    )
+    return [...failed, ...dropped].map((fault) => ({ ...fault, why: fault.why.slice(0, 380) }))
   }
 
   /** The router that has made the card's device; undefined while no plan has the card. */
@@ -93,7 +103,9 @@ export class LinuxRouters {
 
   #routerOf(id: string): LinuxRouter {
     const taken = [...this.routers.values()].map(({ wiring }) => wiring.host)
-    const router = this.routers.get(id) ?? new LinuxRouter(id, this.#terms, taken, () => void this.#pass())
+    const published = () => [...this.routers.values()].flatMap(({ plan }) => plan?.entry?.ports ?? [])
+    const router =
+      this.routers.get(id) ?? new LinuxRouter(id, this.#terms, taken, () => void this.#pass(), published)
     this.routers.set(id, router)
     return router
   }
@@ -125,8 +137,11 @@ export class LinuxRouters {
       }
     }
     try {
-      if (this.routers.size === 0 && (await this.#forwarding.restore()))
+      if (this.routers.size === 0 && existsSync(this.#terms.folder) && (await this.#forwarding.restore())) {
+        if (!hostDevices().some((name) => VETH.test(name))) await passDocker(false, await hostTables())
         rmSync(this.#terms.folder, { recursive: true, force: true })
+        this.#tablesMs = this.#firewalls.atMs = -Infinity
+      }
     } catch (error) {
       faults.push({ network: 'its last network', error: error as Error })
     }
@@ -144,8 +159,25 @@ export class LinuxRouters {
     }
     const isDue = performance.now() - this.#tablesMs > TABLES_MS
     if (isDue) this.#tablesMs = performance.now()
-    const tables = isDue ? await run('nft', ['list', 'tables', 'ip']) : undefined
+    const tables = isDue ? await hostTables() : undefined
     await this.#forwarding.turnOn(tables)
+    if (tables !== undefined) await this.#meetFirewalls(tables)
     return tables
   }
+
+  /** Never fails: a rule that cannot be added shows as a firewall that drops. */
+  async #meetFirewalls(tables: string): Promise<void> {
+    await passDocker(true, tables).catch(() => {})
+    const { atMs, whys } = this.#firewalls
+    if (whys.length === 0 && performance.now() - atMs < FIREWALLS_MS) return
+    const found = await hostFirewalls().catch(() => [])
+    this.#firewalls = {
+      atMs: performance.now(),
+      whys: found.map(
+        ({ drops, name, next }) => `its firewall, ${name}, drops ${drops}; this lets them pass: ${next}`,
+      ),
+    }
+  }
 }
+
+const hostTables = (): Promise<string> => run('nft', ['list', 'tables', 'ip'])

@@ -45,9 +45,9 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
 export const dnsConfig = (names: string, { host }: Wiring): string =>
   fileOf([
     'no-resolv',
-    'local=/internal/',
     'local-ttl=0',
     `addn-hosts=${names}`,
+    `servers-file=${names}.local`,
     `server=${host}#${FORWARDER_PORT}`,
   ])
 
@@ -63,3 +63,15 @@ export const forwarderConfig = ({ host }: Wiring, resolvers: string): string =>
 
 export const namesFile = ({ names }: RouterPlan): string =>
   fileOf(Object.entries(names).flatMap(([name, all]) => all.map((address) => `${address} ${name}`)))
+
+/**
+ * No question for a name of the mesh leaves the router, so a site that is cut off answers at once, also that there is no IPv6 address. All
+ * other names go to the LAN's server, which may have its own in .internal. That includes those below a short name, such as `app`.
+ */
+export const localNamesFile = ({ names }: RouterPlan): string =>
+  fileOf(
+    Object.keys(names).flatMap((name) => [
+      `server=/${name}/`,
+      ...(name.split('.').length <= 2 ? [`server=/*.${name}/#`] : []),
+    ]),
+  )

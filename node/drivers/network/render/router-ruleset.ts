@@ -6,7 +6,7 @@
  * datagrams that it may have sent.
  */
 import { gatewayOf, NETWORK_MTU, type NetworkRule } from '../../../../protocols/networks.ts'
-import type { PublishedPort, RouterPlan } from '../router.ts'
+import type { HostPort, PublishedPort, RouterPlan } from '../router.ts'
 import { bytesPerSecond } from './batches.ts'
 import { block, chain, hook, table, when } from './nftables.ts'
 import { tapOf, type Wiring } from './wiring.ts'
@@ -23,16 +23,26 @@ const VERDICTS = { allow: 'accept', deny: 'drop' } as const
 type Facts = {
   /** The host's own table closes them too, but its firewall may flush that. */
   readonly hostAddresses: readonly string[]
+  /** The ports that all routers of the host publish there. */
+  readonly published: readonly HostPort[]
   /** Of the guests that are arriving, or just have. */
   readonly moved: readonly string[]
 }
 
-export function routerRuleset(plan: RouterPlan, wiring: Wiring, { hostAddresses, moved }: Facts): string {
+export function routerRuleset(
+  plan: RouterPlan,
+  wiring: Wiring,
+  { hostAddresses, moved, published }: Facts,
+): string {
   const { entry, otherSubnets = [], subnet } = plan
   const gateway = gatewayOf(subnet)
   const closed = [...NOT_INTERNET, subnet, ...otherSubnets, ...hostAddresses]
   return table('godwit', [
     addressSet('closed', closed, 'flags interval', 'auto-merge'),
+    addressSet(
+      'host',
+      hostAddresses.filter((each) => !each.startsWith('127.')),
+    ),
     addressSet('moved', moved),
     sources(plan, wiring),
     ...rules(plan),
@@ -67,6 +77,7 @@ export function routerRuleset(plan: RouterPlan, wiring: Wiring, { hostAddresses,
       // NAT would leave it as it is.
       'ct state invalid drop',
       'iifname != "tap*" drop',
+      ...published.map(({ port, protocol }) => `ip daddr @host ${protocol} dport ${port} goto internet`),
       'ip daddr @closed reject with icmp type admin-prohibited',
       'ct state established,related accept',
       'goto internet',

@@ -80,9 +80,9 @@ export function cidataBlock(path: string): string[] {
 
 type Nic = QemuMachine['spec']['nics'][number]
 
-/** QEMU appends the options of its own helper, and runs the line in a shell, whose parent is QEMU. */
+/** For a host without Perl. QEMU appends the options of its own helper, and runs the line in a shell, whose parent is QEMU. */
 const vlanHelper = (vlan: number): string =>
-  `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID ${vlan}`)}`
+  `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID 'del vid 1:add vid ${vlan} pvid untagged'`)}`
 
 /** The driver in the guest takes this MTU, also if its DHCP client ignores the option. */
 export const cardOptions = ({ kind }: Nic): string => (kind === 'network' ? `,host_mtu=${NETWORK_MTU}` : '')

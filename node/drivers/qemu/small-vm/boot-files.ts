@@ -23,6 +23,7 @@ import { kernelIn, partsOf } from './kernel-image.ts'
 import { readPart } from '../../common/host-files.ts'
 import type { Extent } from '../../../../storage/images/image-reader.ts'
 import { STATE_ZERO } from '../../../../storage/nbd/wire.ts'
+import { emptyingOf } from '../disk-folder/emptying.ts'
 
 const SCRIPT_NAMES = ['init', 'sbin/enter', 'sbin/lease', 'sbin/shutdown']
 const CONSOLES = { 'x86-64': 'ttyS0,115200', arm64: 'ttyAMA0' }
@@ -62,7 +63,9 @@ export async function createBootFiles(
     if (disk.slot !== IMAGE_SLOT && !isDisc(disk) && (await read(disk.slot, isBlank))) blank.push(disk.slot)
   const script = await readFile(join(import.meta.dirname, 'init.sh'), 'utf8')
   const files = new Map(SCRIPT_NAMES.map((path) => [path, script]))
-  for (const [file, text] of Object.entries(guestFiles(spec, process, blank)))
+  for (const [file, text] of Object.entries(
+    guestFiles(spec, process, blank, emptyingOf(machine, IMAGE_SLOT)),
+  ))
     files.set(`container/${file}`, text)
   // Linux unpacks one archive after the other.
   await appendFile(initrd, cpioOf(files))

@@ -1,4 +1,5 @@
 /** What the host tells a container's small VM: the files in /container/ of its initrd, which init.sh and crun read. Pure. */
+import { posix } from 'node:path'
 import type { ContainerProcess } from '../../../vm/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
@@ -23,15 +24,17 @@ const USB_NODES = Object.entries({ 'usb/lp': 180, ttyACM: 166, ttyUSB: 188 }).fl
   })),
 )
 
-/** @param blank Slots of the disks that have only zeros. */
+/** @param blank Slots of the disks that have only zeros. @param emptying As in disk-folder/emptying.ts. */
 export const guestFiles = (
   spec: VmSpec,
   process: ContainerProcess,
   blank: readonly number[],
+  emptying = '',
 ): Record<string, string> => ({
   'config.json': JSON.stringify(configOf(spec, process)),
   'process.json': JSON.stringify(termsOf(process)),
-  settings: settingsOf(spec, process, blank),
+  settings: settingsOf(spec, process, blank, emptying),
+  volumes: process.volumes.map((path) => `${posix.resolve('/', path)}\n`).join(''),
   hostname: `${spec.name}\n`,
   'resolv.conf': '',
 })
@@ -55,8 +58,9 @@ const call = (name: string, ...words: (string | number)[]): string => [name, ...
 
 function settingsOf(
   spec: VmSpec,
-  { stopSignal, system }: ContainerProcess,
+  { stopSignal, system, user }: ContainerProcess,
   blank: readonly number[],
+  emptying: string,
 ): string {
   const cards = spec.nics.flatMap((card, at) => {
     const { address, address6, gateway = '', gateway6 = '', kind, nameServers } = card
@@ -76,6 +80,10 @@ function settingsOf(
     devices: spec.devices ? 'yes' : '',
     signal: stopSignal,
     blank: blank.join(' '),
+    emptying,
+    owner: `${user.uid}:${user.gid}`,
+    // As in container/plan.ts.
+    whole: system && (spec.machine ?? 1) >= 4 ? 'on' : 'off',
   }
   return [
     ...Object.entries(values).map(([name, value]) => `${name}=${quoted(value)}`),

@@ -104,9 +104,32 @@ mount_root() {
   mount_disk 1 rw
   make_files /disks/1 true /disks/0
   mkdir -p /disks/1/work
-  mount -t overlay -o lowerdir=/disks/0,upperdir=/disks/1/files,workdir=/disks/1/work,index=off,metacopy=off,redirect_dir=off \
+  [ -z "$emptying" ] || [ "$(cat /disks/1/emptied 2>/dev/null)" = "$emptying" ] || empty_changes
+  mount -t overlay -o "lowerdir=/disks/0,upperdir=/disks/1/files,workdir=/disks/1/work,metacopy=off,index=$whole,redirect_dir=$whole" \
     root /container/root ||
     fail 'disk 1 cannot take its changes'
+  # One that was imported from Proxmox keeps its own name.
+  [ -z "$system" ] || [ ! -e /disks/0/etc/vzdump/pct.conf ] || cat /container/root/etc/hostname >/container/hostname
+}
+
+# After another image, all but its volumes (disk-folder/emptying.ts).
+empty_changes() {
+  while read -r path; do
+    echo "$path"
+    found=$(in_image "$path") && echo "${found#/disks/0}"
+  done </container/volumes >/run/kept
+  empty_below ''
+  printf %s "$emptying" >/disks/1/emptied && sync
+}
+
+empty_below() {
+  local path
+  for path in "/disks/1/files$1"/* "/disks/1/files$1"/.[!.]* "/disks/1/files$1"/..?*; do
+    grep -qxF "${path#/disks/1/files}" /run/kept && continue
+    if [ -d "$path" ] && [ ! -L "$path" ] && sed 's/^/:/' /run/kept | grep -qF ":${path#/disks/1/files}/"; then
+      empty_below "${path#/disks/1/files}"
+    else rm -rf "$path"; fi
+  done
 }
 
 # volume SLOT PATH ro|rw
@@ -128,7 +151,7 @@ in_image() {
 
 copy() { cp -a "$1/." "$2"; }
 
-# make_files FOLDER COMMAND MODEL: at the first use, with the owner and the mode of MODEL.
+# make_files FOLDER COMMAND MODEL: at the first use, with the owner and the mode of MODEL, or else for the container's user.
 make_files() {
   [ -d "$1/files" ] && return
   rm -rf "$1/files.new"
@@ -137,6 +160,8 @@ make_files() {
     $2 "$3" "$1/files.new" || fail "the files of the image do not fit on disk ${1##*/}"
     chown "$(stat -c %u:%g "$3")" "$1/files.new"
     chmod "$(stat -c %a "$3")" "$1/files.new"
+  else
+    chown "$owner" "$1/files.new"
   fi
   sync && mv "$1/files.new" "$1/files" && sync
 }

@@ -172,6 +172,8 @@ export function mergedDisks(
     return {
       ...(isNew ? wanted : disk),
       ...use,
+      ...(isSame(disk.shares ?? null, was.shares ?? null) &&
+        (wanted.shares ?? disk.shares) && { shares: wanted.shares }),
       ...(sizeMiB > 0 && { sizeMiB }),
       ...(wanted.bus !== was.bus && { bus: wanted.bus }),
     }

@@ -84,7 +84,9 @@ export function termsOf(
 
 /** A container's changes go with its image. Those of a system container are its data, unless the template says otherwise. */
 export function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec): number[] {
-  const slots = written.flatMap(({ replace }, slot) => (replace === true ? [slot] : []))
+  const slots = written.flatMap(({ replace, sidecar }, slot) =>
+    replace === true || sidecar !== undefined ? [slot] : [],
+  )
   if (!isContainer(spec)) return slots
   const added = lacksChangesDisk(written) ? 1 : 0
   const isReplaced = written[0]?.replace ?? spec.container?.system !== true

@@ -93,11 +93,15 @@ const isHeader = (row: Row): boolean => row.some(({ text }) => NAME_COLUMNS.incl
 /** `#17` in a first column that is not the name is a value. */
 const isComment = (row: Row, nameAt: number): boolean =>
   NO_DATA.test(row[0]?.text ?? '') &&
-  !/^#[A-Z/0]+[!?]$|^#N\/A$/.test(row[0]?.text ?? '') &&
+  !FORMULA_ERROR.test(row[0]?.text ?? '') &&
   (nameAt === 0 || !row[nameAt]?.text)
+
+/** In any language: most end with ! or ?, and #N/A is short, with a stroke or dots, or one of a few words. LibreOffice also has Err:502. */
+const FORMULA_ERROR =
+  /^(#[¡¿]?[\p{Lu}\p{Lo}][\p{Lu}\p{Lo}\d/._ ]*[!?]|#\p{Lu}[/.]\p{Lu}\.?|#(NV|I\/T|HIÁNYZIK|SAKNAS|PUUTTUU|YOK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA)|(Err|Fehler|Erreur) ?:5\d\d|#{5,})$/u
 
 const DAMAGED: readonly (readonly [mark: RegExp, why: string])[] = [
   [/\uFFFD/, 'is not UTF-8 text: save the table as CSV UTF-8'],
-  [/^#(N\/A|(REF|VALUE|DIV\/0|NUM|NULL)!|NAME\?)$/, 'is the error of a formula'],
+  [FORMULA_ERROR, 'is the error of a formula'],
   [/^\d[.,]\d+E\+\d\d$/, 'the spreadsheet has rounded this number: format the column as text'],
 ]

@@ -84,13 +84,15 @@ const templateDisk = withSizeAlias(
   }),
 )
 
-const vm = unplaced.omit({ applied: true, name: true, project: true, removedDisks: true }).extend({
-  disks: z
-    .array(templateDisk)
-    .max(DISKS_MAX)
-    .default([])
-    .describe('disks, the first is booted from; at least one'),
-})
+const vm = unplaced
+  .omit({ applied: true, name: true, pluggedMiB: true, project: true, removedDisks: true })
+  .extend({
+    disks: z
+      .array(templateDisk)
+      .max(DISKS_MAX)
+      .default([])
+      .describe('disks, the first is booted from; at least one'),
+  })
 
 const numberOrText = z.preprocess(
   (value) => (typeof value === 'number' ? String(value) : value),

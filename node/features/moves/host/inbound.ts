@@ -66,7 +66,9 @@ export class Inbound {
   /** The VM's UEFI variables on its earlier host. */
   #variables: Uint8Array | undefined
 
-  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
+  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */ /** Of the guest's engine. */
+  #cards: readonly string[] | undefined
+
   constructor(
     deps: Dependencies,
     { preparing, reservations }: { preparing: SingleFlight; reservations: Pick<Reservations, 'renew'> },
@@ -153,6 +155,7 @@ export class Inbound {
     if (message.kind !== 'seed' || message.engine === undefined) return
     // A source of an earlier version does not say what CPU the guest has.
     const { arch, cpuModel } = spec ? specOf({ spec }) : {}
+    this.#cards = message.engine.cards
     this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(arch), cpuModel)
   }
 
@@ -379,7 +382,16 @@ export class Inbound {
     const { bytesPerSecond } = this.destination
     const isDirect = offer.mayBeDirect === true && (yield* this.#suitsDirect(spec))
     const order = { m: attemptName(m, offer.attempt), from: this.#source, bytesPerSecond, isDirect }
-    const machine = { vm, name, epoch, spec, disks: images, ...order }
+    const machine = {
+      vm,
+      name,
+      epoch,
+      spec,
+      restoredBy: offer.restoredBy,
+      cards: this.#cards,
+      disks: images,
+      ...order,
+    }
     const started = yield* attempt(
       waitFor<DirectAddress | undefined>((done) => moving.receive(machine, done)),
     )

@@ -1,4 +1,5 @@
 /** What an operator can type when a VM cannot move: one row for each reason that a site or a host refuses it with. */
+import { howToGetVlans } from '../../../vm/vlans.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import { type Phrase, spelled, type Words } from '../../../../protocols/phrases.ts'
 import { refusedPinned } from '../../../../migration/move/mode.ts'
@@ -35,7 +36,7 @@ export const REMEDIES: Rows = {
     has === ''
       ? `ip link add ${name} type bridge on that host`
       : `godwit vm move ${vm} --to ${host} --map-bridge ${name}=${has.split(' ')[0]}`,
-  'no-vlans': ({ name }) => `ip link set ${name} type bridge vlan_filtering 1 on that host`,
+  'no-vlans': ({ name }) => `on that host: ${howToGetVlans(name)}`,
   'no-device': (_, { vm }) => `godwit device list; godwit vm set ${vm} --device '' takes its devices away`,
   'device-held': () => 'godwit device list',
   'device-kept': ({ vm }) => `godwit vm restart ${vm}`,

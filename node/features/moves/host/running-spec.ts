@@ -17,7 +17,10 @@ export function runningSpec(
   if (started === undefined || started === spec) return undefined
   const present = specOf({ spec })
   const running = asRunning(present, specOf({ spec: withBridges({ spec: started }, bridges) }))
-  return changedKeys(present, running).atNextStart.length === 0 ? undefined : writeSpec(running)
+  const hasSameModules = String(present.pluggedMiB) === String(running.pluggedMiB)
+  return hasSameModules && changedKeys(present, running).atNextStart.length === 0
+    ? undefined
+    : writeSpec(running)
 }
 
 /** Why no host can take it while it runs. Both specs count, because the guest may restart during its move. */

@@ -4,11 +4,14 @@
  *   web.hill.internal   the VM of that name at that site; else that site's healthy VMs of the service
  *   web.internal        of a service: its healthy VMs at the own site, or without any those of all sites
  *                       else the own site's VM of that name, or the only one
+ *   web                 the same, for programs that know no search list
+ *   my_db               a service also answers with `_` for `-`, as the names of Compose have it
  *
  * dnsmasq and resolvers reorder answers, so the own site comes first only if the others are left out.
  */
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { hashOf } from '../../../../protocols/rendezvous.ts'
+import { spellingsOf } from '../../../vm/service-names.ts'
 import type { Card } from './cards.ts'
 
 /** So many fit into 512 bytes with the longest name; some resolvers do not ask again over TCP. */
@@ -31,10 +34,15 @@ export function namesOf(all: readonly Card[], ownSite: string): Record<string, s
     for (const [site, there] of Map.groupBy(healthy, (card) => card.site)) names.set(`${name}.${site}`, there)
   }
   for (const [name, card] of vms) names.set(name, [card])
+  const services = new Set(carried.map(({ service }) => service))
   return Object.fromEntries(
-    [...names].flatMap(([name, some]) =>
-      some.length === 0 ? [] : [[`${name}.internal`, answersOf(some, ownSite)]],
-    ),
+    [...names].flatMap(([name, some]) => {
+      const spelt = services.has(name) ? spellingsOf(name) : [name]
+      const all = spelt.flatMap((each) =>
+        each.includes('.') ? [`${each}.internal`] : [`${each}.internal`, each],
+      )
+      return all.map((each) => [each, answersOf(some, ownSite)])
+    }),
   )
 }
 

@@ -4,6 +4,7 @@ import { macOf } from '../../../drivers/network/mac.ts'
 import { networkConfig } from '../../../drivers/network/network-config.ts'
 import { metaDataOf } from '../../../vm/meta-data.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
+import { keptUuid } from '../../../vm/uuid.ts'
 
 /**
  * What the old id has determined is written into it, so the guest finds the same cards, and cloud-init the same instance.
@@ -20,6 +21,7 @@ export function forkedSpec(
   const cloudInit = { userData: '#cloud-config\n{}\n', ...spec.cloudInit, metaData: metaDataOf(vm, spec) }
   return {
     ...spec,
+    ...keptUuid(vm, spec),
     name,
     nics: spec.nics.map((nic, index) => ({ ...nic, mac: nic.mac ?? macOf(vm, index) })),
     dependsOn: spec.dependsOn.filter((each) => names.includes(each)),

@@ -21,7 +21,7 @@ import { refuse } from '../../../../protocols/outcome.ts'
 type Ports = {
   readonly clock: Clock
   readonly events: Events
-  readonly vms: Pick<Vms, 'grantOf' | 'grants' | 'hasGuest'>
+  readonly vms: Pick<Vms, 'copiesOf' | 'grantOf' | 'grants' | 'hasGuest'>
   ruleOf(grant: Grant): Protection
 }
 
@@ -34,6 +34,8 @@ type Turn = {
   failure: Failure | undefined
   /** Its newest point was made while it was off, and it has been off since. */
   isUnchanged: boolean
+  /** As `copiesOf` was at the last look. */
+  copies?: number
 }
 
 /** `isFirst`: the VM has no scheduled point here, so all that it has written is read. */
@@ -114,7 +116,9 @@ export class Schedule {
     all.sort((a, b) => (a.turn.lastMs ?? -1) - (b.turn.lastMs ?? -1))
     this.#due = new Map()
     for (const { everyMs, grant, rule, turn } of all) {
-      turn.isUnchanged &&= !vms.hasGuest(grant.vm) && this.#isOfNewest(grant)
+      const copies = vms.copiesOf(grant.vm)
+      turn.isUnchanged &&= !vms.hasGuest(grant.vm) && copies === (turn.copies ?? 0) && this.#isOfNewest(grant)
+      turn.copies = copies
       const isDue = nowMs >= Math.max(turn.notBeforeMs, (turn.lastMs ?? -Infinity) + everyMs)
       if (isDue && !turn.isUnchanged && !this.running.has(grant.vm))
         this.#due.set(grant.vm, {

@@ -37,6 +37,7 @@ test('the defaults are valid', async (t) => {
   t.deepEqual(outcome.value.config, {
     dataDir: '/var/lib/godwit',
     devices: {},
+    folders: {},
     markDir: '/var/lib/godwit-marks',
     socket: '/var/lib/godwit/control.sock',
     name: 'crane-7',

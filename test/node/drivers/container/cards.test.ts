@@ -23,7 +23,7 @@ const bridged: Card = {
   index: 0,
   mac,
   mtu: 1_500,
-  port: { name: 'gwc1', untagged: 1 },
+  port: { name: 'gwc1', bridge: 'br0', mtu: 1_500, vlans: ['del vid 1', 'add vid 7 pvid untagged'] },
 }
 
 test('a router answers all names, and a system keeps the resolvers of its own DHCP client', (t) => {
@@ -38,8 +38,8 @@ test('a router answers all names, and a system keeps the resolvers of its own DH
 test('a port is in its VLAN alone before it goes up', (t) => {
   const lines = cardSteps('web', [{ ...bridged, vlan: 7 }], false).map((step) => step.join(' '))
   t.deepEqual(lines.slice(1, 4), [
-    'run bridge vlan del dev gwc1 vid 1',
-    'run bridge vlan add dev gwc1 vid 7 pvid untagged',
+    'run bridge vlan del vid 1 dev gwc1',
+    'run bridge vlan add vid 7 pvid untagged dev gwc1',
     'run ip link set gwc1 up',
   ])
 })

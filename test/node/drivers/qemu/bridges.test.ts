@@ -38,7 +38,10 @@ test('a start on a bridge that QEMU may not join names the line and the file', a
   const spec = specWith([{ kind: 'bridge', bridge: 'br0' }])
   const refused = await t.throwsAsync(checkBridges(spec, file))
   t.true(refused.message.includes(`add the line \`allow br0\` to ${file}`), refused.message)
-  await writeFile(file, 'include more.conf\n')
+  await writeFile(`${file}.more`, 'allow br0\n')
+  await writeFile(file, `include ${file}.more\ndeny br0\n`)
+  await t.throwsAsync(checkBridges(spec, file), { message: /denies it/ })
+  await writeFile(file, `include ${file}.more\nallow none\n`)
   await t.notThrowsAsync(checkBridges(spec, file))
   const tagged = specWith([{ kind: 'bridge', bridge: 'none', vlan: 10 }])
   await t.throwsAsync(checkBridges(tagged, file), {
@@ -80,7 +83,7 @@ echo 'allow br0' >/etc/qemu/bridge.conf
 ip link add br0 type bridge
 mount -t tmpfs tmpfs /sys/devices/virtual/net/br0/bridge
 echo 1 >/sys/class/net/br0/bridge/default_pvid
-printf '#!/bin/sh\necho "$@" >>%s/asked\n' "$PWD" >bridge
+printf '#!/bin/sh\ncat >>%s/asked\n' "$PWD" >bridge
 chmod +x bridge
 PATH=$PWD:$PATH
 qemu-system-x86_64 -machine none -nodefaults -display none -sandbox on,obsolete=deny,resourcecontrol=deny "$@" >&2 &
@@ -106,8 +109,8 @@ test('a card of a VLAN is in that VLAN alone before the guest starts', async (t)
   t.deepEqual(stdout.trim().split('\n'), [
     'tap0',
     'tap1',
-    'vlan del dev tap1 vid 1',
-    'vlan add dev tap1 vid 10 pvid untagged',
+    'vlan del vid 1 dev tap1',
+    'vlan add vid 10 pvid untagged dev tap1',
   ])
 })
 

@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { commandLine, uuidOf } from '../../../../node/drivers/qemu/command-line.ts'
+import { commandLine } from '../../../../node/drivers/qemu/command-line.ts'
 import type { MachinePaths, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import { macOf } from '../../../../node/drivers/network/mac.ts'
 import { machineConfig, vmNumber } from './machines.ts'
+import { uuidOf } from '../../../../node/vm/uuid.ts'
 
 const paths: MachinePaths = {
   qmp: '/run/qmp.sock',

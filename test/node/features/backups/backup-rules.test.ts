@@ -1,7 +1,8 @@
 /** Which backups stay, and what a VM keeps when it comes back from one. */
 import test from 'ava'
 import { macOf } from '../../../../node/drivers/network/mac.ts'
-import { overdue, scheduleAfter, unkept } from '../../../../node/features/backups/backup-expiry.ts'
+import { wallTimeIn } from '../../../../node/base/config/wall-time.ts'
+import { nextMs, overdue, scheduleAfter, unkept } from '../../../../node/features/backups/backup-expiry.ts'
 import { metaDataOf } from '../../../../node/vm/meta-data.ts'
 import { revivedSpec } from '../../../../node/vm/revived-spec.ts'
 import { backupPlace } from '../../../../node/vm/spec-backups.ts'
@@ -100,4 +101,17 @@ test('a place is a folder or a bucket, and has no room for a secret', (t) => {
     '/a\nb',
   ])
     t.false(backupPlace.safeParse(place).success, place)
+})
+
+test('a backup with a time of day keeps to it after a late one, and when the clocks change', (t) => {
+  const next = (last: string, everyMs: number): string =>
+    new Date(nextMs(Date.parse(last), everyMs, 150, wallTimeIn('Europe/Berlin'))).toISOString().slice(5, 16)
+  t.is(next('2026-01-05T01:30:20Z', DAY), '01-06T01:30')
+  t.is(next('2026-01-05T08:00:00Z', DAY), '01-06T01:30')
+  t.is(next('2026-01-05T01:34:00Z', 7 * DAY), '01-12T01:30')
+  t.is(next('2026-01-05T01:34:00Z', DAY / 4), '01-05T07:30')
+  // 02:30 does not exist on the 29th of March.
+  t.is(next('2026-03-28T01:31:00Z', DAY), '03-29T01:30')
+  t.is(next('2026-03-29T01:31:00Z', DAY), '03-30T00:30')
+  t.is(next('2026-10-25T01:31:00Z', DAY), '10-26T01:30')
 })

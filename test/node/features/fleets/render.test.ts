@@ -142,9 +142,12 @@ test('a table that may have lost data is refused', (t) => {
     ['name,tillno\naa,1,50', /2:6: row: has more cells/],
     ['name,tillno,Till No\naa,1,2', /1:13: tillno: another column/],
     ['name,tillno\naa,Köln', /2:4: tillno: is not UTF-8/],
-    ['name,tillno\naa,#N/A', /formula/],
     ['name,tillno\naa,4.00638E+12', /rounded/],
     ['aa,1', /needs the column name/],
   ] as const)
     t.throws(() => table(text, 'latin1'), { message })
+  for (const cell of '#N/A #NV #BEZUG! #¡REF! #N/B #DEEL/0! #ИМЯ? #Н/Д #N/D #I/T #N.A. #SAKNAS Err:502'.split(
+    ' ',
+  ))
+    t.throws(() => table(`name,tillno\naa,${cell}`), { message: /formula/ }, cell)
 })

@@ -23,7 +23,7 @@ export function platformOf(name: Recorded, version = '10.0.0'): Platform {
 }
 
 /** A guest on that host: with `--cpu-model host`, unless `cpu` says what it has instead. */
-export function guestOn(name: Recorded, cpu: Partial<Platform['cpu']> = {}): Required<Engine> {
+export function guestOn(name: Recorded, cpu: Partial<Platform['cpu']> = {}): Required<Omit<Engine, 'cards'>> {
   const { driver, version, cpu: best } = platformOf(name)
   return { driver, version, machine: 'pc-q35-7.2', cpu: { ...best, model: 'host', ...cpu } }
 }

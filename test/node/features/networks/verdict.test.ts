@@ -92,7 +92,11 @@ withNftables('nftables agrees on every connection', (t) => {
   for (const rules of fc.sample(lists, { seed: 1, numRuns: LONG ? 200 : 12 })) {
     const plan = { id: 'shop', name: 'shop', subnet, tags, cards: [], routes: {}, names: {}, ...rules }
     const input =
-      routerRuleset(plan, wiringOf('peer', 'shop', '169.254.64.0'), { hostAddresses: [], moved: [] }) + HOOK
+      routerRuleset(plan, wiringOf('peer', 'shop', '169.254.64.0'), {
+        hostAddresses: [],
+        moved: [],
+        published: [],
+      }) + HOOK
     const found = execFileSync(
       'unshare',
       ['--net', 'sh', '-c', SETUP, 'sh', 'perl', '-e', SENDER, ...packets],

@@ -154,7 +154,6 @@ services:
     depends_on: [db]
     volumes:
       - ./app.conf:/etc/app.conf
-      - data:/data:ro
   db:
     <<: *small
     mem_limit: 96m

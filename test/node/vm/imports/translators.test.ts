@@ -32,6 +32,10 @@ import {
   UUID,
   vmaParts,
 } from './samples.ts'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { filesIn } from '../../../../node/cli/imports/compose-files.ts'
 
 const translated = (vm: ForeignVm, links: Record<string, Keys> = {}): Translated =>
   specFor(vm, { keys: {}, links: new Map(Object.entries(links)), takenImages: new Set(['wiki-disk0']) })
@@ -59,7 +63,7 @@ test('a Proxmox VM keeps its hardware, and the rest is named without its values'
     { image: 'till-shop-disk0', bus: 'scsi', slot: 0 },
   ])
   t.like(spec.nics, [{ bridge: 'vmbr0', vlan: 20, mac: MAC, model: 'virtio' }, { model: 'e1000e' }])
-  t.is(keysOf(left), '[before] scsi1 net1 cipassword hostpci0 net0.firewall')
+  t.is(keysOf(left), '[before] scsi1 net1 net1 cipassword hostpci0 net0.firewall')
   t.notRegex(JSON.stringify(left), /hunter2/)
   t.throws(() => proxmoxVm('bios: uefi'), { message: /neither seabios nor ovmf/ })
 })
@@ -174,19 +178,32 @@ test('variables, env files and command lines of Compose', (t) => {
   t.deepEqual(wordsIn(`a  "b \\"c"'d' '' e\\ f`), ['a', 'b "cd', '', 'e f'])
 })
 
-function composed(text: string): Composed {
+/** @param beside The files of its folder. */
+function composed(
+  text: string,
+  beside: Record<string, string | Buffer> = {},
+  hostFolders: string[] = [],
+): Composed {
   const [document] = must(readYaml({ code: 'SPEC_INVALID', file: 'c', text, bytesMax: 9_999 }, 1))
-  const files = { isFile: (path: string) => path === 'a.env', read: () => 'B=1\nC=2' }
-  return translateCompose(document as YamlDocument, {
-    files,
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-compose-'))
+  for (const [name, content] of Object.entries({ 'a.env': 'B=1\nC=2', ...beside })) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true })
+    writeFileSync(join(folder, name), content, { mode: name.endsWith('.key') ? 0o600 : 0o644 })
+  }
+  const terms = {
+    files: filesIn(folder),
     folder: 'f',
+    hostFolders,
     variables: variables(),
     volumeSize: '1GiB',
-  })
+  }
+  const result = translateCompose(document as YamlDocument, terms)
+  rmSync(folder, { recursive: true })
+  return JSON.parse(JSON.stringify(result).replaceAll(folder, '')) as Composed
 }
 
 test('the services of a Compose file share a network and an image', (t) => {
-  const { after, before, documents, leftBehind } = composed(COMPOSE)
+  const { after, before, documents, leftBehind } = composed(COMPOSE, { 'app.conf': 'a=1\n' })
   t.deepEqual(
     [...before, ...after],
     [
@@ -198,7 +215,7 @@ test('the services of a Compose file share a network and an image', (t) => {
     { network: 'shop' },
     {
       memoryMiB: 64,
-      container: { env: { GREETING: 'a=b' } },
+      container: { env: { GREETING: 'a=b' }, mounts: [{ path: '/etc/app.conf', text: 'a=1\n' }] },
       dependsOn: ['shop-db'],
       nics: [{ network: 'shop' }, { forwards: ['127.0.0.1:8081:80'] }],
     },
@@ -208,14 +225,119 @@ test('the services of a Compose file share a network and an image', (t) => {
       cloudInit: { userData: "DB_PASSWORD=it's\nROOT_PASSWORD=${secret.root}\n" },
       secrets: { root: { exec: ['cat', '--', 'root.txt'] } },
       disks: [{ image: 'shop-web' }, { volume: 'shop-data', mount: '/var/lib/app' }],
-      health: { checks: ['wget -qO- http://localhost/seed'], interval: '2s' },
+      health: { checks: ['exec:wget -qO- http://127.0.0.1/seed'], interval: '2s' },
       services: ['db'],
     },
   ])
-  t.is(
-    keysOf(leftBehind).replaceAll('services.', ''),
-    'web.volumes.0 db.volumes.0 web.volumes.1 db.environment db.cap_add',
+  t.is(keysOf(leftBehind).replaceAll('services.', ''), 'db.volumes.0 db.environment db.cap_add')
+})
+
+test('services that share files or an address become one VM, which a job does not lead', (t) => {
+  const { after, documents, leftBehind, startsLater } = composed(
+    `services:
+  setup: { image: a, volumes: [./site.org:/out] }
+  app:
+    image: a
+    volumes: [./site.org/:/srv]
+    expose: [80]
+    environment: { TOKEN: first }
+    depends_on: { setup: { condition: service_completed_successfully }, db: {} }
+  web_1:
+    image: b
+    volumes: ['site.org/../site.org/pub:/www:ro']
+    ports: [80:80]
+    environment: { TOKEN: second }
+    healthcheck: { test: [CMD, /check] }
+  copy: { image: b, volumes_from: ['app:ro'] }
+  db: { image: c, depends_on: [copy] }
+  vpn: { image: c, network_mode: 'service:db' }
+`,
+    { 'site.org/pub/index': '' },
   )
+  t.like(documents, [
+    { network: 'f' },
+    {
+      name: 'f-app',
+      memoryMiB: 2_048,
+      dependsOn: ['f-db'],
+      services: ['app', 'web-1', 'copy', 'setup'],
+      health: { checks: ['in:web-1 exec:/check'] },
+      cloudInit: { userData: 'TOKEN=first\nweb-1/TOKEN=second\n' },
+      disks: [
+        { image: 'f-app' },
+        {
+          mount: '/srv',
+          seed: false,
+          shares: [
+            { sidecar: 'setup', path: '/out' },
+            { sidecar: 'web-1', path: '/www', subpath: 'pub', readOnly: true },
+            { sidecar: 'copy', path: '/srv', readOnly: true },
+          ],
+        },
+        { sidecar: 'web-1' },
+      ],
+    },
+    { name: 'f-db', dependsOn: undefined, sidecars: { vpn: {} } },
+  ])
+  t.true(startsLater)
+  t.deepEqual(after.slice(0, 2), [
+    'godwit vm cp --archive --sidecar setup /site.org/. f-app:/out',
+    'godwit vm start f-app f-db',
+  ])
+  const said = leftBehind.map(({ why }) => why).join('\n')
+  for (const loss of [
+    /the port 80, which services.app has/,
+    /not wait for copy/,
+    /not wait for setup to end/,
+  ])
+    t.regex(said, loss)
+})
+
+test('each mount of a Compose service is kept, or named with what follows', (t) => {
+  const sources = [
+    './conf.d:/c:ro',
+    './tls.key:/k',
+    './db.ini:/d',
+    './logo:/l',
+    './big:/b',
+    './gone.yml:/g.yml',
+  ]
+  const ofHost = [
+    '/srv/films:/f:ro',
+    '/srv/photos/2020:/p',
+    '/var/run/docker.sock:/s',
+    '/etc/localtime:/t:ro',
+  ]
+  const { after, before, documents, leftBehind } = composed(
+    `services:
+  app: { image: a, volumes: ${JSON.stringify([...sources, ...ofHost])}, tmpfs: '/run:size=1m', configs: [motd], secrets: [pin] }
+configs: { motd: { content: hello } }
+secrets: { pin: { file: pin } }
+`,
+    {
+      'conf.d/a/b.conf': 'server_tokens off;',
+      'tls.key': 'k',
+      'db.ini': 'password = swordfish',
+      logo: Buffer.of(255),
+      big: 'x'.repeat(20_000),
+      pin: '1234',
+    },
+    ['/srv/photos'],
+  )
+  const [{ container }] = documents as [{ container: { mounts: { path: string }[] } }]
+  t.deepEqual(Object.fromEntries(container.mounts.map(({ path, ...keys }) => [path, keys])), {
+    '/c': { tmpfs: true },
+    '/c/a/b.conf': { text: 'server_tokens off;', readOnly: true },
+    ...Object.fromEntries(['/k', '/d', '/l', '/b', '/g.yml'].map((path) => [path, { text: '' }])),
+    '/f': { folder: 'films', readOnly: true },
+    '/p': { folder: 'photos', subpath: '2020' },
+    '/run': { tmpfs: true },
+    '/motd': { text: 'hello', readOnly: true },
+    '/run/secrets/pin': { text: '', readOnly: true },
+  })
+  t.regex(before.join(), /folders: { photos: "\/srv\/photos", films: "\/srv\/films:ro" }/)
+  t.is(after.map((line) => line.split(':')[1]).join(), '/k,/d,/l,/b,/run/secrets/pin,')
+  t.regex(leftBehind.map(({ why }) => why).join('\n'), /no Docker to ask.*\n.*UTC.*\n.*gone.yml is not here/)
 })
 
 test('a single service forwards its ports, and a mistake has its line', (t) => {

@@ -71,8 +71,10 @@ test('rates and services count at once, cards at the next start, and networks ke
   t.like(set({ services: ['www'], nics: [{ ...CARD, rateMbit: 5 }] }), { atNextStart: [] })
   t.is(mesh.plan('aa-1')?.cards[0]?.rateMbit, 5)
   t.deepEqual(Object.keys(mesh.plan('aa-1')?.names ?? {}).sort(), [
+    'web',
     'web.aa.internal',
     'web.internal',
+    'www',
     'www.aa.internal',
     'www.internal',
   ])

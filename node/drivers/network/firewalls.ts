@@ -1,5 +1,5 @@
 /** Finds the firewalls of a host that drop packets of its routers, whose devices are named gwn…. Packets between guests never meet them. */
-import { FORWARDER_PORT } from '../../drivers/network/render/wiring.ts'
+import { FORWARDER_PORT } from './render/wiring.ts'
 
 export type Firewall = { readonly name: string; readonly drops: string; readonly next: string }
 

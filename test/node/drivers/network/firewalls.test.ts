@@ -1,6 +1,6 @@
 /** Firewalls in made-up rulesets, which have the chains that each program makes. */
 import test from 'ava'
-import { firewallsIn } from '../../../../node/cli/doctor/firewalls.ts'
+import { firewallsIn } from '../../../../node/drivers/network/firewalls.ts'
 
 const chain = (name: string, ...rules: string[]): string =>
   `\tchain ${name} {\n${rules.map((rule) => `\t\t${rule}\n`).join('')}\t}\n`

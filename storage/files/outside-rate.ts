@@ -1,12 +1,12 @@
 /**
  * Applies the operator's rate limits to traffic with the outside, together with all other bulk traffic
- * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads ask before they transfer bytes, one call at a
+ * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads and child processes ask before they transfer bytes, one call at a
  * time for each direction, and are told for how long they need not ask while there is no limit.
  */
 import type { Shaper } from '../../protocols/libp2p/shaper.ts'
 import { type Bucket, readyMs, take } from '../../protocols/rate/bucket.ts'
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
-import type { Handlers, ThreadCalls } from '../../storage/files/thread-calls.ts'
+import type { Handlers, ThreadCalls } from './thread-calls.ts'
 
 type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
 

@@ -1,0 +1,117 @@
+/** `godwit vm cp`: files travel as a tar archive, which this machine's tar packs or unpacks. */
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, mkdtempDisposable, readdir, realpath, rename, stat } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
+import { PassThrough } from 'node:stream'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { type Splice, splice } from '../../drivers/guest-access/splice.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
+
+const INSIDE = /^([\w-]+(?:\/[\w-]+)?):(\/.*)$/s
+
+export async function runCopy(session: Session): Promise<number> {
+  const [from, to] = [session.word('from'), session.word('to')]
+  const [source, target] = [INSIDE.exec(from), INSIDE.exec(to)]
+  const [, name, path = ''] = source ?? target ?? []
+  if ((source === null) === (target === null))
+    usage(
+      'one of the two is a path in a container, as NAME:/PATH; for a VM, did you mean copy?',
+      'godwit vm cp --help, or godwit vm copy --help',
+    )
+  const keepsOwners = session.has('archive')
+  const ask = (more = {}): Promise<Ticket> =>
+    askForTicket(session, 'vm.cp', { name, path, sidecar: session.text('sidecar'), keepsOwners, ...more })
+  const bytes = await (source ? copyOut(session, ask, path, to) : copyIn(session, ask, from))
+  await session.showItem('saved-file', { path: to, bytes })
+  return 0
+}
+
+type Ask = (more?: object) => Promise<Ticket>
+
+async function copyIn(session: Session, ask: Ask, typed: string): Promise<number> {
+  const path = await realpath(resolve(session.io.cwd, typed)).catch(() => usage(`there is no file ${typed}`))
+  const isContent = /(^|\/)\.$/.test(typed)
+  // The folder itself brings its owner and mode along.
+  const content = async (): Promise<string[]> => (session.has('archive') ? ['.'] : readdir(path))
+  const names = isContent ? await content() : [basename(path)]
+  const ticket = await ask({ entry: isContent ? '.' : basename(path) })
+  const words = ['-cf', '-', '--numeric-owner', '-C', isContent ? path : dirname(path), '--null', '-T', '-']
+  const tar = spawn('tar', words)
+  tar.stdin.on('error', () => {}).end(names.map((name) => `${name}\0`).join(''))
+  return carry(session, ticket, tar, 'sends')
+}
+
+/** Nothing is replaced until all has arrived, unless folders are merged. */
+async function copyOut(session: Session, ask: Ask, path: string, typed: string): Promise<number> {
+  const target = resolve(session.io.cwd, typed)
+  const isFolder = (await stat(target).catch(() => undefined))?.isDirectory() === true
+  const isContent = /\/\.$|^\/$/.test(path)
+  if (!isFolder && typed.endsWith('/')) usage(`there is no folder ${typed}`)
+  const ticket = await ask()
+  const owners = session.has('archive')
+    ? ['-p', '--numeric-owner']
+    : ['--no-same-owner', '--no-same-permissions']
+  const unpack = (into: string): Promise<number> =>
+    carry(session, ticket, spawn('tar', ['-xf', '-', ...owners, '-C', into]), 'receives')
+  if (isFolder) return unpack(target)
+  await using work = await mkdtempDisposable(join(dirname(target), '.godwit-cp-'))
+  const into = join(work.path, 'files')
+  await mkdir(into)
+  const bytes = await unpack(into)
+  await rename(isContent ? into : join(into, (await readdir(into))[0] ?? ''), target)
+  return bytes
+}
+
+/** Succeeds only if both programs do. @returns The size of the archive. */
+async function carry(
+  session: Session,
+  ticket: Ticket,
+  tar: ChildProcessWithoutNullStreams,
+  role: 'receives' | 'sends',
+): Promise<number> {
+  const there = Promise.withResolvers<void>()
+  let [bytes, said] = [0, '']
+  let joined: Splice | undefined
+  tar.stderr.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 500)))
+  tar.stdin.on('error', () => {})
+  // Node drops what a child has written and nobody reads when it ends.
+  const output = tar.stdout.pipe(new PassThrough())
+  const here = once(tar, 'close').then(
+    ([status]) => status === 0 || usage(said.split('\n')[0] || 'tar has failed'),
+  )
+  // After a failure of this tar the other one gets no end, so it takes no partial archive for a whole one.
+  here.catch(there.reject)
+  const stream = await visit(session, ticket, {
+    data(part) {
+      bytes += part.length
+      joined?.data(part)
+    },
+    drained: () => joined?.drained(),
+    ended: () => joined?.ended(),
+    control({ kind }) {
+      if (kind === 'exit') there.resolve()
+      if (kind !== 'connected') return
+      if (role === 'sends') output.on('data', (part: Buffer) => (bytes += part.length))
+      joined = splice(stream, output, tar.stdin)
+    },
+    failed: there.reject,
+    closed: () => void lostPeer(session, ticket).then(there.reject, there.reject),
+  })
+  const ignore = session.io.onInterrupt(() =>
+    there.reject(new GodwitError({ code: 'CANCELLED', what: 'vm cp' })),
+  )
+  const late = new GodwitError({ code: 'TIMEOUT', what: 'vm cp', afterMs: session.timeoutMs })
+  const timer = setTimeout(() => there.reject(late), session.timeoutMs)
+  try {
+    await Promise.all([there.promise, here])
+    return bytes
+  } finally {
+    clearTimeout(timer)
+    ignore()
+    tar.kill()
+    stream.close()
+  }
+}

@@ -1,0 +1,63 @@
+/** The files beside a Compose file, as its translator asks for them. */
+import { isUtf8 } from 'node:buffer'
+import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import type { Project, TextFile } from '../../vm/imports/compose-service.ts'
+import { readText } from '../input/text-input.ts'
+
+/** A folder with more is no configuration. Each of its files is a mount. */
+const ENTRIES_MAX = 24
+
+export function filesIn(cwd: string, home = '~'): Project['files'] {
+  const absolute = (path: string): string =>
+    resolve(
+      cwd,
+      path.replace(/^~(?=\/|$)/, () => home),
+    )
+  return {
+    absolute,
+    read: (path) => readText({ cwd }, absolute(path)),
+    kindOf(path) {
+      const found = statOf(absolute(path))
+      return found && (found.isDirectory() ? 'folder' : 'file')
+    },
+    textsAt(path, bytesMax) {
+      try {
+        return textsAt(absolute(path), bytesMax)
+      } catch {
+        // What cannot be read is copied later, by somebody who can.
+        return undefined
+      }
+    },
+  }
+}
+
+function statOf(path: string): Stats | undefined {
+  try {
+    return statSync(path)
+  } catch {
+    return undefined
+  }
+}
+
+function textsAt(top: string, bytesMax: number): TextFile[] | undefined {
+  const [names, files] = [[''], [] as TextFile[]]
+  let bytes = 0
+  for (const name of names) {
+    const found = statSync(join(top, name))
+    const isPublic = (found.mode & 0o004) !== 0
+    if (!isPublic || names.length > ENTRIES_MAX + 1) return undefined
+    if (found.isDirectory()) {
+      for (const entry of readdirSync(join(top, name))
+        .toSorted()
+        .slice(0, ENTRIES_MAX + 1))
+        names.push(join(name, entry))
+      continue
+    }
+    if (!found.isFile() || (bytes += found.size) > bytesMax) return undefined
+    const content = readFileSync(join(top, name))
+    if (!isUtf8(content) || content.includes(0)) return undefined
+    files.push({ name, text: content.toString(), isProgram: (found.mode & 0o100) !== 0 })
+  }
+  return files
+}

@@ -1,0 +1,46 @@
+/**
+ * The containers of one spec, and what each has mounted. Pure.
+ *
+ * Containers that share a volume are one VM: the first, and its *sidecars* (docs/internals/decisions/0028-sidecars.md). So a volume keeps
+ * its one holder, and whatever places, moves, saves or recovers a VM takes them all.
+ */
+import { slotted } from './disk-slots.ts'
+import { ownMounts } from './container-folders.ts'
+import { IMAGE_SLOT } from './runtimes.ts'
+import type { VmSpec } from './spec.ts'
+
+type Spec = Pick<VmSpec, 'container' | 'disks' | 'sidecars'>
+type Keys = NonNullable<VmSpec['container']>
+
+/** `sidecar`: undefined for the first. `slot`: of its image. */
+export type Member = { readonly sidecar: string | undefined; readonly slot: number; readonly keys: Keys }
+
+/** With `slot` a part of that disk, else as in `container.mounts`. */
+export type Mount = NonNullable<Keys['mounts']>[number] & {
+  readonly slot?: number
+  readonly seed?: boolean | undefined
+}
+
+/** The disks decide, because a restore or a failover may bring others than those that `sidecars` was written for. */
+export const membersOf = (spec: Spec): Member[] => [
+  { sidecar: undefined, slot: IMAGE_SLOT, keys: spec.container ?? {} },
+  ...slotted(spec).flatMap(({ sidecar, slot }) =>
+    sidecar === undefined ? [] : { sidecar, slot, keys: spec.sidecars?.[sidecar] ?? {} },
+  ),
+]
+
+/** An outer one before those inside it. */
+export function mountsOf(spec: Spec, { keys, sidecar }: Member): Mount[] {
+  const ofDisks = slotted(spec).flatMap(({ mount, readOnly, seed, shares = [], slot }) =>
+    [...(mount === undefined ? [] : [{ path: mount, readOnly }]), ...shares]
+      .filter((share: { path: string; sidecar?: string | undefined }) => share.sidecar === sidecar)
+      .map((share): Mount => ({ ...share, slot, seed })),
+  )
+  return [...ofDisks, ...(keys.mounts ?? [])].toSorted((a, b) => a.path.length - b.path.length)
+}
+
+/** Whether it has what only a container on its host's kernel gets. */
+export const isStack = (spec: Spec): boolean =>
+  spec.sidecars !== undefined ||
+  ownMounts(spec).length > 0 ||
+  spec.disks.some(({ seed, shares, sidecar }) => (seed ?? shares ?? sidecar) !== undefined)

@@ -1,0 +1,193 @@
+/**
+ * What becomes of the mounts of a Compose file:
+ *
+ *   a volume, or a folder of the host         a volume. Services that mount the same one, or a part of it, still share it
+ *   a file, or a small read-only folder       text in the spec. What is large, binary or private is copied in later
+ *   a read-only folder with an absolute path  stays a folder of the host, as does one that --host-folder names
+ *
+ * Invariant: each mount is kept, or left behind with what follows from that.
+ */
+import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import type { Mounted } from './compose-mounts.ts'
+import type { Project, TextFile } from './compose-service.ts'
+import { type Keys, nameFor } from './foreign-vm.ts'
+
+/** All files of one spec. Its other keys need the rest. */
+export const TEXT_BYTES_MAX = SPEC_BYTES_MAX / 2
+
+export type Volume = { readonly name: string; readonly isSeeded: boolean; readonly mounts: Mounted[] }
+/** Of what `mount` showed, by `vm cp`. */
+export type Copy = { readonly mount: Mounted; readonly from: string; readonly isFolder: boolean }
+
+/** What a container cannot have of its host, and what follows. */
+const OF_THE_HOST: readonly (readonly [source: RegExp, consequence: string])[] = [
+  [/(docker|podman|containerd)\.sock$/, 'there is no Docker to ask, so it sees and starts no containers'],
+  [/^\/etc\/(localtime|timezone)$/, 'its clock shows UTC, unless `environment` has TZ'],
+  [
+    /^\/(dev|proc|sys|run|var\/(run|log)|lib)(\/|$)|^\/(etc)?$|\.sock$|\/\.X11/,
+    'it does not see the system of its host',
+  ],
+]
+
+/** Every peer may read a spec. */
+const LOOKS_PRIVATE =
+  /PRIVATE KEY|:\/\/[^\s/@:]*:[^\s/@]*@|(requirepass|passw(or)?d|secret|token|[_-]pass|api[_-]?key)["']?[ \t]*(=>?|:|\s["']|(?<=requirepass) )\s*\S/i
+
+export class Storage {
+  readonly volumes = new Map<string, Volume>()
+  readonly copies: Copy[] = []
+  /** Paths by name. */
+  readonly hostFolders = new Map<string, string>()
+  readonly #project: Project
+  /** Those that are no volume. */
+  readonly #others: (Mounted & { readonly keys?: Keys })[] = []
+
+  constructor(project: Project, all: readonly Mounted[]) {
+    this.#project = project
+    const kept = all.filter((mount) => this.#canHave(mount))
+    const folders = kept.filter(
+      (mount) => mount.type === 'bind' && (this.#isNamed(mount) || this.#isFolder(mount)),
+    )
+    // The first writer names a volume.
+    for (const mount of kept.toSorted((a, b) => Number(a.isReadOnly) - Number(b.isReadOnly)))
+      if (mount.type === 'volume') this.#addVolume(mount)
+      else if (folders.includes(mount)) this.#addFolder(mount, folders)
+      else this.#addFile(mount, kept)
+  }
+
+  /** `container.mounts` of a service. @param room What is left of TEXT_BYTES_MAX in its spec. */
+  mountsOf(key: string, room: { bytes: number }, hasPassword: (text: string) => boolean): Keys[] {
+    return this.#others
+      .filter((mount) => mount.key === key)
+      .flatMap((mount): Keys[] => {
+        const { isReadOnly, item, keys, source, target: path, type } = mount
+        const readOnly = isReadOnly || undefined
+        if (keys !== undefined) return [{ path, ...keys, readOnly }]
+        if (type === 'tmpfs') return [{ path, tmpfs: true }]
+        const files = type === 'text' ? [{ name: '', text: source }] : this.#textsOf(mount)
+        const bytes = Buffer.byteLength(JSON.stringify(files ?? ''))
+        const isFolder = type === 'bind' && this.#isFolder(mount)
+        const isPublic = files?.some(({ text }) => hasPassword(text)) === false
+        const travels = isPublic && bytes <= room.bytes
+        if (travels) room.bytes -= bytes
+        else if (type === 'text')
+          this.#project.leave(item, `${path} is empty: its content is large or private`)
+        const mounts = (files ?? [{ name: '', text: '' }]).map(({ isProgram, name, text }: TextFile) => {
+          const target = name === '' ? path : `${path}/${name}`
+          if (!travels && type === 'bind')
+            this.#copy({ ...mount, target }, name === '' ? source : `${source}/${name}`)
+          return { path: target, text: travels ? text : '', executable: isProgram || undefined, readOnly }
+        })
+        // It hides what the image has there.
+        return isFolder ? [{ path, tmpfs: true }, ...mounts] : mounts
+      })
+  }
+
+  #isNamed({ source }: Mounted): boolean {
+    const { files, hostFolders } = this.#project
+    return hostFolders.some((folder) => isInside(files.absolute(source), folder))
+  }
+
+  #canHave(mount: Mounted): boolean {
+    const { item, source, target, type } = mount
+    const path = type === 'bind' && !this.#isNamed(mount) ? this.#project.files.absolute(source) : ''
+    const [, consequence] = OF_THE_HOST.find(([pattern]) => pattern.test(path)) ?? []
+    if (consequence !== undefined) this.#project.leave(item, `${source} is not mounted: ${consequence}`)
+    else if (/^\/((dev|proc|sys)(\/|$)|$)/.test(target) && target !== '/dev/shm')
+      this.#project.leave(item, `nothing can be mounted at ${target}`)
+    else return true
+    return false
+  }
+
+  /** Docker makes a folder for what is missing, but the import may run on another machine than the services did. */
+  #isFolder({ item, source, target }: Mounted): boolean {
+    const kind = this.#project.files.kindOf(source)
+    if (kind !== undefined) return kind === 'folder'
+    const hasEnding = (path: string): boolean => /[^/]\.[a-z][a-z\d]{1,9}$|\/\.env$/i.test(path)
+    return !/\.(configs|secrets)\.\d+$/.test(item.key) && !(hasEnding(source) && hasEnding(target))
+  }
+
+  #textsOf({ isSecret, source }: Mounted): TextFile[] | undefined {
+    const files = isSecret ? undefined : this.#project.files.textsAt(source, TEXT_BYTES_MAX)
+    return files?.length && !files.some(({ text }) => LOOKS_PRIVATE.test(text)) ? files : undefined
+  }
+
+  #addVolume(mount: Mounted): void {
+    const { leave, name, root } = this.#project
+    const { isUnseeded, item, source, target } = mount
+    const declared = source === '' ? undefined : root.at('volumes').member(source)
+    const isExternal = declared?.at('external').kind === 'text' && declared.at('external').isOn()
+    const own = declared?.at('name').text() ?? (isExternal ? source : undefined)
+    // The key of the item names the service that has declared it, also for `volumes_from`.
+    const volume = own ?? `${name}-${declared ? source : `${item.key.split('.')[1]}-${target}`}`
+    if (this.#mount(nameFor(volume), !isUnseeded, mount) && declared)
+      leave(
+        item,
+        `the files that the volume ${source} has in Docker: godwit vm cp --archive copies them to ${target}`,
+      )
+  }
+
+  #addFolder(mount: Mounted, folders: readonly Mounted[]): void {
+    const { files, hostFolders, name } = this.#project
+    const pathOf = ({ source }: Mounted): string => files.absolute(source)
+    const path = pathOf(mount)
+    const [top = path] = [...folders.map(pathOf), ...hostFolders]
+      .filter((other) => isInside(path, other))
+      .toSorted((a, b) => a.length - b.length)
+    const subpath = path.slice(top.length + 1) || undefined
+    const users = folders.filter((other) => isInside(pathOf(other), top))
+    const isReadOnly = users.every((other) => other.isReadOnly)
+    const isNamed = users.some((other) => this.#isNamed(other))
+    if (!isNamed && isReadOnly && this.#textsOf(mount)) return void this.#others.push(mount)
+    if (isNamed || (isReadOnly && /^[/~]/.test(mount.source)))
+      return void this.#others.push({ ...mount, keys: { folder: this.#nameOf(top, isReadOnly), subpath } })
+    const whole = users.filter((other) => pathOf(other) === top)
+    const first = whole.find((other) => !other.isReadOnly) ?? whole[0] ?? mount
+    if (this.#mount(nameFor(`${name}-${first.key}-${first.target}`), false, { ...mount, subpath }))
+      this.#copy(first, first.source, true)
+  }
+
+  #addFile(mount: Mounted, all: readonly Mounted[]): void {
+    const { files, leave } = this.#project
+    this.#others.push(mount)
+    if (mount.type !== 'bind') return
+    const path = files.absolute(mount.source)
+    const writer = all.find(
+      ({ isReadOnly, key, source, type }) =>
+        type === 'bind' && key !== mount.key && !isReadOnly && isInside(path, files.absolute(source)),
+    )
+    if (writer !== undefined)
+      leave(
+        mount.item,
+        `${mount.source} is no longer shared: it does not see what ${writer.key} writes there`,
+      )
+  }
+
+  /** @returns Whether the volume is new. */
+  #mount(name: string, isSeeded: boolean, mount: Mounted): boolean {
+    const known = this.volumes.get(name)
+    this.volumes.set(name, known ?? { name, isSeeded, mounts: [] })
+    this.volumes.get(name)?.mounts.push(mount)
+    return known === undefined
+  }
+
+  #copy(mount: Mounted, source: string, isFolder = false): void {
+    const { files, leave } = this.#project
+    if (files.kindOf(source) !== undefined)
+      this.copies.push({ mount, from: files.absolute(source), isFolder })
+    else leave(mount.item, `${source} is not here, so ${mount.target} is empty until godwit vm cp fills it`)
+  }
+
+  #nameOf(path: string, isReadOnly: boolean): string {
+    const value = isReadOnly ? `${path}:ro` : path
+    const stem = nameFor(path.split('/').at(-1) ?? '').slice(0, 28) || 'folder'
+    for (let count = 1; ; count++) {
+      const name = nameFor(count === 1 ? stem : `${stem}-${count}`)
+      if ((this.hostFolders.get(name) ?? value) !== value) continue
+      this.hostFolders.set(name, value)
+      return name
+    }
+  }
+}
+
+const isInside = (path: string, folder: string): boolean => path === folder || path.startsWith(`${folder}/`)

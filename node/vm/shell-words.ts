@@ -1,0 +1,22 @@
+/** Lines of a shell, and their words. Pure. */
+
+/** Splits as a shell does, and expands nothing. Undefined if a quote has no end. */
+export function wordsOf(line: string): string[] | undefined {
+  const words: string[] = []
+  let word: string | undefined
+  for (const [piece, single, double, escaped] of `${line} `.matchAll(
+    /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|./gs,
+  )) {
+    if (piece === '"' || piece === "'") return undefined
+    if (!/^[ \t\r\n]$/.test(piece) && escaped !== '\n')
+      word = (word ?? '') + (single ?? double?.replaceAll(/\\(["\\$`])/g, '$1') ?? escaped ?? piece)
+    else if (word !== undefined) {
+      words.push(word)
+      word = undefined
+    }
+  }
+  return words
+}
+
+export const shellLine = (...words: string[]): string =>
+  words.map((word) => (/^[\w./:@%+,=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')
