@@ -287,7 +287,8 @@ export class LinuxRouter {
       const tap = tapOf(this.wiring, card.vm)
       return { tap, rateMbit: card.rateMbit, lines: batches.tapAddresses(tap, subnet, card) }
     })
-    const renewed = new Map(this.#renewed)
+    // A card that came during this pass is in the plan of the next one.
+    const renewed = new Map(this.#renewed.entries().filter(([name]) => taps.some(({ tap }) => tap === name)))
     await this.#removeDevices(
       [...renewed.keys()].filter((tap) => this.#devices.has(tap)),
       namespace,
