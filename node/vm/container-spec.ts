@@ -21,6 +21,9 @@ const OF_VMS = ['boot', 'watchdog'] as const
 /** No disk can go to /, /proc, /sys or /dev: the runtime has its own mounts there. */
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
+/** For `mounts` and `shares`, which may replace the shared memory. */
+export const takesNoMount = (path: string): boolean => RESERVED.test(path) && path !== '/dev/shm'
+
 export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>
   second === undefined ||
   (second.mount ?? second.volume ?? second.shares ?? second.sidecar) !== undefined ||
@@ -80,9 +83,7 @@ function checkStack(spec: NewSpec, refuse: Refuse): void {
       if (!names.includes(sidecar)) refuse(['disks', index, 'shares'], `there is no sidecar ${sidecar}`)
   for (const member of members) {
     const paths = mountsOf(spec, member).map(({ path }) => path)
-    const wrong = paths.find(
-      (path, at) => paths.indexOf(path) < at || (RESERVED.test(path) && path !== '/dev/shm'),
-    )
+    const wrong = paths.find((path, at) => paths.indexOf(path) < at || takesNoMount(path))
     const at = member.sidecar === undefined ? ['container'] : ['sidecars', member.sidecar]
     if (wrong !== undefined)
       refuse(at, `nothing ${RESERVED.test(wrong) ? '' : 'else '}can be mounted at ${wrong}`)

@@ -14,6 +14,7 @@ import { siteRule } from '../../vm/site-rule.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { showVms } from '../vms/list.ts'
 import type { Context } from './context.ts'
+import type { Protection } from '../../vm/spec-protection.ts'
 
 export function showTheft(
   context: Context,
@@ -73,27 +74,33 @@ const formerVms = ({ moves, sites }: MeshState, site: string): string[] =>
     from === site ? `${sites[to]?.name ?? to}/${name}` : [],
   )
 
-/** VMs of other sites, by the rules in the logs that this peer has. */
-const replicatedTo = (context: Context, holder: string): string[] =>
-  Object.values(context.agreement.mesh.state.sites).flatMap(({ name }) => {
-    const { protect, vms = {} } = (name === holder ? undefined : logOf(context, name)) ?? {}
-    return Object.values(vms)
-      .filter((vm) =>
-        (specOf(vm).protect ?? siteRule(protect))?.replicas?.some((to) => to.split('/')[0] === holder),
-      )
-      .map((vm) => `${name}/${vm.name}`)
+/** The rules of protection of all VMs in the logs that this peer has. */
+const rulesIn = (context: Context): { site: { id: string; name: string }; vm: string; rule: Protection }[] =>
+  Object.values(context.agreement.mesh.state.sites).flatMap((site) => {
+    const { protect, vms = {} } = logOf(context, site.name) ?? {}
+    return Object.values(vms).map((vm) => ({
+      site,
+      vm: vm.name,
+      rule: specOf(vm).protect ?? siteRule(protect) ?? {},
+    }))
   })
 
-/** Those that the host writes, by the rules in the logs that this peer has. */
+/** VMs of other sites. */
+const replicatedTo = (context: Context, holder: string): string[] =>
+  rulesIn(context)
+    .filter(
+      ({ rule, site }) => site.name !== holder && rule.replicas?.some((to) => to.split('/')[0] === holder),
+    )
+    .map(({ site, vm }) => `${site.name}/${vm}`)
+
+/** Those that the host writes. */
 function placesOf(context: Context, host: PeerId): string[] {
-  const { peers, sites } = context.agreement.mesh.state
-  const places = Object.values(sites).flatMap(({ id, name }) => {
-    const { protect, vms = {} } = logOf(context, name) ?? {}
-    return Object.values(vms)
-      .flatMap((vm) => (specOf(vm).protect ?? siteRule(protect))?.backups ?? [])
-      .filter(({ via }) => (via ? meansPeer(context, via, host) : id === peers[host]?.site))
-      .map(({ to }) => to)
-  })
+  const { peers } = context.agreement.mesh.state
+  const places = rulesIn(context).flatMap(({ rule: { backups = [] }, site }) =>
+    backups
+      .filter(({ via }) => (via ? meansPeer(context, via, host) : site.id === peers[host]?.site))
+      .map(({ to }) => to),
+  )
   return [...new Set(places)]
 }
 

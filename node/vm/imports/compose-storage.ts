@@ -11,6 +11,7 @@ import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { Mounted } from './compose-mounts.ts'
 import type { Project, TextFile } from './compose-service.ts'
 import { type Keys, nameFor } from './foreign-vm.ts'
+import { takesNoMount } from '../container-spec.ts'
 
 /** All files of one spec. Its other keys need the rest. */
 export const TEXT_BYTES_MAX = SPEC_BYTES_MAX / 2
@@ -93,8 +94,7 @@ export class Storage {
     const path = type === 'bind' && !this.#isNamed(mount) ? this.#project.files.absolute(source) : ''
     const [, consequence] = OF_THE_HOST.find(([pattern]) => pattern.test(path)) ?? []
     if (consequence !== undefined) this.#project.leave(item, `${source} is not mounted: ${consequence}`)
-    else if (/^\/((dev|proc|sys)(\/|$)|$)/.test(target) && target !== '/dev/shm')
-      this.#project.leave(item, `nothing can be mounted at ${target}`)
+    else if (takesNoMount(target)) this.#project.leave(item, `nothing can be mounted at ${target}`)
     else return true
     return false
   }
