@@ -60,7 +60,7 @@ export type CollectionPorts = {
     id: ChunkId,
     decide: (place: Place | undefined) => NewRecord | undefined,
   ) => Promise<void>
-  /** Removes chunks from the index that still have these records, synced. Other callers who look one up wait meanwhile. */
+  /** Removes each chunk from the index unless its record has changed, and syncs the index. A look-up of such a chunk waits until then. */
   readonly forget: (entries: readonly Entry[]) => Promise<void>
   readonly isStopped: () => boolean
 }

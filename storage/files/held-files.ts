@@ -197,7 +197,7 @@ export async function punchChunks({ path, under }: Orphan, chunks: readonly Exte
   await punchUnlessOpen(path, holes)
 }
 
-/** A guest goes on reading a base that someone has deleted. Its room comes back when the file is removed. */
+/** A guest may still read a deleted base, so an open file gets no holes. Its room comes back when the file is removed. */
 const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
   punchHoles(path, holes, 'on').catch(() => {})
 

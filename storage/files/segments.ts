@@ -164,7 +164,7 @@ async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Prom
   return new SegmentFiles(homes, end, { sizes, keyed, keys: frameKeys, segmentBytesMax, lost, datasync })
 }
 
-/** Room comes back a segment at a time, so on a small file system one takes no more than a half of the reserve. */
+/** Room is freed in whole segments. So on a small file system a segment has at most half the size of the reserve. */
 export const segmentBytesFor = (totalBytes: number): number =>
   Math.max(1024 ** 2, Math.min(SEGMENT_BYTES_MAX, ((totalBytes || Infinity) * DISK_RESERVE_SHARE) / 2))
 

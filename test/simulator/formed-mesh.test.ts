@@ -29,7 +29,7 @@ function agreedAt({ identity, node }: SimHost): object {
   return {
     identity: { ...known, siteOfMesh: nameOf(ownSite) },
     founder,
-    // The first peers join before the level is reached at which the log records who has admitted them.
+    // The first peers join at a lower feature level, so the log does not record who admitted them.
     peers: inOrder(
       Object.values(peers).map((peer) => ({ ...peer, site: nameOf(peer.site), admitted: undefined })),
     ),

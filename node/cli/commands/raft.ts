@@ -156,8 +156,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
     name: 'raft confirm',
     summary: "Let this peer follow a recovery of the mesh's group that it has declined",
     about:
-      'A peer declines a recovery at a limited site, and one at any other site if its host names signers. The site that has recovered ' +
-      'the group decides from then on who may do what, so confirm only a recovery of which you know.',
+      "A peer does not follow by itself when a limited site has recovered the mesh's log. If its host names signers, that holds for every " +
+      'other site. The recovered log says who may do what, so confirm only a recovery that you know of.',
     arguments: [
       { name: 'generation', summary: 'as godwit status names it, and as raft recover has printed it' },
     ],

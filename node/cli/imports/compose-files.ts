@@ -25,7 +25,7 @@ export function filesIn(cwd: string, home = '~'): Project['files'] {
       try {
         return textsAt(absolute(path), bytesMax)
       } catch {
-        // What cannot be read is copied later, by somebody who can.
+        // The import then prints a `vm cp` for it, which root can run.
         return undefined
       }
     },

@@ -1,5 +1,5 @@
 /**
- * From which peers this one takes the mesh's log, and a new generation of it. Whoever writes that log decides who may do what.
+ * Decides which peers may send this one the mesh's log, or a new generation of it. That log holds all rights, so its source matters.
  *
  *   entries, votes      from its own site and from trusted ones
  *   a new generation    the same; but from no other site if this host names signers. Any other waits for `raft confirm`

@@ -1,4 +1,4 @@
-/** What is done to the disks of this host while nobody waits: merges, bases held in place, and changes of pool. */
+/** Background work on this host's disks: merging overlays, letting the store refer to bases, and moving disks to another pool. */
 import { join } from 'node:path'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
