@@ -13,6 +13,7 @@ import { answerWith } from './forwarding.ts'
 import { tryToCatchUp } from './logs.ts'
 import { seesSite } from './own-rights.ts'
 import { connectedOf, nameOfPeer } from './lookup.ts'
+import { findSiteLeader } from './site-leader.ts'
 
 export type Site = { readonly id: string; readonly name: string }
 
@@ -88,11 +89,9 @@ export function* atNamedSite(context: Context, call: SiteCall, terms: Terms = {}
 
 /** The handler continues only at the leader of the site that the request names. */
 export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = {}): Routine {
-  const { agreement } = context
   yield* atNamedSite(context, call, terms)
-  const { leader, role } = agreement.site
-  if (role === 'leader') return
-  if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
+  const leader = yield* findSiteLeader(context)
+  if (leader === undefined) return
   answerWith(yield* askInTurn(context, [leader], `leader ${nameOfPeer(context, leader)}`, call, terms))
 }
 

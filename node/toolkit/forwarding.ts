@@ -12,6 +12,7 @@ import type { Call, FoundVm } from '../rpc/call.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Context } from './context.ts'
 import { connectedOf, findArrivingVm, findVm } from './lookup.ts'
+import { findSiteLeader } from './site-leader.ts'
 
 type Named = { readonly name: string }
 
@@ -54,9 +55,8 @@ function passToSiteOf(context: Context, { host, id, siteId }: FoundVm, call: Cal
 /** The handler continues only at the leader of this site's group. */
 export function* atLeader(context: Context, call: Call): Routine {
   const { agreement, ports } = context
-  const { role, leader } = agreement.site
-  if (role === 'leader') return
-  if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
+  const leader = yield* findSiteLeader(context)
+  if (leader === undefined) return
   const startedMs = ports.clock.nowMs()
   const outcome = yield* attempt(passTo(context, leader, call, PROPOSE_MS))
   if (outcome.ok || outcome.failure.code !== 'PEER_UNREACHABLE') return must(outcome)
@@ -67,15 +67,16 @@ export function* atLeader(context: Context, call: Call): Routine {
 
 /** `atLeader` for a command that the leader commits: a leader that falls silent may have done so. */
 export function* committedAtLeader(context: Context, call: Call): Routine {
-  const { agreement, ports } = context
-  const isSent = ports.transport.connected().includes(agreement.site.leader)
+  const leader = yield* findSiteLeader(context)
+  if (leader === undefined) return
+  const isSent = context.ports.transport.connected().includes(leader)
   const outcome = yield* attempt(atLeader(context, call))
   if (outcome.ok) return
   const { failure } = outcome
   const isUnanswered =
     failure.code === 'NO_LEADER' || (failure.code === 'TIMEOUT' && failure.what === 'the request')
   if (!isSent || !isUnanswered) refuse(failure)
-  refuse({ code: 'OUTCOME_UNKNOWN', group: agreement.siteGroup, why: 'its leader did not answer' })
+  refuse({ code: 'OUTCOME_UNKNOWN', group: context.agreement.siteGroup, why: 'its leader did not answer' })
 }
 
 /** Ends the handler with the answer of another peer. Its failure is thrown like any other. */

@@ -335,7 +335,7 @@ long('a peer of an older version is refused as a witness', (t) => {
   t.is(groupAt(mesh, 'aa-1').state.witness, undefined)
 })
 
-test('other sites see the changes of a site that its remote witness leads', (t) => {
+test('other sites see the changes of a site that its remote witness leads, and the witness answers no request for it', (t) => {
   const mesh = new PairMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: name === 'aa' ? 2 : 1 })))
   mesh.value('bb-1', 'site.witness', { name: 'aa', peer: 'bb-1' })
   const id = mesh.running('web', 'aa-1')
@@ -359,5 +359,9 @@ test('other sites see the changes of a site that its remote witness leads', (t) 
   mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true, dryRun: false })
   const listed = () => mesh.value<Answer<'vm.list'>>('cc-1', 'vm.list', { whole: false })
   mesh.until('cc sees it stopped', () => listed().find((vm) => vm.id === id)?.state === 'stopped', 90_000)
+  t.like(mesh.create('db'), { failure: { code: 'NO_LEADER' } })
+  t.like(mesh.answer('aa-1', 'vm.move', { name: 'web', to: 'auto', mode: 'cold' }), {
+    failure: { code: 'NO_LEADER' },
+  })
   t.true(isLedByWitness())
 })
