@@ -407,3 +407,10 @@ long('a limited site follows the recovery of a trusted one, and fails over with 
   mesh.host(host).cutPower()
   mesh.until('the standby runs it', () => mesh.whereRuns(vm).some((each) => each !== host), 60_000)
 })
+
+test('a prune does not take a copy at a limited site for one that other sites can fetch', (t) => {
+  const mesh = new Shops()
+  t.is(mesh.ended('bb-1', 'image.pull', { name: 'aa/base' }), 'ok')
+  mesh.done('aa-1', 'image.prune')
+  t.is(mesh.ended('cc-1', 'image.pull', { name: 'aa/base' }), 'ok')
+})

@@ -45,6 +45,7 @@ import type { Counters } from '../../../observation/counters.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { StoreMaintenance } from './store-maintenance.ts'
 import type { Use } from './references.ts'
+import { isTrusted } from '../../../state/site-rights.ts'
 
 type Ports = {
   readonly chunks: ChunkStore
@@ -245,7 +246,7 @@ export class Retention {
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }
 
-  /** First the hosts to which VMs with kept copies have moved, then those of the own site. */
+  /** First the hosts to which VMs with kept copies have moved, then those of the own site. Other limited sites do not count: they share no image with a third site. */
   #otherPeers(): PeerId[] {
     const { agreement, self, site } = this.#sources()
     const { mesh } = agreement
@@ -258,7 +259,7 @@ export class Retention {
     const rank = (peer: PeerId): number => (newHosts.has(peer) ? 2 : Number(sameSite.has(peer)))
     return this.#ports
       .reached()
-      .filter((peer) => peer !== self)
+      .filter((peer) => peer !== self && (rank(peer) > 0 || isTrusted(mesh.state, peer)))
       .toSorted((a, b) => rank(b) - rank(a))
   }
 }
