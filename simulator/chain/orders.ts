@@ -5,6 +5,7 @@ import type { Exchange } from '../terminals.ts'
 import { meaningOf } from './meanings.ts'
 import { type Line, printLine } from './script.ts'
 import { OFFICE, type Shops, type Vm } from './shops.ts'
+import { isSameMachine } from '../../node/vm/twins.ts'
 
 export type Order = ReturnType<typeof meaningOf> & {
   readonly text: string
@@ -106,7 +107,12 @@ export class Orders {
         [id, address].includes(name) || address === `${at.terms.site}/${name}`
       const found = present.filter(isMeant)
       if (found.length > 0 && !/^(backup prune|vm replica)/.test(command)) return found
-      return former.filter((vm) => isMeant(vm) || vm.record.name === name)
+      // A VM that was created from a backup also has the backups of the one before it.
+      const isEarlierSelf = ({ id }: Vm): boolean =>
+        command === 'backup prune' &&
+        !this.#shops.vms().has(id) &&
+        found.some((vm) => isSameMachine(vm.id, id))
+      return former.filter((vm) => isMeant(vm) || vm.record.name === name || isEarlierSelf(vm))
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
