@@ -18,8 +18,8 @@ const HOSTS = ['quay', 'heron', 'crane']
 const DATA_AT_MIB = 16
 const PART_MIB = 64
 const LIMIT_MS = 3_600_000
-/** A host is at rest when it is near its aim, or its room has not changed for this long. */
-const STILL_MS = 100_000
+/** A host is at rest when it is near its aim, or its room has not changed for a while: a merge reads before it frees. */
+const STILL_MS_PER_GIB = 25_000
 
 export class Hosts implements AsyncDisposable {
   readonly #mesh = new Mesh()
@@ -178,8 +178,9 @@ export class Hosts implements AsyncDisposable {
   /** The room of its whole data folder over the VM's data. */
   async atRest(name: string): Promise<number> {
     const beganMs = performance.now()
+    const stillMs = STILL_MS_PER_GIB * Math.max(4, this.#mib / 1_024)
     let [ratio, sinceMs, most] = [0, beganMs, 0]
-    for (let calm = 0; calm < 3 && performance.now() - sinceMs < STILL_MS; await sleep(2_000)) {
+    for (let calm = 0; calm < 3 && performance.now() - sinceMs < stillMs; await sleep(2_000)) {
       const now = this.bytesOn(name) / (this.#mib * MIB)
       if (Math.abs(now - ratio) > 0.002) sinceMs = performance.now()
       const isWritten = this.bytesOn(name, 'disks/bases') > MIB === this.bytesOn(name, 'disks/held') > MIB
