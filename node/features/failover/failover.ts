@@ -27,7 +27,14 @@ import { cancelForLostSource } from '../vms/lost-source.ts'
 import { findPoint } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { forkedSpec } from '../points/host/forked-spec.ts'
-import { describePoint, fetchPoint, startedHere, untilStarted, whyUnsupported } from '../points/point-jobs.ts'
+import {
+  deletedSince,
+  describePoint,
+  fetchPoint,
+  startedHere,
+  untilStarted,
+  whyUnsupported,
+} from '../points/point-jobs.ts'
 import { originOf, proposePoint } from '../points/restore.ts'
 import { isLostAtHost } from '../vms/list.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
@@ -115,7 +122,7 @@ function lostVm(context: Context, job: Job, point: Point): SiteVm {
 const untilTaken = (context: Context, vm: SiteVm, origin: string): Routine<JobResult> =>
   untilStarted(context, vm, () =>
     context.agreement.site.state.vms[vm.id] === undefined
-      ? refuse({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
+      ? refuse(deletedSince(vm.name))
       : startedHere(context, vm, origin),
   )
 

@@ -146,6 +146,13 @@ export const notStarted = (vm: string, why: string): Failure => ({
   why: `${why}; the change stands, and its next start is from the recovery point`,
 })
 
+/** NOT_FOUND would say that nothing has changed, and the VM's volumes outlast it. */
+export const deletedSince = (vm: string): Failure => ({
+  code: 'HYPERVISOR',
+  vm,
+  why: 'it was deleted after it had gone back to the recovery point, so its volumes may have gone back too: `godwit volume list`',
+})
+
 /** For the result of a job. */
 export const describePoint = ({ atMs, id, snapshot }: Point): JobResult => ({
   point: id,

@@ -31,7 +31,7 @@ import { unknownFolderFailure } from '../../vm/disks-folder.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { whyNotResumed } from '../moves/host/live-checks.ts'
 import { findPoint } from './catalog.ts'
-import { describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
+import { deletedSince, describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
@@ -129,7 +129,7 @@ function resultOf(
   replaced: Epoch,
 ): JobResult | undefined {
   const { name, vm } = point
-  const record = agreement.site.state.vms[vm] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name })
+  const record = agreement.site.state.vms[vm] ?? refuse(deletedSince(name))
   const grant = vms.grantOf(vm)
   const view = vms.view(vm)
   if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined

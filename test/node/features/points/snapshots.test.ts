@@ -43,6 +43,20 @@ test('a VM goes back to a snapshot, and forward again to the state that this has
   t.like(mesh.typed('aa-1', 'vm.restore', { name: 'web', point: 'two' }), { failure: { code: 'NO_POINT' } })
 })
 
+test('a restore whose VM is deleted after the commit does not say that nothing has changed', (t) => {
+  const mesh = new PointMesh([{ name: 'aa', peers: 1 }])
+  const id = mesh.running('web', 'aa-1')
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'one' })
+  const epoch = mesh.vm('aa-1', id)?.epoch
+  mesh.slowDisks('aa-1', 1_000)
+  const started = mesh.typed('aa-1', 'vm.restore', { name: 'web', point: 'one' })
+  mesh.until('the commit', () => mesh.vm('aa-1', id)?.epoch !== epoch)
+  mesh.typed('aa-1', 'vm.delete', { name: 'web' })
+  mesh.run(5_000)
+  const { job = '' } = started.ok ? (started.value as { job: string }) : {}
+  t.regex(mesh.job('aa-1', job)?.error ?? '', /deleted after it had gone back/)
+})
+
 test('a restore that was committed is carried out once, whenever its host loses power', (t) => {
   const mesh = new PointMesh([{ name: 'aa', peers: 1 }])
   const id = mesh.running('web', 'aa-1')
