@@ -194,7 +194,10 @@ export class Data {
       )
     // A lost host that returns runs its guest for a moment. The disks have left with the VM all the same.
     const home = this.#homes.get(vm)
-    if (known && home && compareHomes(guest.epoch, home.epoch) < 0) here.site = known.site
+    if (home && compareHomes(guest.epoch, home.epoch) < 0) {
+      if (known === undefined) return
+      here.site = known.site
+    }
     const disk: Disk = Object.assign(known ?? { volume }, here, { last: known?.last, isLost: false })
     if (known === undefined || !follows(found, known.last)) disk.last = found
     this.#disks.add(disk)
