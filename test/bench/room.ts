@@ -34,7 +34,7 @@ const CASES: Readonly<Record<string, (mib: number, options: Options) => Promise<
       }),
     )
     await atRest('at the standby afterwards', 'heron')
-    await hosts.type('vm protect web --rpo off')
+    await hosts.type('vm protect web --off')
     const before = await hosts.hashOfData('quay')
     // This machine then needs room for two copies, and not for three.
     for (const line of ['vm replica delete web --yes', 'image prune --yes']) await hosts.type(line, 'heron')
