@@ -197,7 +197,7 @@ export async function punchChunks({ path, under }: Orphan, chunks: readonly Exte
   await punchUnlessOpen(path, holes)
 }
 
-/** A guest may still read a deleted base, so an open file gets no holes. Its room comes back when the file is removed. */
+/** Skips a file that is open, because a guest may still be reading it. Its room is then freed when the whole file is removed. */
 const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
   punchHoles(path, holes, 'on').catch(() => {})
 

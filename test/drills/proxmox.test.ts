@@ -64,7 +64,7 @@ for (const [program, kind] of [
     t.false(existsSync(on('pve1')))
     t.notRegex(readFileSync(join(cluster, 'calls'), 'utf8'), /^\w+ (start|stop|shutdown) /m)
 
-    // Proxmox moves it by itself.
+    // As if Proxmox had moved the workload without telling Godwit.
     renameSync(on('pve2'), on('pve1'))
     await until('its absence', async () => /is on pve1/.test((await tried('vm show web')).out))
     must(await tried('vm move web --to pve1'))

@@ -29,7 +29,7 @@ function agreedAt({ identity, node }: SimHost): object {
   return {
     identity: { ...known, siteOfMesh: nameOf(ownSite) },
     founder,
-    // The first peers join at a lower feature level, so the log does not record who admitted them.
+    // `admitted` is left out: the first peers join before the feature level that records it is on.
     peers: inOrder(
       Object.values(peers).map((peer) => ({ ...peer, site: nameOf(peer.site), admitted: undefined })),
     ),

@@ -156,8 +156,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
     name: 'raft confirm',
     summary: "Let this peer follow a recovery of the mesh's group that it has declined",
     about:
-      "A peer does not follow by itself when a limited site has recovered the mesh's log. If its host names signers, that holds for every " +
-      'other site. The recovered log says who may do what, so confirm only a recovery that you know of.',
+      "When a limited site has recovered the mesh's log, other peers wait for this command before they use that log. A host with signers " +
+      'waits for it after a recovery at any other site. The recovered log says who may do what, so confirm only a recovery that you know of.',
     arguments: [
       { name: 'generation', summary: 'as godwit status names it, and as raft recover has printed it' },
     ],

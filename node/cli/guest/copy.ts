@@ -77,7 +77,7 @@ async function carry(
   let joined: Splice | undefined
   tar.stderr.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 500)))
   tar.stdin.on('error', () => {})
-  // Node drops what a child has written and nobody reads when it ends.
+  // Reading begins at once: when tar exits, Node discards any output that has no reader yet.
   const output = tar.stdout.pipe(new PassThrough())
   const here = once(tar, 'close').then(
     ([status]) => status === 0 || usage(said.split('\n')[0] || 'tar has failed'),

@@ -57,7 +57,7 @@ export async function runIn(
     : result
 }
 
-/** With the process groups that they lead.  */
+/** Kills a process, its descendants, and the process groups that they lead. */
 function killTree(pid: number): void {
   const children = unlessGone(() => readdirSync(`/proc/${pid}/task`))?.flatMap(
     (thread) => textOf(`/proc/${pid}/task/${thread}/children`).match(/\d+/g) ?? [],

@@ -41,7 +41,7 @@ export async function continueCpus(qmp: Qmp, marks: Marks): Promise<void> {
 export async function thaw(agent: Pick<GuestAgent, 'execute'>, marks: Marks): Promise<number> {
   if (!(await isMarked(marks, 'frozen'))) return 0
   const count = await agent.execute('guest-fsfreeze-thaw').then(Number, async (error: unknown) => {
-    // The agent may have refused to freeze. That of Windows thaws by itself after 10 s, and then refuses to thaw.
+    // A thaw also fails when nothing is frozen: the freeze was refused, or Windows has ended it after 10 s. The mark can go then.
     if ((await agent.execute('guest-fsfreeze-status')) === 'thawed')
       await rm(markPath(marks, 'frozen'), { force: true })
     throw error

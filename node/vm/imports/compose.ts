@@ -216,7 +216,7 @@ function memberOf(whole: Whole, [key, service]: Service, room: { bytes: number }
   return { ...limits, image: image.name, keys, health, userData, secrets: own.secrets }
 }
 
-/** A folder keeps its owners. A file belongs to the container's user, who may not be its owner here. */
+/** The `vm cp` commands. Folders are copied with their owners. A single file goes to the container's user, so that it can read it. */
 function copiesOf({ project, storage }: Whole, stacks: readonly Stack[]): string[] {
   return storage.copies.map(({ from, isFolder, mount: { key, target } }) => {
     const stack = stacks.find((each) => each.some(([name]) => name === key)) as Stack

@@ -246,7 +246,10 @@ export class Retention {
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }
 
-  /** First the hosts to which VMs with kept copies have moved, then those of the own site. Other limited sites do not count: they share no image with a third site. */
+  /**
+   * First the hosts to which VMs with kept copies have moved, then those of the own site. Other limited sites are left out, because
+   * the rest of the mesh could not download an image from them.
+   */
   #otherPeers(): PeerId[] {
     const { agreement, self, site } = this.#sources()
     const { mesh } = agreement

@@ -66,9 +66,10 @@ export class Inbound {
   /** The VM's UEFI variables on its earlier host. */
   #variables: Uint8Array | undefined
 
-  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */ /** Of the guest's engine. */
+  /** The features of the guest's network cards, as the source has named them. */
   #cards: readonly string[] | undefined
 
+  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
   constructor(
     deps: Dependencies,
     { preparing, reservations }: { preparing: SingleFlight; reservations: Pick<Reservations, 'renew'> },
