@@ -4,6 +4,7 @@
  */
 import type { VmSpec } from './spec.ts'
 import type { BUSES, CARD_MODELS } from './spec-options.ts'
+import { renamesFolders } from './runtimes.ts'
 
 export type Arch = NonNullable<VmSpec['arch']>
 type Disk = VmSpec['disks'][number]
@@ -67,7 +68,7 @@ export const keyOfLayoutTwo = (spec: Written): string | undefined =>
 export function whyNotChanged(before: VmSpec, after: VmSpec): string | undefined {
   if (after.arch !== before.arch && after.runtime === undefined)
     return 'arch of an existing VM cannot be changed: create another VM'
-  if (before.container?.system === true && (before.machine ?? 1) >= 4 && (after.machine ?? 1) < 4)
+  if (before.container?.system === true && renamesFolders(before) && !renamesFolders(after))
     return 'an older layout would not find the folders that this system has renamed'
   const key = after.machine === undefined ? keyOfLayoutTwo(after) : undefined
   return key && `${key} needs machine layout 2: add --machine latest`

@@ -43,3 +43,7 @@ export const isImageOf = (
   spec: Run,
   disk: { readonly slot: number; readonly sidecar?: string | undefined },
 ): boolean => isContainer(spec) && (disk.slot === IMAGE_SLOT || disk.sidecar !== undefined)
+
+/** Whether a system container can rename the folders of its image. Up to layout 3 an older host may run it, which would not find them. */
+export const renamesFolders = ({ machine = 1 }: { readonly machine?: number | undefined }): boolean =>
+  machine >= 4

@@ -4,7 +4,7 @@ import { basename } from 'node:path'
 import { type Member, type Mount, mountsOf } from '../../vm/container-members.ts'
 import { type ContainerProcess, expanded } from '../../vm/container-process.ts'
 import { slotted } from '../../vm/disk-slots.ts'
-import { CHANGES_SLOT, isImageOf } from '../../vm/runtimes.ts'
+import { CHANGES_SLOT, isImageOf, renamesFolders } from '../../vm/runtimes.ts'
 import { spellingsOf } from '../../vm/service-names.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import { diskBlock, escaped } from '../qemu/layouts/parts.ts'
@@ -111,8 +111,7 @@ function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string
     terms.members.length === 1 ? terms.groups : { ...terms.groups, path: `${terms.groups.path}/${id}` }
   // runc looks for the program also if it starts none.
   const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
-  // Up to layout 3 an older host may mount it, which would not find a renamed folder.
-  const isWhole = command.system && (machine.spec.machine ?? 1) >= 4
+  const isWhole = command.system && renamesFolders(machine.spec)
   const names = ofHost.filter(({ path }) => command.system && /^\/etc\/host(s|name)$/.test(path))
   return [
     [

@@ -4,6 +4,7 @@ import type { ContainerProcess } from '../../../vm/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
+import { renamesFolders } from '../../../vm/runtimes.ts'
 
 /** Docker's, without MKNOD: a device file would lead to the disks. */
 const CAPABILITIES =
@@ -82,8 +83,7 @@ function settingsOf(
     blank: blank.join(' '),
     emptying,
     owner: `${user.uid}:${user.gid}`,
-    // As in container/plan.ts.
-    whole: system && (spec.machine ?? 1) >= 4 ? 'on' : 'off',
+    whole: system && renamesFolders(spec) ? 'on' : 'off',
   }
   return [
     ...Object.entries(values).map(([name, value]) => `${name}=${quoted(value)}`),
