@@ -132,8 +132,10 @@ export class RoundTrips {
 
   #look(peer: PeerId, measured: Measured): void {
     const due = measured.isDoubted ? 'ping' : dueOf(measured, this.#keeping.needOf(peer), performance.now())
-    if (due === 'ping') void this.#ping(peer, measured)
-    else if (due === 'close') this.#keeping.closeUnused(peer)
+    if (due === undefined) return
+    // A ping is a request, and on an expiring connection it would dial a peer that nothing needs.
+    if (due === 'close' || this.isExpiring(peer)) this.#keeping.closeUnused(peer)
+    else void this.#ping(peer, measured)
   }
 
   async #ping(peer: PeerId, measured: Measured): Promise<void> {

@@ -6,6 +6,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import type { Connections } from '../../../protocols/libp2p/connections.ts'
 import { RoundTrips } from '../../../protocols/libp2p/round-trips.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { UNUSED_MS } from '../../../protocols/limits.ts'
 
 const PEER = 'one'
 const PING_MS = 5_000
@@ -54,4 +55,25 @@ test.serial('two lost pings in a row drop the connections with a peer', async (t
 
 test.serial('a busy peer stays connected', async (t) => {
   t.is((await pinged(t, [busy, busy, busy, busy])).dropped, 0)
+})
+
+test.serial('an unused connection that is in doubt is closed without a ping, which would dial again', (t) => {
+  mock.timers.reset()
+  mock.timers.enable({ apis: ['setInterval'] })
+  const now = mock.method(performance, 'now', () => 0)
+  t.teardown(() => mock.reset())
+  const calls: string[] = []
+  const connections = { control: () => ({ status: 'open' }) } as unknown as Connections
+  const roundTrips = new RoundTrips(connections, () => calls.push('ping'), {
+    needOf: () => 'spare',
+    closeUnused: () => calls.push('close'),
+  })
+  roundTrips.start(PEER)
+  roundTrips.check(PEER)
+  mock.timers.tick(PING_MS)
+  t.deepEqual(calls.splice(0), ['ping', 'ping'])
+
+  now.mock.mockImplementation(() => UNUSED_MS)
+  mock.timers.tick(PING_MS)
+  t.deepEqual(calls, ['close'])
 })
