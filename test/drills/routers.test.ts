@@ -306,6 +306,13 @@ test.serial('what has died or was flushed comes back, and running guests keep th
   t.is(await web.does(`ask tcp ${DB} 7`), `db ${WEB}`)
 })
 
+test.serial('a container that comes during a pass gets a veth', async (t) => {
+  const before = { ...LEFT, otherSubnets: ['10.99.0.0/16'] }
+  const after = { ...before, cards: [...LEFT.cards, cardOf('late', '10.77.0.5')] }
+  const { name, namespace } = await left.call('vethDuringPass', before, after, 'late')
+  t.regex(await left.sh(`nsenter --net=${namespace} ip -details link show ${name}`), /\bveth\b/)
+})
+
 test.serial('nothing is left without plans, also of an earlier process', async (t) => {
   const pids = await left.sh(PIDS)
   await Promise.all([web.stop(), app.stop(), left.crash()])

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { createInterface } from 'node:readline'
+import { setImmediate as turn } from 'node:timers/promises'
 import { hostBatch } from '../../../../node/drivers/network/linux/host-network.ts'
 import type { Namespace } from '../../../../node/drivers/network/linux/namespace.ts'
 import { routersOnDemand } from '../../../../node/drivers/network/linux/routers-on-demand.ts'
@@ -42,6 +43,13 @@ const CALLS = {
   ...routers,
   apply: (plans: RouterPlan[]) => awaited<void>((done) => routers.apply(plans, done)),
   steer: (network: string, address: string, to?: string) => routers.steer(network, address, to),
+  /** Starts a container of the plan `after` while the pass for the plan `before` is in progress. */
+  async vethDuringPass(before: RouterPlan, after: RouterPlan, vm: string) {
+    routers.apply([before], must)
+    await turn()
+    routers.apply([after], must)
+    return routers.vethOf(vm, after.name)
+  },
   async dial(vm: string, port: number) {
     const [path] = routers.pathsTo(vm)
     assert(path !== undefined, 'no card')
