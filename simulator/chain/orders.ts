@@ -116,8 +116,9 @@ export class Orders {
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
-    // A repository is no part of the mesh: who can write to it can prune it.
-    const mayTouch = ({ site }: Vm): boolean => command === 'backup prune' || this.#shops.mayCommand(at, site)
+    // Who can write to a repository can prune it, and who holds a replica can start it at its own site.
+    const mayTouch = ({ site }: Vm): boolean =>
+      ['backup prune', 'vm failover'].includes(command) || this.#shops.mayCommand(at, site)
     for (const vm of typeof about === 'function'
       ? [...present, ...deleted].filter(about)
       : about.flatMap(named))
