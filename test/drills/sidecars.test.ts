@@ -1,6 +1,6 @@
 /** Sidecars, mounts and `vm cp` under a real peer, with small images. It needs root. */
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
@@ -110,15 +110,43 @@ test.serial('files are copied in and out, also while it is off, and no link lead
   t.false(existsSync(file('escaped')))
   t.regex((await tried(`vm cp --sidecar job ${file('site/deep/page')} pair:/in`)).err, /while it is off/)
   writeFileSync(file('large'), Buffer.alloc(30 << 20, 1))
-  t.regex((await tried(`vm cp ${file('large')} pair:/data`)).err, /No space left|Wrote only/)
-  await inside('pair', 'rm /data/large')
+  await inside('pair', 'echo small >/data/large')
+  t.regex(
+    (await tried(`vm cp ${file('large')} pair:/data`)).err,
+    /its disk is full.*(No space left|Wrote only)/,
+  )
+  t.regex((await tried(`vm cp ${file('site')} pair:/data/large`)).err, /a folder cannot replace it/)
+  t.is(await inside('pair', 'cat /data/large; rm /data/large; ls -A /data | grep godwit || :'), 'small')
   await typed('vm stop pair')
+  t.regex((await tried(`vm cp --sidecar job ${file('site/deep/page')} pair:/scratch`)).err, /in memory/)
   await typed(`vm cp --sidecar job ${file('site/deep/page')} pair:/in/late`)
   await typed(`vm cp ${file('site/deep/page')} pair:/etc/app.conf`)
   await typed(`vm cp pair:/data/out/late ${file('back')}`)
   t.is(readFileSync(file('back'), 'utf8'), 'a page')
   await typed('vm start pair')
   t.is(await inside('pair', 'cat /etc/app.conf'), 'a page')
+})
+
+test.serial('a copy merges folders, and replaces only a file by a file', async (t) => {
+  t.timeout(TEST_MS)
+  await inside('pair', 'echo mine >/data/site/deep/own; echo old >/data/site/deep/page')
+  await typed(`vm cp ${file('site')}/. pair:/data/site`)
+  t.is(await inside('pair', 'cat /data/site/deep/own /data/site/link'), 'mine\na page')
+
+  await typed(`vm cp pair:/data/site ${sites.mesh.folder}`)
+  t.is(readFileSync(file('site/deep/own'), 'utf8'), 'mine\n')
+  await typed(`vm cp pair:/data/site/deep/own ${file('site/link')}`)
+  t.is(readFileSync(file('site/deep/page'), 'utf8'), 'mine\n')
+  mkdirSync(file('clash'))
+  writeFileSync(file('clash/deep'), 'kept')
+  execFileSync('mkfifo', [file('pipe')])
+  for (const [line, why] of [
+    [`pair:/data/site/. ${file('clash')}`, /a folder cannot replace it/],
+    [`pair:/data/site/deep/own ${file('pipe')}`, /neither a file nor a folder/],
+    [`${file('clash')}/. pair:/data/site`, /a file cannot replace it/],
+  ] as const)
+    t.regex((await tried(`vm cp ${line}`)).err, why)
+  t.deepEqual(readdirSync(file('clash')), ['deep'])
 })
 
 test.serial("an update keeps the image's VOLUME of each container, and a move takes all", async (t) => {

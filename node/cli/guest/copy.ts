@@ -1,7 +1,7 @@
 /** `godwit vm cp`: files travel as a tar archive, which this machine's tar packs or unpacks. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, mkdtempDisposable, readdir, realpath, rename, stat } from 'node:fs/promises'
+import { chmod, lstat, mkdir, mkdtempDisposable, readdir, realpath, rename } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -44,25 +44,44 @@ async function copyIn(session: Session, ask: Ask, typed: string): Promise<number
   return carry(session, ticket, tar, 'sends')
 }
 
-/** Nothing is replaced until all has arrived, unless folders are merged. */
+/** Nothing is replaced until all has arrived. */
 async function copyOut(session: Session, ask: Ask, path: string, typed: string): Promise<number> {
-  const target = resolve(session.io.cwd, typed)
-  const isFolder = (await stat(target).catch(() => undefined))?.isDirectory() === true
-  const isContent = /\/\.$|^\/$/.test(path)
+  if (typed === '-') usage('vm cp does not write to standard output: name a file or a folder')
+  const named = resolve(session.io.cwd, typed)
+  const target = await realpath(named).catch(() => named)
+  const found = await lstat(target).catch(() => undefined)
+  const isFolder = found?.isDirectory() === true
   if (!isFolder && typed.endsWith('/')) usage(`there is no folder ${typed}`)
+  if (found !== undefined && !isFolder && !found.isFile()) usage(`${typed} is neither a file nor a folder`)
   const ticket = await ask()
   const owners = session.has('archive')
     ? ['-p', '--numeric-owner']
     : ['--no-same-owner', '--no-same-permissions']
-  const unpack = (into: string): Promise<number> =>
-    carry(session, ticket, spawn('tar', ['-xf', '-', ...owners, '-C', into]), 'receives')
-  if (isFolder) return unpack(target)
-  await using work = await mkdtempDisposable(join(dirname(target), '.godwit-cp-'))
+  await using work = await mkdtempDisposable(join(isFolder ? target : dirname(target), '.godwit-cp-'))
   const into = join(work.path, 'files')
   await mkdir(into)
-  const bytes = await unpack(into)
-  await rename(isContent ? into : join(into, (await readdir(into))[0] ?? ''), target)
+  const bytes = await carry(session, ticket, spawn('tar', ['-xf', '-', ...owners, '-C', into]), 'receives')
+  const isContent = isFolder || /\/\.$|^\/$/.test(path)
+  const renames = await renamesFor(isContent ? into : join(into, (await readdir(into))[0] ?? ''), target)
+  for (const [from, to] of renames) await rename(from, to)
   return bytes
+}
+
+/** Merges folders. Refuses to replace a folder, a device or the like, and anything by a folder. */
+async function renamesFor(from: string, to: string): Promise<[string, string][]> {
+  const [source, found] = [await lstat(from), await lstat(to).catch(() => undefined)]
+  if (found === undefined) return [[from, to]]
+  if (!source.isDirectory())
+    return found.isFile() || found.isSymbolicLink()
+      ? [[from, to]]
+      : usage(`${to} is no file, and a file cannot replace it`)
+  if (!found.isDirectory()) usage(`${to} is no folder, and a folder cannot replace it`)
+  // Its entries leave it, also if the container could only read it.
+  await chmod(from, 0o700)
+  const all = await Promise.all(
+    (await readdir(from)).map((name) => renamesFor(join(from, name), join(to, name))),
+  )
+  return all.flat()
 }
 
 /** Succeeds only if both programs do. @returns The size of the archive. */

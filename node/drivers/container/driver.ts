@@ -94,8 +94,7 @@ export function containerDriver(
     copy(order, off, done) {
       const copy = async (): Promise<GuestSocket> => {
         const { copyFiles } = await import('./file-copy.ts')
-        if (off === undefined)
-          return copyFiles(await needed(order.vm.id, 'reached', order.vm.name), order, async () => {})
+        if (off === undefined) return copyFiles(await needed(order.vm.id, 'reached', order.vm.name), order)
         let finish = (): Promise<void> => Promise.resolve(off.ended())
         try {
           const containers = await load()

@@ -5,11 +5,10 @@
  * anywhere else.
  */
 import { once } from 'node:events'
-import { lstat, readlink } from 'node:fs/promises'
+import { lstat, readFile, readlink, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Duplex } from 'node:stream'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { lastLine } from '../../../storage/files/subprocess.ts'
 import { LINKS_FOLLOWED_MAX, printable, stepsOf } from '../../../storage/images/container-archives.ts'
 import type { FileCopy } from '../guest-port.ts'
 import { enter } from './access.ts'
@@ -17,14 +16,22 @@ import type { Container } from './container.ts'
 
 /** Without a byte in either direction. A container that is off cannot start meanwhile. */
 const SILENT_MS = 120_000
+/** To delete what has arrived of a copy that was cancelled. */
+const CLEAN_UP_MS = 30_000
+const TMPFS = 0x01021994
 const OVERRIDES = '+dac_override,+fowner'
 
-/** @param finish Runs after tar, also after a failure. The stream ends only when all is on disk. */
+/**
+ * The stream ends only when all is on disk.
+ *
+ * @param finish Of a container that is off: runs after tar, also after a failure.
+ */
 export async function copyFiles(
   container: Container,
   order: FileCopy,
-  finish: () => Promise<void>,
+  finish?: () => Promise<void>,
 ): Promise<Duplex> {
+  const isOff = finish !== undefined
   const failure = (why: string): GodwitError =>
     new GodwitError({ code: 'USAGE', why: `${order.vm.name}:${order.path}: ${why}` })
   const { root, user } = container.memberNamed(order.sidecar)
@@ -36,15 +43,22 @@ export async function copyFiles(
     '--root=/usr',
     `--wd=${root}`,
     ...(asUser ? ['/bin/setpriv', ...owner, `--ambient-caps=${OVERRIDES}`] : []),
-    '/bin/tar',
-    '--numeric-owner',
-    ...(await tarWords(root, order, failure)),
+    ...(await commandOf(root, order, isOff, failure)),
   ]
   const tar = enter(words, 'pipe')
   let said = ''
   tar.stderr?.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 2_000)))
-  const kill = (): void =>
-    void (tar.exitCode === null && tar.pid !== undefined && process.kill(-tar.pid, 'SIGKILL'))
+  let killing: NodeJS.Timeout | undefined
+  let hasEnded = false
+  const kill = (signal: NodeJS.Signals): void => {
+    if (hasEnded || tar.pid === undefined) return
+    try {
+      process.kill(-tar.pid, signal)
+    } catch {
+      // All of its processes have ended.
+    }
+    killing ??= setTimeout(() => kill('SIGKILL'), CLEAN_UP_MS)
+  }
   const silence = setTimeout(() => stream.destroy(failure('nothing has moved for two minutes')), SILENT_MS)
   const stream: Duplex = new Duplex({
     read: () => void tar.stdout?.resume(),
@@ -58,7 +72,8 @@ export async function copyFiles(
       ended()
     },
     destroy(error, destroyed) {
-      if (tar.signalCode === null) kill()
+      kill('SIGTERM')
+      tar.stdout?.resume()
       destroyed(error)
     },
   })
@@ -69,14 +84,16 @@ export async function copyFiles(
   })
   const end = async (): Promise<void> => {
     const [status] = (await once(tar, 'close').catch(() => [])) as unknown[]
+    hasEnded = true
+    clearTimeout(killing)
     clearTimeout(silence)
     try {
       // Status 1: a file has changed while it was read.
       if (status !== 0 && (status !== 1 || order.entry !== undefined || !said.startsWith('/bin/tar')))
-        throw failure(whyIn(said, order))
+        throw failure(whyIn(said, order, isOff))
       if (order.entry !== undefined) await container.sync()
     } finally {
-      await finish()
+      await finish?.()
     }
   }
   end().then(
@@ -87,9 +104,10 @@ export async function copyFiles(
 }
 
 /** As `docker cp`: into a folder that exists, and else under the name of the path. */
-async function tarWords(
+async function commandOf(
   root: string,
   { entry, keepsOwners, path }: FileCopy,
+  isOff: boolean,
   failure: (why: string) => Error,
 ): Promise<string[]> {
   const found = await resolveInside(root, path)
@@ -98,19 +116,44 @@ async function tarWords(
     const isContent = found.path === '/' || path.endsWith('/.')
     const skipped = found.path === '/' ? ['proc', 'sys', 'dev'].map((name) => `--exclude=./${name}`) : []
     const [from, name] = isContent ? [found.path, '.'] : [dirname(found.path), basename(found.path)]
-    return ['-c', '--anchored', ...skipped, '-C', `.${from}`, `--add-file=${name}`]
+    return [
+      '/bin/tar',
+      '--numeric-owner',
+      '-c',
+      '--anchored',
+      ...skipped,
+      '-C',
+      `.${from}`,
+      `--add-file=${name}`,
+    ]
   }
-  // A mounted file cannot be replaced, only written.
-  const terms = ['-xp', keepsOwners ? '--same-owner' : '--no-same-owner', '--keep-directory-symlink']
-  if (found.kind === 'folder') return [...terms, '-C', `.${found.path}`]
+  const [folder, name] =
+    found.kind === 'folder' ? [found.path, ''] : [dirname(found.path), basename(found.path)]
   if (
-    path.endsWith('/') ||
-    entry === '.' ||
-    (await resolveInside(root, dirname(found.path))).kind !== 'folder'
+    name !== '' &&
+    (path.endsWith('/') || entry === '.' || (await resolveInside(root, folder)).kind !== 'folder')
   )
     throw failure('there is no such folder')
-  const name = basename(found.path).replaceAll(/[\\&/]/g, '\\$&')
-  return [...terms, '--overwrite', `--transform=s/^[^\\/]*/${name}/S`, '-C', `.${dirname(found.path)}`]
+  if (isOff && (await statfs(root + (found.kind === undefined ? folder : found.path))).type === TMPFS)
+    throw failure('that is in memory, and is empty after the next start: copy it while the container runs')
+  const script = await readFile(join(import.meta.dirname, 'unpack.sh'), 'utf8')
+  const owners = keepsOwners ? '--same-owner' : '--no-same-owner'
+  return [
+    '/bin/sh',
+    '-c',
+    script,
+    'unpack',
+    folder === '/' ? '.' : `.${folder}`,
+    name,
+    owners,
+    `|${(await mountsOf(root)).join('|')}|`,
+  ]
+}
+
+async function mountsOf(root: string): Promise<string[]> {
+  const lines = (await readFile(join(dirname(root), 'mountinfo'), 'utf8')).trim().split('\n')
+  const unescaped = (_: string, octal: string): string => String.fromCharCode(Number.parseInt(octal, 8))
+  return lines.map((line) => (line.split(' ')[4] ?? '').replaceAll(/\\(\d{3})/g, unescaped))
 }
 
 /** Follows links as the container would. */
@@ -133,8 +176,13 @@ async function resolveInside(
   return { path: place, kind: 'folder' }
 }
 
-function whyIn(said: string, { vm }: FileCopy): string {
-  const line = printable(lastLine(said.split('\n')[0] ?? '').replace(/^\/bin\/tar: /, ''), 300)
-  if (line.includes('Read-only')) return `${line}; it takes files while it is off: godwit vm stop ${vm.name}`
-  return line || 'the container has ended meanwhile'
+function whyIn(said: string, { vm }: FileCopy, isOff: boolean): string {
+  // The shell begins in a folder outside of its root, and says so.
+  const first = said.split('\n').find((each) => !each.includes('getcwd()')) ?? ''
+  const line = printable(first.trim().replace(/^(\/bin\/)?tar: /, ''), 300)
+  if (/No space left|Wrote only/.test(line)) return `its disk is full, and no file was replaced: ${line}`
+  if (!line.includes('Read-only')) return line || 'the container has ended meanwhile'
+  return isOff
+    ? 'that can only be read'
+    : `that can only be read. A volume takes files while it is off: godwit vm stop ${vm.name}`
 }
