@@ -3,11 +3,23 @@ import { type Document, isMap, parseDocument } from 'yaml'
 import type { VmId } from '../../protocols/ids.ts'
 import type { VmSpec } from './spec.ts'
 
+type Seeded = { readonly cloudInit?: { readonly metaData?: string | undefined } | undefined }
+
 /** The `meta-data` of a VM. That of machine layout 1 never changes: another instance-id would be another first boot. */
 export function metaDataOf(vm: VmId, { cloudInit, machine = 1, name }: VmSpec): string {
   const written = cloudInit?.metaData
   if (written === undefined) return `instance-id: ${vm}\nlocal-hostname: ${yamlName(name)}\n`
   return machine === 1 ? written : withInstanceId(written, vm)
+}
+
+/** Whether the meta-data of a fork, or of a VM from a backup, is what `written` has given its original. */
+export function keepsIdentity(twin: Seeded, written: Seeded): boolean {
+  const [kept = '', own] = [twin.cloudInit?.metaData, written.cloudInit?.metaData]
+  const [, original] = /^instance-id: ([0-9a-z]{8}-[0-9A-Z]{26})$/m.exec(kept) ?? []
+  if (original === undefined) return false
+  return own === undefined
+    ? /^instance-id: \S+\nlocal-hostname: \S+\n$/.test(kept)
+    : kept === withInstanceId(own, original)
 }
 
 /**

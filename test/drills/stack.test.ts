@@ -130,6 +130,16 @@ step('it is backed up, and restored', async () => {
   await typed(`backup restore ${place} shop-app --yes`)
 })
 
+step('it is deleted, and comes back from its backup to its port and its files', async () => {
+  const place = `${join(sites.mesh.folder, 'backups')} --plain`
+  await typed(`vm backup shop-app --to ${place}`)
+  await typed('vm delete shop-app --yes')
+  for (const volume of (await typed('volume list -o name')).trim().split('\n'))
+    if (volume.includes('html')) await typed(`volume delete ${volume} --yes`)
+  await typed(`backup restore ${place} shop-app --yes`)
+  await typed(`diff -f ${file('shop.yaml')} --detailed-exitcode`)
+})
+
 step('it moves to another site', async (t) => {
   await typed('vm move shop-app --to quay --yes')
   await typed(`vm cp shop-app:/var/www/html ${file('out')}`)

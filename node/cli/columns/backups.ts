@@ -24,6 +24,7 @@ export const BACKUPS: Views = {
     'to',
     'via',
     'every',
+    { key: 'at', value: (v) => v.at ?? null, isSparse: true },
     { key: 'keep', value: (v) => v.keep ?? DEFAULT_BACKUP_KEEP },
     { key: 'drill', value: (v) => v.drill ?? null },
   ]),

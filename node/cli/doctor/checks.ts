@@ -7,6 +7,7 @@ import { listed } from '../../base/text.ts'
 import type { DialBack, StatusView } from '../../rpc/views.ts'
 import type { RouterFault } from '../../drivers/network/router.ts'
 import type { Firewall } from '../../drivers/network/firewalls.ts'
+import { shellWords } from '../../endpoints/status/page/markup.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'
@@ -44,6 +45,12 @@ export type Facts = {
   /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
   readonly whyRoot: readonly string[] | undefined
   /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
+  readonly folders?: readonly {
+    readonly name: string
+    readonly path: string
+    readonly isMissing: boolean
+    readonly allowsSetuid: boolean
+  }[]
   readonly bridges: {
     readonly stranded?: readonly (readonly [bridge: string, vlan: number])[]
     readonly wanted: readonly string[]
@@ -270,6 +277,28 @@ export const CHECKS: readonly Check[] = [
           ? skipped('the trial needs root, QEMU and a data folder that takes files')
           : ok('QEMU can run without root'),
       ]
+    },
+  },
+  {
+    name: 'folders',
+    looksAt:
+      'whether the folders for containers exist, and whether one of them can leave a setuid program there',
+    judge({ folders = [] }) {
+      const found = folders.flatMap(({ allowsSetuid, isMissing, name, path }) => {
+        if (isMissing)
+          return problem(
+            `folder ${name}: there is no folder ${path}`,
+            'mount or create it, or remove it from folders',
+          )
+        if (!allowsSetuid) return []
+        const mount = shellWords(['mount', '--bind', '-o', 'nosuid', path, path])
+        return warning(
+          `folder ${name}: a container can leave a setuid-root program in ${path}, for any user of this host`,
+          `add :ro to its path; or ${mount}, and the same in /etc/fstab`,
+        )
+      })
+      if (folders.length === 0) return [ok('the configuration names none')]
+      return found.length > 0 ? found : [ok('they exist, and take no setuid program')]
     },
   },
   {

@@ -27,6 +27,7 @@ import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
 import { installedFirmware } from '../../drivers/qemu/firmware.ts'
 import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
+import { lastLine, outputOf } from '../../../storage/files/subprocess.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -77,6 +78,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
       : undefined,
     bridges: { wanted: config.bridges, found, denied, stranded: stranded.flat() },
+    folders: await Promise.all(Object.entries(config.folders).map(folderFacts)),
     devices: await checkDevices(config.devices),
     ports: portsOf(config).map(({ address, key, port }) => {
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }
@@ -121,6 +123,16 @@ async function acceleratorOf(config: Config, status: StatusView | undefined): Pr
   // The peer keeps the result of its own test there.
   const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))
   return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.accelerator, why: probed.why }
+}
+
+async function folderFacts([name, written]: [string, string]): Promise<
+  NonNullable<Facts['folders']>[number]
+> {
+  const path = written.replace(/:ro$/, '')
+  const options = await outputOf(['findmnt', '--noheadings', '--output=OPTIONS', '--target', path], TOOL_MS)
+  // Of mounts on top of each other the last one counts.
+  const isSafe = path !== written || /\b(nosuid|noexec)\b/.test(lastLine(options))
+  return { name, path, isMissing: !existsSync(path), allowsSetuid: !isSafe }
 }
 
 async function qemuVersion(): Promise<string> {

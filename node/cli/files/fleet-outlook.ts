@@ -4,9 +4,13 @@ import type { NewSpec } from '../../vm/spec.ts'
 import { envelopeOf } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, isAway, mapAtOnce } from './kind.ts'
+import { foldersOf } from '../../vm/container-folders.ts'
 
 /** `hasVms`: its present VMs take the memory and the devices that the next ones get. */
 export type Prospect = { readonly site: string; readonly spec: NewSpec; readonly hasVms: boolean }
+
+/** Of the disk for what a container writes. */
+const CHANGES_MIB_MIN = 16
 
 /** Refusals that say nothing about the spec. */
 const OTHER_CAUSES = new Set(['NAME_TAKEN', 'NOT_ALLOWED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
@@ -23,7 +27,7 @@ export async function outlookOf(
     const standIn = {
       name,
       ...(hasVms ? { memoryMiB: 16 } : { cpus, memoryMiB, devices }),
-      disks: [{ sizeMiB: 1 }],
+      ...storageOf(spec, hasVms),
       nics: nics
         .filter(({ kind }) => kind === 'bridge')
         .map(({ bridge, kind, vlan }) => ({ bridge, kind, vlan })),
@@ -47,4 +51,13 @@ export async function outlookOf(
   return [...Map.groupBy(found.flat(), ({ why }) => why)].map(
     ([why, same]) => `at ${listed(same.map(({ site }) => site))}: ${why}`,
   )
+}
+
+/** Blank disks of the same size. Only a container mounts a folder of its host, and that needs its image. */
+function storageOf(spec: NewSpec, hasVms: boolean): object {
+  const sizeMiB = spec.disks.reduce((sum, disk) => sum + (hasVms ? 0 : (disk.sizeMiB ?? 0)), 1)
+  const mounts = foldersOf(spec).map((folder) => ({ path: `/${folder}`, folder }))
+  if (mounts.length === 0) return { disks: [{ sizeMiB }] }
+  const disks = [{ image: spec.disks[0]?.image }, { sizeMiB: Math.max(sizeMiB, CHANGES_MIB_MIN) }]
+  return { runtime: spec.runtime, container: { mounts }, disks }
 }

@@ -35,6 +35,7 @@ import {
 } from './kind.ts'
 import { keepingKernel } from '../../vm/kernel-disc.ts'
 import { withImpliedFirmware } from '../../vm/hardware.ts'
+import { keepsIdentity } from '../../vm/meta-data.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -293,7 +294,11 @@ async function compareCloudInit(
     (stored ? splitSealed(stored.userData).text === wanted : (mark ?? markOf(wanted)) === markOf(wanted))
   const [first] = differences(
     { ...live.cloudInit, userData: live.cloudInit && isSame },
-    { ...spec.cloudInit, userData: true },
+    {
+      ...spec.cloudInit,
+      userData: true,
+      ...(keepsIdentity(live, spec) && { metaData: live.cloudInit?.metaData }),
+    },
   )
   if (first === undefined)
     return stored || mark ? [] : ['its user data cannot be read from here, and was not compared']

@@ -83,6 +83,9 @@ export function healthOfAll(
     const sidecar = sidecarIn(stack, key)
     const [check] = (all[at]?.['checks'] ?? []) as string[]
     if (check === undefined) return []
+    const timesOf = (each: Keys | undefined): string => JSON.stringify({ ...each, checks: undefined })
+    if (timesOf(all[at]) !== timesOf(all.find(Boolean)))
+      leave(service.at('healthcheck'), 'it gets the times and retries of the first check of its VM')
     if (all.slice(0, at).filter(Boolean).length < CHECKS_MAX)
       return sidecar ? `in:${sidecar} ${check}` : check
     return leave(service.at('healthcheck'), `a VM has at most ${CHECKS_MAX} checks`) ?? []

@@ -66,6 +66,12 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
     /\.(privileged|cap_add|security_opt|devices|pid|ipc)$/,
     "a container gets no more rights on its host's kernel",
   ],
+  [/\.stop_signal$/, "it is stopped with its image's signal"],
+  [/\.stop_grace_period$/, 'it has the time of `vm stop` to shut down'],
+  [
+    /^services\.[^.]+\.read_only$/,
+    'its root can be written, and keeps its changes until it gets another image',
+  ],
   [/\.(replicas|scale)$/, 'one is made; a fleet has a `count`'],
 ]
 

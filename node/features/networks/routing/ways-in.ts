@@ -3,10 +3,12 @@ import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { entriesOf, laptopsOf } from '../../../state/network-entries.ts'
 import type { MeshNetwork } from '../../../state/networks.ts'
 import type { RouterPlan } from '../../../drivers/network/router.ts'
+import { isSameMachine } from '../../../vm/twins.ts'
 
 type Card = {
   readonly address: string
   readonly vm: VmId
+  readonly name: string
   readonly tags: readonly string[]
   readonly services: readonly string[]
   readonly running: boolean
@@ -49,13 +51,16 @@ export function waysIn(
   }
 }
 
-export const targetsOf = <C extends Card>(
+/** A VM that is gone leaves its port to the one that has come back from its backup under the same name. */
+export function targetsOf<C extends Card>(
   { name, vm }: { readonly name: string; readonly vm?: VmId | undefined },
   cards: readonly C[],
-): C[] =>
-  cards.filter((card) =>
-    vm === undefined ? card.services.includes(name) && card.running && card.healthy : card.vm === vm,
-  )
+): C[] {
+  if (vm === undefined)
+    return cards.filter((card) => card.services.includes(name) && card.running && card.healthy)
+  const own = cards.filter((card) => card.vm === vm)
+  return own.length > 0 ? own : cards.filter((card) => card.name === name && isSameMachine(card.vm, vm))
+}
 
 /** The addresses of each tag that a rule names. */
 export function tagsOf(

@@ -51,6 +51,7 @@ const withRoot = (why: string): Partial<Facts> => ({
   peer: { ...running, status: { ...status, rootGuests: ['web', 'db'].map((name) => ({ name, why })) } },
 })
 
+const media = { name: 'media', path: '/srv', isMissing: false, allowsSetuid: false }
 const networks = { isUsed: true, lacks: [], overlaps: [], firewalls: [] }
 
 const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, next?: RegExp][] = [
@@ -71,6 +72,8 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
     { tooOld: whyTooOld('QEMU 6.2.0 (Debian 1:6.2+dfsg-2ubuntu6)') },
     /Ubuntu 24.04/,
   ],
+  ['folders', 'problem', /no folder \/srv/, { folders: [{ ...media, isMissing: true }] }],
+  ['folders', 'warning', /setuid/, { folders: [{ ...media, allowsSetuid: true }] }, /nosuid \/srv \/srv/],
   ['qemu', 'warning', /UEFI/, { uefi: false }, /ovmf/],
   ['kvm', 'warning', /without KVM/, { accelerator: { name: 'tcg', why: '/dev/kvm: ENOENT' } }, /VT-x/],
   ['kvm', 'warning', /EACCES/, { accelerator: { name: 'tcg', why: '/dev/kvm: EACCES' } }, /usermod/],

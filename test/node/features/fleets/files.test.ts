@@ -239,6 +239,11 @@ longSerial('a row that was removed earlier can be pruned', async (t) => {
   await run(t, 'fleet reset till --site bb', 2, /the same command with --yes/)
 })
 
+test.serial('diff says where the disks of a fleet do not fit', async (t) => {
+  write('large.yaml', 'fleet: large\nsites: [bb]\nvm: { disks: [{ image: base }, { size: 900GiB }] }')
+  await run(t, 'diff -f large.yaml', 0, /at bb: .*(room|disk)/)
+})
+
 longSerial('a site that is cut off is named, and the rest is applied', async (t) => {
   mesh.host('bb-1').kill()
   write(
