@@ -19,7 +19,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { buildGuestImage, heartbeats } from '../guest/guest.ts'
-import { DebianMachine, missingForDebian } from '../lab/debian-machine.ts'
+import { DebianMachine, missingForDebian, writeNextPackage } from '../lab/debian-machine.ts'
 import { Host, until } from '../lab/systemd-host.ts'
 
 const PROJECT = join(import.meta.dirname, '../..')
@@ -133,17 +133,6 @@ const PACKAGE = '/root/godwit.deb'
 const NEXT = '/root/next.deb'
 const VERSIONS = 'usr/lib/godwit-versions'
 
-/** The same package with a higher version. */
-function makeNext(root: string): void {
-  const folder = join(root, 'root/next')
-  const script =
-    'dpkg-deb -R "$1" "$3"; sed -i "s/^Version: .*/&+next/" "$3/DEBIAN/control"; dpkg-deb -Zzstd -z1 -b "$3" "$2"'
-  const files = [join(root, PACKAGE), join(root, NEXT), folder]
-  const { status, stderr } = spawnSync('sh', ['-euc', script, 'sh', ...files], { encoding: 'utf8' })
-  if (status !== 0) throw new Error(stderr)
-  rmSync(folder, { recursive: true })
-}
-
 for (const suite of ['bookworm', 'trixie'])
   inDebian(`the Debian package on a fresh ${suite}${needs}`, async (t) => {
     t.timeout(TIMEOUT_MS)
@@ -166,7 +155,7 @@ for (const suite of ['bookworm', 'trixie'])
     await until('the job to run', async () =>
       (await host.do('godwit', 'job', 'list', '-o', 'json')).includes('"held"'),
     )
-    makeNext(machine.root)
+    writeNextPackage(join(machine.root, PACKAGE), join(machine.root, NEXT))
     await host.do(...INSTALL, NEXT)
     const versions = (): string[] => readdirSync(join(machine.root, VERSIONS)).sort()
     t.is(versions().length, 3, `two versions and a link: ${versions().join(' ')}`)

@@ -7,6 +7,8 @@ import { join } from 'node:path'
 import { buildGuestImage } from '../guest/guest.ts'
 import type { Suite } from '../guest/server-image.ts'
 import { EmulatedHost } from '../lab/emulated-host.ts'
+import { busyboxImage } from '../lab/container-images.ts'
+import { writeNextPackage } from '../lab/debian-machine.ts'
 
 const DIST = join(import.meta.dirname, '../../dist')
 const ADDRESS = { quay: '10.9.0.1', gate: '10.9.0.2' }
@@ -47,6 +49,7 @@ export class KvmHost extends EmulatedHost {
     if (made === undefined) throw new Error('no package: npm run package')
     copyFileSync(join(DIST, made), join(this.folder, 'godwit.deb'))
     await buildGuestImage(join(this.folder, 'counter.raw'), { bytes: 8 << 20, randomBytes: 1 << 20, seed: 1 })
+    busyboxImage(join(this.folder, 'busybox.tar'), { files: { 'www/index.html': 'hello\n' } })
     await this.bootWithKvm(suite, ['-drive', `file=${data},format=raw,if=virtio,cache=unsafe`])
     await this.do(SET_UP)
   }
@@ -65,6 +68,14 @@ export class KvmHost extends EmulatedHost {
   async startPeers(): Promise<void> {
     await this.do('systemctl enable --now godwit gate')
     await this.awaits(`test $(godwit peer list | grep -c ' alive .* kvm') = 2`)
+  }
+
+  /** Installs the same package with a higher version, and waits until `quay` runs it. */
+  async upgrade(): Promise<void> {
+    writeNextPackage(join(this.folder, 'godwit.deb'), join(this.folder, 'next.deb'))
+    await this.do(`dpkg -i /mnt/next.deb; ${WITHOUT_PRECOMPILING}`)
+    await this.awaits('readlink /proc/$(systemctl show -P MainPID godwit)/exe | grep -F +next')
+    await this.awaits('! systemctl list-units --no-legend "run-*.service" | grep .')
   }
 
   godwit(line: string): Promise<string> {

@@ -25,6 +25,13 @@ export function missingForDebian(): string[] {
   return missing
 }
 
+/** Writes the same Debian package with a higher version. */
+export function writeNextPackage(from: string, to: string): void {
+  const script = `dpkg-deb -R "$1" "$2.d"; sed -i "s/^Version: .*/&+next/" "$2.d/DEBIAN/control"
+    dpkg-deb -Zzstd -z1 -b "$2.d" "$2"; rm -r "$2.d"`
+  checked('sh', ['-euc', script, 'sh', from, to])
+}
+
 export class DebianMachine implements SystemdMachine {
   readonly #folder = mkdtempSync(join(tmpdir(), 'godwit-debian-'))
   /** As seen from this host. */

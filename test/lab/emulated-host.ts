@@ -22,6 +22,8 @@ const COMPILED = 'node_modules/.cache/godwit'
 const STEP_MS = 900_000
 /** Each question costs the machine a tenth of a second. */
 const POLL_MS = 2_000
+/** While the machine reboots, a question may never be answered. */
+const ANSWER_MS = 20_000
 /** The timer check fails on a busy host. A boot with two CPUs hangs while instructions are counted. */
 const KERNEL =
   'console=ttyS0 quiet rw maxcpus=1 intel_iommu=on mitigations=off no_timer_check cryptomgr.notests'
@@ -106,6 +108,20 @@ export class EmulatedHost {
       stdio: ['ignore', 'ignore', 'inherit'],
     })
     await this.until('its agent', () => this.#answers())
+  }
+
+  /** Shuts the system down in order, and returns when the next one answers. */
+  async reboot(): Promise<void> {
+    const bootId = 'cat /proc/sys/kernel/random/boot_id'
+    const before = await this.do(bootId)
+    await this.do('systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot')
+    // The agent ends at any moment, also between a command and its result.
+    const isNew = (): Promise<boolean> =>
+      this.#ended(bootId, ANSWER_MS).then(
+        ({ code, out }) => code === 0 && out !== before,
+        () => false,
+      )
+    await this.until('the next boot', isNew)
   }
 
   /** Founds a mesh, and starts its peer. @param options More options of `init`. */
