@@ -86,7 +86,10 @@ export function makeDebianPackage(arch: Arch, into: string, packing: readonly st
   // Whatever umask it is built under.
   run('chmod', ['-R', 'u=rwX,go=rX', root])
   const file = join(into, `godwit_${version}_${DEBIAN_ARCH[arch]}.deb`)
-  run('dpkg-deb', ['--root-owner-group', ...packing, '--build', root, file])
+  // With that time for every file, two builds of one commit give the same bytes.
+  const env = { ...process.env, SOURCE_DATE_EPOCH: String(sourceSeconds()) }
+  run('find', [root, '-exec', 'touch', '--no-dereference', `--date=@${env.SOURCE_DATE_EPOCH}`, '{}', '+'])
+  run('dpkg-deb', ['--root-owner-group', ...packing, '--build', root, file], { env })
   rmSync(root, { recursive: true })
   return file
 }
@@ -120,6 +123,7 @@ function fill(root: string, arch: Arch): void {
     copy(join(completion, `godwit.${shell}`), join(root, path), 0o644)
   for (const name of ['incus', 'pct', 'podman', 'qm'])
     copy(join(PROJECT, 'docs/examples/runtimes', name), join(root, 'usr/share/godwit/runtimes', name), 0o755)
+  copy(join(PROJECT, 'docs/examples/checks/smart'), join(root, 'usr/share/godwit/checks/smart'), 0o755)
   write(join(root, 'usr/share/man/man1/godwit.1.gz'), gzipSync(manualPage(), { level: 9 }))
   write(join(root, 'usr/share/doc/godwit/copyright'), COPYRIGHT)
 }
@@ -146,11 +150,18 @@ function strip(file: string, arch: Arch): void {
 /** Later commits have higher versions, and a release is higher than the commits before it. */
 function debianVersion(): string {
   const { version } = about()
-  const git = (...args: string[]): string => run('git', args).trim()
-  if (!existsSync(join(PROJECT, '.git')) || git('tag', '--points-at', 'HEAD', `v${version}`) !== '')
-    return version
-  const [time, commit] = git('log', '-1', '--date=format-local:%Y%m%d%H%M%S', '--format=%cd %h').split(' ')
-  return `${version}~git${time}.${commit}`
+  if (!isCheckout() || git('tag', '--points-at', 'HEAD', `v${version}`) !== '') return version
+  const time = new Date(sourceSeconds() * 1_000).toISOString().slice(0, 19).replaceAll(/\D/g, '')
+  return `${version}~git${time}.${git('rev-parse', 'HEAD').slice(0, 8)}`
+}
+
+const isCheckout = (): boolean => existsSync(join(PROJECT, '.git'))
+const git = (...args: string[]): string => run('git', args).trim()
+
+/** The time of the commit. A source archive gives it to all its files. */
+function sourceSeconds(): number {
+  const given = process.env['SOURCE_DATE_EPOCH'] || (isCheckout() && git('log', '-1', '--format=%ct'))
+  return Math.floor(given ? Number(given) : lstatSync(join(PROJECT, 'package.json')).mtimeMs / 1_000)
 }
 
 function controlFile(arch: Arch, version: string, installedKiB: number): string {
@@ -185,7 +196,9 @@ const checksums = (root: string): string =>
     )
     .join('')
 
-const kibibytes = (root: string): number => Number(/^\d+/.exec(run('du', ['-sk', root]))?.[0])
+/** As dpkg-gencontrol counts. What `du` says depends on the file system. */
+const kibibytes = (root: string): number =>
+  filesOf(root).reduce((sum, file) => sum + Math.ceil(lstatSync(join(root, file)).size / 1024), 0)
 
 function copy(from: string, to: string, mode: number): void {
   mkdirSync(dirname(to), { recursive: true })

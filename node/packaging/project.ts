@@ -25,7 +25,7 @@ export function about(): About {
 export function run(
   program: string,
   args: readonly string[],
-  options: { readonly cwd?: string } = {},
+  options: { readonly cwd?: string; readonly env?: NodeJS.ProcessEnv } = {},
 ): string {
   const { status, error, stdout, stderr } = spawnSync(program, args, {
     cwd: PROJECT,
