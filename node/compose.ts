@@ -121,6 +121,7 @@ export class Node {
       bugs,
       images,
       mismatch,
+      isReplaced: () => network.removal.isReplaced(),
       changed,
     })
     const loadHistory = new LoadHistory(ports, {

@@ -42,7 +42,7 @@ import { dice, secrets } from './cluster/data-folder/dice.ts'
 import type { JoinListener } from './drivers/network/join-listener.ts'
 import type { Vitals } from './observation/counters.ts'
 import { imageFiles } from './drivers/image-files.ts'
-import { eventLog } from './base/events/event-log.ts'
+import { type EventLog, eventLog } from './base/events/event-log.ts'
 import type { Log } from './base/log.ts'
 import { allowBridges } from './drivers/network/bridges.ts'
 import { routersOnDemand } from './drivers/network/linux/routers-on-demand.ts'
@@ -145,6 +145,8 @@ async function openAll(
   const events = eventLog({ clock, journal, log })
   const note = (text: string): void => events.record('host-note', { peer: identity.peerName, text })
   const alertTargets = await targetsOf(config.alerts)
+  const checks = await hostChecksOf(config, events, identity.peerName)
+  if (checks !== undefined) closers.push(checks.close)
   const traces =
     config.traces.endpoint === 'off'
       ? undefined
@@ -267,7 +269,9 @@ async function openAll(
     gateway,
     backups,
     power: hostSwitch(config.sleep),
-    host: { ...host, storeDisk },
+    host: { ...host, storeDisk, ...(checks && { failedChecks: checks.failed }) },
+    diagnose: (profileMs, done) =>
+      answer(done, async () => (await import('./observation/diagnosis.ts')).diagnose(config, profileMs)),
     vitals: vitalsOf(),
     ...(traces && { spans: traces.spans }),
     ...(alertTargets.length > 0 && { alertTargets }),
@@ -284,6 +288,15 @@ async function openAll(
         }),
     },
   }
+}
+
+async function hostChecksOf({ hostChecks, hostCheckSeconds }: Config, events: EventLog, peer: string) {
+  if (Object.keys(hostChecks).length === 0) return undefined
+  const { runHostChecks } = await import('./drivers/common/host-checks.ts')
+  return runHostChecks(hostChecks, hostCheckSeconds * 1_000, ({ name: check, state, why }) => {
+    if (state === 'ok') events.record('host-check-passed', { peer, check })
+    else events.record('host-check-failed', { peer, check, state, why })
+  })
 }
 
 /** A peer runs without its history, too. */

@@ -11,7 +11,7 @@
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { accessSync, constants, existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { delimiter, join, resolve } from 'node:path'
 
 const root = join(import.meta.dirname ?? new URL('.', import.meta.url).pathname, '..')
 const lockFile = join(root, 'package-lock.json')
@@ -59,6 +59,8 @@ const TOOLS = [
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
         ['mmdebstrap', 'mmdebstrap'],
+        ['upsd', 'nut-server'],
+        ['/usr/lib/nagios/plugins/check_ups', 'monitoring-plugins-basic'],
         ['qemu-system-aarch64', 'qemu-system-arm'],
       ]
     : []),
@@ -159,7 +161,7 @@ function inPath(program) {
     // It has an `nft` that is not nftables.
     if (folder.includes('node_modules')) return false
     try {
-      accessSync(join(folder, program), constants.X_OK)
+      accessSync(resolve(folder, program), constants.X_OK)
       return true
     } catch {
       return false

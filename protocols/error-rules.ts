@@ -883,7 +883,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) =>
       `port ${f.port}/${f.protocol} of ${f.host} is in use by ${f.network === undefined ? "a program or a VM's forward" : `network ${f.network}`}`,
-    next: () => 'choose another --port or --host',
+    next: (f) =>
+      `choose another --port or --host${f.network === undefined ? '' : `, or godwit network unpublish ${f.network} ${f.port}/${f.protocol}`}`,
   },
   NETWORK_FULL: {
     retry: false,

@@ -83,6 +83,7 @@ export const TRANSITIONS = 34
 export const DISKS_HELD_ONCE = 35
 export const SITE_RIGHTS = 36
 export const STACKS = 37
+export const UNATTENDED = 38
 
 /** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -328,6 +329,14 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'keys `sidecars`, `container.mounts`, `freeze` and `trunks` of a spec, and `machine: 4`; `shares`, `seed` and `sidecar` of a disk; `at` of a rule for backups; checks with `exec:` and `in:`; field `restoredBy` of VMs; command `vm-migrated`',
     until: 'each container has volumes of its own, and new VMs get machine layout 3',
+  },
+  {
+    level: UNATTENDED,
+    name: 'spares, and tokens for the shelf',
+    gates:
+      'field `spares` of the mesh group, and command `spare-end`; `deputies` of a token; command `fleet-keepers`',
+    until:
+      'a token needs its issuer, a host is replaced by hand, and a fleet has fewer keepers after a removal',
   },
 ]
 

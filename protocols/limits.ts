@@ -295,6 +295,12 @@ export const HOST_LANS_MAX = 32
 export const TOMBSTONES_MAX = 1_024
 /** Remembered for a day after they expire, so that a late use gets the reason of its refusal. */
 export const TOKENS_MAX = 256
+/** Besides those: tokens with deputies, which wait in boxes on a shelf. One for each peer that a mesh can have. */
+export const SHELF_TOKENS_MAX = 4_096
+/** Peers that admit with a token in place of its issuer. Their addresses make the token longer. */
+export const DEPUTIES_MAX = 2
+/** Hosts that wait for a spare. Each has its labels in the mesh's state. */
+export const SPARES_MAX = 64
 /** A request to a status endpoint is compared with all of them. */
 export const VIEWER_TOKENS_MAX = 64
 /** Each peer keeps the whole list, so that it can admit an operator while it is cut off. */
@@ -320,6 +326,8 @@ export const DISKS_MAX = 16
 export const MEMORY_SLOTS = 8
 /** That a host names for containers. Each of its samples has their names. */
 export const HOST_FOLDERS_MAX = 32
+/** Programs that check the hardware of a host. Each that fails has a line in its samples, and in the digests of its site. */
+export const HOST_CHECKS_MAX = 8
 /** Volumes in a site's state: no deletion of a VM is refused for their number. */
 export const VOLUME_RECORDS_MAX = VOLUMES_MAX + SITE_VMS_MAX * DISKS_MAX
 export const NICS_MAX = 8

@@ -12,8 +12,8 @@ import { votersOf } from '../protocols/raft/configuration.ts'
 import { peerOf } from '../protocols/raft/member.ts'
 import { initialLogs } from '../node/cluster/data-folder/initial-logs.ts'
 import { type JoinAttempts, mayHaveAdmitted, withAttempt } from '../node/cluster/data-folder/join-attempts.ts'
-import { decodeToken } from '../protocols/join/token.ts'
-import { type Done, must } from '../protocols/outcome.ts'
+import { decodeToken, type Token } from '../protocols/join/token.ts'
+import { type Done, must, ok } from '../protocols/outcome.ts'
 import type { Identity } from '../storage/records.ts'
 import { SimPlaces } from './places.ts'
 import { formedMesh } from './formed-mesh.ts'
@@ -246,37 +246,44 @@ export class Cluster {
     const named = by.node?.context.agreement.mesh.state.newSites === undefined ? '' : host.terms.site
     this.ask<{ token: string }>(by, 'token.create', { site: named, expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()
-      const token = decodeToken(made.value.token)
-      if (!token.ok) throw new Error('a token that does not decode')
-      const { id, secret } = token.value
-      const { name, site } = host.terms
-      const { joinListener, transport } = host.plug()
-      const terms = { version: 1 as const, level: FEATURE_LEVEL, unanswered: attempts.unanswered }
-      const hello = { tokenId: id, secret, name, site, addresses: transport.addresses(), ...terms }
-      joinListener.knock(by.terms.id, hello, KNOCK_MS, (welcome) => {
-        if (!welcome.ok) return again(mayHaveAdmitted(welcome.failure) ? withAttempt(attempts, id) : attempts)
-        const { meshId, siteId, founder, peers } = welcome.value
-        const known = host.identity
-        host.identity = {
-          format: 1,
-          mesh: meshId,
-          peer: host.terms.id,
-          peerName: name,
-          site: siteId,
-          siteName: site,
-          founds: false,
-        }
-        const around = { foundsSite: founder, dice: this.#random, wallMs: this.world.clock().wallMs() }
-        const logs = initialLogs(host.store, known, host.identity, around)
-        if (known === undefined) {
-          host.remember(knownPeers(peers), logs)
-          return host.start(done)
-        }
-        // A host that was removed keeps its grants.
-        host.store.write(logs, true, () => {
-          host.store = host.store.reopen()
-          host.start(done)
-        })
+      const token = must(decodeToken(made.value.token))
+      this.joinWith(host, token, attempts, (joined) => {
+        if (joined.ok) done()
+        else again(mayHaveAdmitted(joined.failure) ? withAttempt(attempts, token.id) : attempts)
+      })
+    })
+  }
+
+  /** One `join` at the issuer of a token; then `up`. */
+  joinWith(host: SimHost, token: Token, { unanswered }: JoinAttempts, done: Done<undefined>): void {
+    const { id: tokenId, issuer, name = host.terms.name, secret, site = host.terms.site } = token
+    const { joinListener, transport } = host.plug()
+    const terms = { version: 1 as const, level: FEATURE_LEVEL, unanswered }
+    const hello = { tokenId, secret, name, site, addresses: transport.addresses(), ...terms }
+    const start = (): void => host.start(() => done(ok(undefined)))
+    joinListener.knock(issuer, hello, KNOCK_MS, (welcome) => {
+      if (!welcome.ok) return done(welcome)
+      const { meshId, siteId, founder, peers } = welcome.value
+      const known = host.identity
+      host.identity = {
+        format: 1,
+        mesh: meshId,
+        peer: host.terms.id,
+        peerName: name,
+        site: siteId,
+        siteName: site,
+        founds: false,
+      }
+      const around = { foundsSite: founder, dice: this.#random, wallMs: this.world.clock().wallMs() }
+      const logs = initialLogs(host.store, known, host.identity, around)
+      if (known === undefined) {
+        host.remember(knownPeers(peers), logs)
+        return start()
+      }
+      // A host that was removed keeps its grants.
+      host.store.write(logs, true, () => {
+        host.store = host.store.reopen()
+        start()
       })
     })
   }

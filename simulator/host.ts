@@ -25,7 +25,7 @@ import { forwardsOf, type Listener } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { ok } from '../protocols/outcome.ts'
-import type { Abilities } from '../protocols/telemetry/messages.ts'
+import type { Abilities, FailedCheck } from '../protocols/telemetry/messages.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
 import { type Pair, withChanges } from '../storage/sorted-records.ts'
@@ -124,6 +124,8 @@ export class SimHost {
   abilities: Abilities | undefined
   /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
+  /** Of its hardware. */
+  failedChecks: FailedCheck[] = []
   /** Called at each start of the peer. A test may add drivers. */
   driversOf = (qemu: Driver): Drivers => new Drivers({ qemu, container: simContainers(qemu) })
   journal: SimJournal
@@ -549,6 +551,7 @@ export class SimHost {
         totalBytes: diskBytes,
         freeBytes: this.disks.shelf.isFull ? 0 : Math.max(0, diskBytes - this.chunks.bytes()),
       }),
+      failedChecks: () => this.failedChecks,
       power: () => 'mains',
       capacity: () => ({ cpus, memoryMiB, diskBytes }),
     }

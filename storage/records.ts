@@ -24,6 +24,7 @@ import { VM_RECORD, withVmRecord } from '../protocols/vm-record.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
 import { origin } from '../protocols/points.ts'
+import { removed, type Removed } from '../protocols/removal/messages.ts'
 
 /** `meta/identity`: owner of this data folder. Written once, by init or join. */
 const identityShape = record({
@@ -51,6 +52,18 @@ export const leftOp = (mesh: string, atMs: number): Op => ({
   value: leftRecord.encode({ mesh, atMs }),
 })
 export const notLeftOp: Op = { kind: 'del', key: LEFT }
+
+/** `meta/spare`: the message that a spare has replaced this peer. `join` deletes it. */
+const SPARE_NOTICE = key('meta', 'spare')
+export const spareNoticeOp = (notice: Removed | undefined): Op =>
+  notice === undefined
+    ? { kind: 'del', key: SPARE_NOTICE }
+    : { kind: 'put', key: SPARE_NOTICE, value: removed.encode(notice) }
+
+export function spareNoticeIn(store: Pick<Store, 'recovered'>): Removed | undefined {
+  const [found] = store.recovered(SPARE_NOTICE)
+  return found && removed.decode(found[1])
+}
 
 /** The mesh that this peer left; undefined while it belongs to one, or never did. */
 export function leftMesh(store: Pick<Store, 'recovered'>): string | undefined {

@@ -26,6 +26,7 @@ export type Operators = {
 const SPONSORED: ReadonlySet<string> = new Set([
   'token.create',
   'token.create-operator',
+  'token.create-spare',
   'token.create-viewer',
   'operator.set',
 ])

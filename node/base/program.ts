@@ -24,6 +24,16 @@ type Terms = {
 
 /** Resolves with its standard output. Rejects unless it ends with status 0; with a `cause` if it cannot be started. */
 export async function runProgram(argv: readonly string[], terms: Terms = {}): Promise<string> {
+  const { errorLine, output, status } = await runForStatus(argv, terms)
+  if (status !== 0) throw new Error(errorLine || `it ended with status ${status}`)
+  return output
+}
+
+/** As `runProgram`, but any exit status is an answer. */
+export async function runForStatus(
+  argv: readonly string[],
+  terms: Terms,
+): Promise<{ status: number; output: string; errorLine: string }> {
   const { env, hasOwnGroup, outputBytesMax = 0, quotesErrors, timeoutMs = RUN_MS, ...rest } = terms
   const passed = Object.fromEntries(PASSED.map((name) => [name, process.env[name]]))
   const { killedFor, signal, startError, status, stderr, stdout } = await runToEnd(argv, {
@@ -35,13 +45,13 @@ export async function runProgram(argv: readonly string[], terms: Terms = {}): Pr
     outputBytesMax,
     timeoutMs,
   })
-  if (status === 0) return stdout.toString()
+  const errorLine = lastLine(stderr.slice(-ERRORS_LENGTH_MAX))
+  if (status !== null && !startError) return { status, output: stdout.toString(), errorLine }
   if (startError) throw new Error(whyNotStarted(argv[0] ?? '', startError.code), { cause: startError })
   if (killedFor === 'timeout') throw new Error(`it did not end within ${timeoutMs / 1_000} s`)
   if (killedFor === 'output') throw new Error(`it wrote more than ${outputBytesMax} bytes`)
   if (killedFor === 'cancel') throw new Error('it was cancelled')
-  const end = signal === null ? `it ended with status ${status}` : `it was ended by ${signal}`
-  throw new Error(lastLine(stderr.slice(-ERRORS_LENGTH_MAX)) || end)
+  throw new Error(errorLine || `it was ended by ${signal}`)
 }
 
 /** Names the program alone: its arguments may hold a secret. */

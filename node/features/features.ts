@@ -39,7 +39,8 @@ export const FEATURES = {
   events: { load: () => import('./monitoring/events/feature.ts'), answers: ['audit', 'events'] },
   failover: {
     load: () => import('./failover/feature.ts'),
-    answers: ['failover', 'pair', 'recovery', 'site.recover', 'vm.failover'],
+    answers: ['failover', 'pair', 'recovery', 'site.recover', 'spare', 'token.create-spare', 'vm.failover'],
+    isUsed: ({ agreement: { mesh } }) => leads(mesh) && Object.keys(mesh.state.spares ?? {}).length > 0,
   },
   fleets: {
     load: () => import('./fleets/feature.ts'),
@@ -76,7 +77,7 @@ export const FEATURES = {
   },
   monitoring: {
     load: () => import('./monitoring/feature.ts'),
-    answers: ['alert', 'capacity', 'history', 'load', 'problems', 'status', 'top'],
+    answers: ['alert', 'capacity', 'history', 'load', 'peer.bundle', 'problems', 'status', 'top'],
     isUsed: ({ config }) => config.alerts !== undefined,
   },
   moves: {

@@ -10,7 +10,7 @@ import {
   SAMPLE_JOBS_MAX,
   SAMPLE_VMS_MAX,
 } from '../../protocols/limits.ts'
-import type { Digest, PoolFault, Sample } from '../../protocols/telemetry/messages.ts'
+import type { Digest, FailedCheck, PoolFault, Sample } from '../../protocols/telemetry/messages.ts'
 import type { PoolState } from '../drivers/disks.ts'
 import { shortened } from '../base/text.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
@@ -84,6 +84,7 @@ export function ownSample(
     ...withBug(bugs.mark()),
     ...withUnknownFolder(drivers.disks.unknownFolder?.()),
     ...withPoolFault(poolFaultOf(drivers, vms)),
+    ...withFailedChecks(host.failedChecks?.()),
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
@@ -126,6 +127,9 @@ export const withUnknownFolder = (folder: string | undefined): { unknownDisksFol
 
 export const withPoolFault = (poolFault: PoolFault | undefined): { poolFault?: PoolFault } =>
   poolFault === undefined ? {} : { poolFault }
+
+export const withFailedChecks = (failedChecks: FailedCheck[] = []): { failedChecks?: FailedCheck[] } =>
+  failedChecks.length === 0 ? {} : { failedChecks }
 
 export function poolFaultOf(
   { disks, poolOf }: Pick<Drivers, 'disks' | 'poolOf'>,
@@ -200,6 +204,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.unknownDisksFolder,
     ...(it.poolFault === undefined ? [] : [it.poolFault.pool, it.poolFault.link]),
     diskAlarms(it, site.wallMs ?? 0),
+    ...(it.failedChecks ?? []),
   ])
   return JSON.stringify(
     [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended, site.fleets],
@@ -239,6 +244,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
     abilities,
     alerts,
     bug,
+    failedChecks,
     unknownDisksFolder,
     version,
     vms,
@@ -249,6 +255,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
         abilities?.deviceFaults,
         alerts,
         bug?.kind,
+        failedChecks,
         unknownDisksFolder,
         version,
         vmsRunning,
@@ -353,6 +360,7 @@ export function ownDigest(
           ...withBug(sample.bug),
           ...withUnknownFolder(sample.unknownDisksFolder),
           ...withPoolFault(sample.poolFault),
+          ...withFailedChecks(sample.failedChecks),
         }),
       }
     }),

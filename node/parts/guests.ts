@@ -34,7 +34,7 @@ import {
 import { Vms } from '../reconcile/vms.ts'
 import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import { homeOf } from '../state/mesh.ts'
+import { homeOf, peersOfSite } from '../state/mesh.ts'
 import { isUnheard, silentIn } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { Images } from './images.ts'
@@ -56,6 +56,7 @@ import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
+import { userDataOfFleet } from '../state/fleet-vms.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -67,6 +68,7 @@ type Dependencies = {
   readonly images: Pick<Images, 'downloads' | 'pull' | 'retention' | 'whenIndexed'>
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
+  readonly isReplaced: () => boolean
   /** Made after the guests, whose state it publishes. */
   observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
   handOver(): Pick<HandOver, 'ready' | 'steer'>
@@ -95,7 +97,12 @@ export class Guests {
 
   constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
     const hosts = (): string[] => Object.keys(deps.agreement.site.state.hosts)
-    const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts })
+    const escrows = (): string[] => {
+      const { state } = deps.agreement.mesh
+      return peersOfSite(state, state.peers[identity.peer]?.spareFrom ?? '')
+    }
+    const ofFleet = (vm: VmId): string | undefined => userDataOfFleet(deps.agreement.site.state, vm)
+    const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts, escrows, ofFleet })
     this.#runner = new Runner(given.clock)
     const ports = { ...given, runner: this.#runner, userData: secrets.files }
     this.secrets = secrets
@@ -317,6 +324,7 @@ export class Guests {
         )
       },
       blocked: () => mismatch ?? this.unconfirmedGrants.whyCatchingUp(),
+      isReplaced: this.#deps.isReplaced,
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),

@@ -8,7 +8,7 @@ import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../base/config/bandwidth-limits.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import type { Bugs } from '../base/events/bugs.ts'
-import { updateJoinListener } from '../features/mesh/join-listener.ts'
+import { admitsWith, updateJoinListener } from '../features/mesh/join-listener.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import { Changes } from '../observation/changes.ts'
 import { describeClock } from '../base/clock-difference.ts'
@@ -73,7 +73,7 @@ export class Upkeep {
   meshChanged(command: MeshCommand | undefined): void {
     const { peer } = this.#config.identity
     if (command === undefined || CHANGES_PEERS.has(command.kind)) this.#changed.peers = true
-    if (command === undefined || (command.kind === 'token-create' && command.issuer === peer))
+    if (command === undefined || (command.kind === 'token-create' && admitsWith(command, peer)))
       this.#changed.tokens = true
   }
 

@@ -62,5 +62,15 @@ export const FILTERS: readonly Filter[] = [
         ? LACKS_FOLDER
         : undefined,
   },
+  {
+    name: 'hardware',
+    // A VM whose host is lost had better run on failing hardware than nowhere.
+    refuse: ({ id, logs, published }, request) =>
+      published?.criticalCheck === undefined ||
+      request.isLastResort === true ||
+      logs?.site.vms[request.id ?? '']?.host === id
+        ? undefined
+        : `its check ${published.criticalCheck} is critical`,
+  },
   { name: 'labels', refuse: CAPACITY.labels },
 ]

@@ -39,6 +39,8 @@ export type Host = HostLoad & {
     readonly abilities: Abilities | undefined
     readonly isDiskFull?: boolean
     readonly lacksFolder?: boolean
+    /** The name of one of its `hostChecks`. */
+    readonly criticalCheck?: string | undefined
     /** Of all hosts of its site, as `uname -m` prints them. */
     readonly siteArchs?: ReadonlySet<string>
     /** To a site, by its name. */

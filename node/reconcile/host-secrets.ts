@@ -23,7 +23,14 @@ type Ports = {
   readonly userData: UserDataFiles
   readonly secrets: { make(): Uint8Array; keys(done: Done<SealingKeys>): void }
 }
-type Site = { readonly rpc: Pick<Rpc, 'call'>; hosts(): readonly PeerId[] }
+type Site = {
+  readonly rpc: Pick<Rpc, 'call'>
+  hosts(): readonly PeerId[]
+  /** Of a spare: the peers of the site that has ordered it, which may keep its secrets in escrow. */
+  escrows?(): readonly PeerId[]
+  /** The same user data as the VM's fleet has sealed it last. */
+  ofFleet?(vm: VmId): string | undefined
+}
 type Owner = { readonly name: string; readonly project?: string | undefined }
 /** `envelope`: one that this host opens alone. */
 export type Opened = { readonly values: SecretValues; readonly envelope: string }
@@ -68,7 +75,7 @@ export class HostSecrets {
   fill(vm: VmId, owner: Owner, stored: string, done: Done<string>): void {
     const { envelopes, text } = splitSealed(stored)
     if (envelopes.length === 0) return done(ok(stored))
-    this.open(owner, envelopes, (opened) => {
+    this.#openAny(vm, owner, envelopes, (opened) => {
       if (!opened.ok) return done(opened)
       const { envelope, values } = opened.value
       const filled = fillSecrets(text, values)
@@ -84,6 +91,15 @@ export class HostSecrets {
     })
   }
 
+  /** The recovery point from which a spare has the VM is sealed for the hosts before it. */
+  #openAny(vm: VmId, owner: Owner, envelopes: readonly string[], done: Done<Opened>): void {
+    this.open(owner, envelopes, (opened) => {
+      const newest = opened.ok ? undefined : this.#site.ofFleet?.(vm)
+      if (newest === undefined || this.#ofSite(envelopes) === undefined) return done(opened)
+      this.open(owner, splitSealed(newest).envelopes, (again) => done(again.ok ? again : opened))
+    })
+  }
+
   open({ name, project = DEFAULT_PROJECT }: Owner, envelopes: readonly string[], done: Done<Opened>): void {
     const refuse = (why: Extract<Failure, { code: 'SEALED' }>['why']): void =>
       done(failed({ code: 'SEALED', vm: name, site: this.#identity.siteName, why }))
@@ -95,8 +111,13 @@ export class HostSecrets {
 
   /** Undefined if this host cannot open it, or the other one may not. */
   share(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
-    const { secrets } = this.#ports
     if (this.#ofSite([envelope]) === undefined || !this.#site.hosts().includes(host)) return done(undefined)
+    this.add(envelope, host, done)
+  }
+
+  /** The caller has checked that the host is of the envelope's site. */
+  add(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
+    const { secrets } = this.#ports
     secrets.keys((keys) =>
       done(
         keys.ok
@@ -120,19 +141,17 @@ export class HostSecrets {
       }
       const own = read(envelope)
       if (own !== undefined) return done(own)
+      const hosts = this.#site.hosts().filter((peer) => peer !== self)
       const ask = (peer: PeerId, found: typeof done): void =>
         this.#site.rpc.call(
           peer,
-          'secrets.share',
+          hosts.includes(peer) ? 'secrets.share' : 'secrets.hand-over',
           { envelope, host: self },
           (told) => found(told.ok ? read(told.value.envelope) : undefined),
           { timeoutMs: SHARE_MS },
         )
-      firstFound(
-        this.#site.hosts().filter((peer) => peer !== self),
-        ask,
-        done,
-      )
+      const escrows = (this.#site.escrows?.() ?? []).filter((peer) => peer !== self)
+      firstFound([...new Set([...hosts, ...escrows])], ask, done)
     })
   }
 }

@@ -16,6 +16,8 @@ export type Wanted = {
   readonly promised: Epoch | undefined
   /** The highest epoch in any replicated record, and whether that record names this host. */
   readonly agreed: { readonly epoch: Epoch; readonly here: boolean } | undefined
+  /** A spare has taken the place of this host, which gets no more of its site's log. */
+  readonly isReplaced?: boolean | undefined
   readonly deleting: boolean
   /** They outlive it, so its disks stay until they are stored (node/features/volumes/host-volumes.ts). */
   readonly hasVolumes?: boolean
@@ -188,8 +190,9 @@ export const publicName = (kind: Operation['kind'] | 'copy'): string =>
   kind === 'archive-stale-disks' ? 'put-away' : kind === 'archive-and-release' ? 'set-aside' : kind
 
 /** Why this host may not run the VM; undefined when it may. */
-function lacksRight({ grant, promised, agreed }: Wanted): string | undefined {
+function lacksRight({ grant, promised, agreed, isReplaced }: Wanted): string | undefined {
   if (grant === undefined) return 'this host holds no grant'
+  if (isReplaced === true) return 'a spare has replaced this host, which keeps its disks'
   if (agreed !== undefined && compareEpochs(agreed.epoch, grant) > 0) {
     return agreed.here
       ? `its grant ${printEpoch(agreed.epoch)} is not on disk yet`

@@ -42,6 +42,8 @@ export type Dependencies = {
   hasUnpresentedDisks?(grant: Grant): boolean
   /** Why no VM may be started or stopped: the data folder is not this peer's, or was replaced and its groups are not heard yet. */
   blocked(): string | undefined
+  /** A spare has taken the place of this host. */
+  readonly isReplaced?: () => boolean
   /** Why this VM may not be started though there is a grant: the grant came with a replaced data folder. */
   whyUnconfirmed(vm: VmId): string | undefined
   /** Why no grant may be taken from a group's record with that epoch. */
@@ -128,6 +130,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     grant: local.grant?.epoch,
     promised: local.promise?.epoch,
     agreed,
+    isReplaced: deps.isReplaced?.(),
     deleting: local.grant?.deleting ?? false,
     hasVolumes: local.grant !== undefined && volumesOf(local.grant).length > 0,
     moving: deps.isMoving(local.vm),

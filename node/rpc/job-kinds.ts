@@ -45,6 +45,7 @@ const rows = {
     done: 'brought back',
     advice: () => 'godwit vm list: a failover that was committed goes on, and the VM has its new host there',
   },
+  replace: { done: 'replaced', advice: () => "godwit job list: the mesh's leader goes on with another job" },
   'site-recover': {
     done: 'recovered',
     advice: (site) => `godwit site recover ${site} again, with the same options: it goes on with the rest`,

@@ -9,6 +9,7 @@ import type { z } from 'zod'
 import { SIGNERS } from './operations/signers.ts'
 import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
+import { SPARE_OPERATIONS } from './operations/spares.ts'
 import { LOST_SITE } from './operations/lost-site.ts'
 import { FAILOVER } from './operations/failover.ts'
 import { GROUPS } from './operations/groups.ts'
@@ -62,6 +63,7 @@ const rows = {
   ...REPLICAS,
   ...FAILOVER,
   ...LOST_SITE,
+  ...SPARE_OPERATIONS,
   ...SITES,
   ...SITE_RIGHTS,
   ...TUNNEL_OPERATIONS,

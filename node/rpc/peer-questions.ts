@@ -13,6 +13,7 @@ import {
   USER_DATA_LENGTH_MAX,
   CONFIRM_COPY_IMAGES_MAX,
 } from '../../protocols/limits.ts'
+import { ADDRESSES_MAX } from '../../protocols/join/messages.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from './history-tiers.ts'
 import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
@@ -36,6 +37,7 @@ import { SECRET_QUESTIONS } from './operations/secrets.ts'
 import { QUEUE_QUESTIONS } from './operations/queue.ts'
 import { VOLUME_QUESTIONS } from './operations/volumes.ts'
 import { DEVICE_QUESTIONS } from './operations/devices.ts'
+import { SPARE_QUESTIONS } from './operations/spares.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -95,6 +97,7 @@ export const PEER_QUESTIONS = {
   ...QUEUE_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
+  ...SPARE_QUESTIONS,
   ...SLEEP_QUESTIONS,
   ...DEVICE_QUESTIONS,
   ...SIGNER_QUESTIONS,
@@ -351,6 +354,12 @@ export const PEER_QUESTIONS = {
     answer: z.object({
       log: z.object({ generation: z.number(), index: z.number(), voters: z.array(z.string()) }).optional(),
     }),
+    askers: 'mesh',
+  },
+  /** At a deputy of a new token: opens its join listener. */
+  'token.listen': {
+    params: nothing,
+    answer: z.object({ addresses: z.array(z.string().min(1).max(256)).max(ADDRESSES_MAX) }),
     askers: 'mesh',
   },
   'peer.votes': {

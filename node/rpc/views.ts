@@ -44,6 +44,7 @@ export const peerView = z.object({
   self: z.boolean(),
   state: z.enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown', 'asleep']),
   unaccepted: z.literal(true).optional().describe('its site names signers, and does not have it as a host'),
+  joinedAt: z.string().optional().describe('missing for a founder, and if it joined before feature level 36'),
   wakeTested: z
     .boolean()
     .optional()
@@ -77,6 +78,10 @@ export const peerView = z.object({
     .object({ pool: z.string(), path: z.string(), why: z.string(), stops: z.string(), link: z.string() })
     .optional()
     .describe('a pool that is missing, hangs or is nearly full, and the VMs that it stops'),
+  failedChecks: z
+    .array(z.object({ name: z.string(), state: z.string(), why: z.string() }))
+    .optional()
+    .describe('its hostChecks that do not pass; the state is warning, critical or unknown'),
   routerFault: z
     .object({ network: z.string(), why: z.string() })
     .optional()

@@ -23,3 +23,14 @@ export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): Di
   const edition = renewal === undefined || renewal.id === renewed ? member.has : member.before?.had
   return edition ? { number: edition.revision, userDataDigest: edition.userDataDigest } : UNKNOWN_REVISION
 }
+
+/** The VM's user data in the target of its fleet, unless that has other text or other versions of secrets. */
+export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
+  const fleet = fleetOfVm(site, vm)
+  const { spec, userDataDigest } = JSON.parse(fleet?.head.target?.terms ?? '{}') as {
+    spec?: { cloudInit?: { userData: string } }
+    userDataDigest?: string
+  }
+  const isSame = fleet?.members.some((each) => each.vm === vm && each.has.userDataDigest === userDataDigest)
+  return isSame ? spec?.cloudInit?.userData : undefined
+}

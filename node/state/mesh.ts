@@ -17,14 +17,17 @@ import {
   REMOVERS,
   REPEATED_JOINS,
   SITE_RIGHTS,
+  UNATTENDED,
   VIEWER_TOKENS,
 } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
 import {
+  DEPUTIES_MAX,
   OPERATORS_MAX,
   PEERS_MAX,
   REMOVED_MAX,
   RULES_MAX,
+  SHELF_TOKENS_MAX,
   SITES_MAX,
   SPEC_BYTES_MAX,
   STATE_BYTES_MAX,
@@ -60,6 +63,7 @@ import { networks } from './networks.ts'
 import { meshFleets } from './mesh-fleets.ts'
 import { projects } from './projects.ts'
 import { rights } from './rights.ts'
+import { spares } from './spares.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -111,12 +115,16 @@ export type MeshMove = Of<typeof moveShape>
 const sponsor = since(SITE_RIGHTS, optional(peerId))
 /** When an operator's rights end. */
 export const endsMs = since(SITE_RIGHTS, optional(wallMs))
+/** The peer that has admitted in place of a token's issuer. */
+export const deputy = since(UNATTENDED, optional(peerId))
 export const tokenTerms = {
   sponsor,
   /** Whether the site that it founds is limited; absent: as `newSites`. */
   limited: since(SITE_RIGHTS, optional(boolean)),
   /** Of the operator that it admits. */
   endsMs,
+  /** Other peers that admit with it, so that it outlasts its issuer. */
+  deputies: since(UNATTENDED, optional(list(peerId, DEPUTIES_MAX))),
 }
 
 /** `expiresMs` 0: never. */
@@ -148,7 +156,9 @@ const stateShape = record({
       sleep,
       signers,
       formerSigners,
-      admitted: since(SITE_RIGHTS, optional(record({ by: peerId, atMs: wallMs }))),
+      admitted: since(SITE_RIGHTS, optional(record({ by: peerId, atMs: wallMs, deputy }))),
+      /** It has replaced a host, on the order of this site. */
+      spareFrom: since(UNATTENDED, optional(siteId)),
     }),
     PEERS_MAX,
   ),
@@ -162,6 +172,8 @@ const stateShape = record({
         atMs: wallMs,
         orphans: integer(0, 2 ** 20),
         by: since(REMOVERS, optional(peerId)),
+        /** A spare has its place, so it may run no guest. */
+        isReplaced: since(UNATTENDED, optional(boolean)),
       }),
       REMOVED_MAX,
     ),
@@ -192,7 +204,7 @@ const stateShape = record({
       rights,
       ...tokenTerms,
     }),
-    TOKENS_MAX,
+    TOKENS_MAX + SHELF_TOKENS_MAX,
   ),
   /** Homes that differ from a VM's first one: the site that created it, at E 1. */
   homes: dictionary(
@@ -218,6 +230,7 @@ const stateShape = record({
   fleets: since(FLEETS, optional(meshFleets)),
   /** Of a site that joins with a plain token. */
   newSites: limits,
+  spares: since(UNATTENDED, optional(spares)),
 })
 
 type Fields = Of<typeof stateShape>

@@ -38,10 +38,13 @@ export const itself = <Field extends string>(field: Field): Proposer<Record<NoIn
   allows: (command, { from }) => command[field] === from,
 })
 
-/** The peer that created the token. The state machine refuses an unknown token. */
-export const ISSUER: Proposer<{ tokenId: string }> = {
+/** The peer that created the token, or the deputy that the command names. The state machine refuses an unknown token. */
+export const ISSUER: Proposer<{ tokenId: string; deputy?: PeerId }> = {
   role: 'itself',
-  allows: ({ tokenId }, { from, mesh }) => (mesh.tokens[tokenId]?.issuer ?? from) === from,
+  allows({ deputy, tokenId }, { from, mesh }) {
+    const { deputies = [], issuer = from } = mesh.tokens[tokenId] ?? {}
+    return deputy === undefined ? issuer === from : deputy === from && deputies.includes(from)
+  },
 }
 
 /** A peer of the VM's home site. */

@@ -19,7 +19,8 @@ export function withAdmitted(
   const admissions = [
     ...Object.values(peers).flatMap(({ admitted, id }) => {
       const token = used.get(id)
-      return admitted ? { id, ...admitted } : token ? { id, by: token.issuer, atMs: token.expiresMs } : []
+      if (admitted === undefined) return token ? { id, by: token.issuer, atMs: token.expiresMs } : []
+      return [admitted.by, admitted.deputy ?? []].flat().map((by) => ({ id, by, atMs: admitted.atMs }))
     }),
     ...Object.values(operators).map((each) => ({ id: each.id, by: sponsorOf(each), atMs: each.sinceMs })),
   ]

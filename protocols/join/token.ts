@@ -8,11 +8,12 @@ import { name, peerId, ulid } from '../ids.ts'
 import { failed, ok, type Outcome } from '../outcome.ts'
 import { bytes, integer, list, optional, record, type Of } from '../shape.ts'
 import { address, ADDRESSES_MAX, SECRET_BYTES } from './messages.ts'
+import { DEPUTIES_MAX } from '../limits.ts'
 
 export const PREFIX = 'gw1.'
 /** Tells a token that was damaged in a mail from one that was never issued. */
 const CHECKSUM_BYTES = 4
-const RECORD_BYTES_MAX = 4 * 1024
+const RECORD_BYTES_MAX = 8 * 1024
 /** Base64 takes four characters for three bytes. */
 const TEXT_LENGTH_MAX = PREFIX.length + Math.ceil(((RECORD_BYTES_MAX + CHECKSUM_BYTES) * 4) / 3)
 
@@ -27,6 +28,10 @@ const shape = record({
   expiresMs: integer(0, 2 ** 48),
   /** The only site to which it admits; absent: any site. */
   site: optional(name),
+  /** For a peer that has no operator to name it. */
+  name: optional(name),
+  /** They admit too, if the issuer does not answer. */
+  deputies: optional(list(record({ issuer: peerId, addresses: list(address, ADDRESSES_MAX) }), DEPUTIES_MAX)),
 })
 
 export type Token = Of<typeof shape>

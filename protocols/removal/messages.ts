@@ -4,7 +4,7 @@
  * dials sends this frame before it closes the connection.
  */
 import { codec } from '../codec.ts'
-import { integer, record, text, type Of } from '../shape.ts'
+import { boolean, integer, optional, record, text, type Of } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/removal/1'
 
@@ -20,6 +20,8 @@ const shape = record({
   atMs: integer(0, 2 ** 48),
   /** The name of the peer on which the removal was requested; empty when the log does not have it. */
   by: text(64, 0),
+  /** A spare has its place and its VMs. */
+  isReplaced: optional(boolean),
 })
 
 /** The receiver is no longer a peer of this mesh. */

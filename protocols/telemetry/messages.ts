@@ -14,6 +14,7 @@ import {
   FLEETS_MAX,
   GOSSIP_BYTES_MAX,
   HOST_BRIDGES_MAX,
+  HOST_CHECKS_MAX,
   HOST_FOLDERS_MAX,
   HOST_LANS_MAX,
   JOB_TEXT_MAX,
@@ -105,6 +106,14 @@ const poolFault = record({
   stops: clipped(400),
   link: clipped(400),
 })
+
+/** One of a host's `hostChecks`, with the first line of its output. `unknown`: the program could not tell. */
+const failedCheck = record({
+  name: text(32),
+  state: known('warning', 'critical', 'unknown'),
+  why: clipped(160),
+})
+const failedChecks = looseList(failedCheck, HOST_CHECKS_MAX)
 
 /** A recent crash of a peer, or a bug that has repeated. */
 const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: counter })
@@ -253,6 +262,7 @@ export const sample = codec(
     routerFault: optional(routerFault),
     unknownDisksFolder: optional(unknownDisksFolder),
     poolFault: optional(poolFault),
+    failedChecks: optional(failedChecks),
     bug: optional(bug),
     ...measured,
     links: optional(links),
@@ -311,6 +321,7 @@ const digestedHost = record({
   routerFault: optional(routerFault),
   unknownDisksFolder: optional(unknownDisksFolder),
   poolFault: optional(poolFault),
+  failedChecks: optional(failedChecks),
   bug: optional(bug),
 })
 
@@ -364,3 +375,4 @@ export type Abilities = Of<typeof abilities>
 export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
 export type PoolFault = Of<typeof poolFault>
+export type FailedCheck = Of<typeof failedCheck>

@@ -5,6 +5,9 @@
  *
  * In some seeds a host is slow all the while. That is no excuse for any of these steps.
  */
+import { describeFailure } from '../../protocols/errors.ts'
+import { decodeToken } from '../../protocols/join/token.ts'
+import { must, type Outcome } from '../../protocols/outcome.ts'
 import { optionsOf } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
@@ -33,6 +36,10 @@ const READ_MS = 90_000
 /** In seeds. */
 const THEFTS_EVERY = 6
 const SLOW_SHARE = 0.3
+/** Of dead hosts. */
+const SPARE_SHARE = 0.35
+/** For a new generation of the site's log, and the downloads of a spare. */
+const SPARE_MS = 120_000
 /** In a minute with a slow host. Two raise the election timeout as far as it goes, and each may split the votes once. */
 const SLOW_TERMS_MAX = 4
 
@@ -122,6 +129,7 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   const [survivor] = shops.up(site)
   const stranded = (): Vm[] => [...shops.vms().values()].filter((vm) => vm.host === host)
   if (shops.cluster.leader('mesh') === undefined) recoverLog(shops, office, MESH_GROUP)
+  if (shops.world.random('spare box').chance(SPARE_SHARE) && (await plugSpare(chain, host))) return
   if (
     survivor !== undefined &&
     shops.up(site).every(({ node }) => node?.context.agreement.site.role !== 'leader')
@@ -140,6 +148,34 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   if (survivor !== undefined) return
   await type(chain, office, `site remove ${site} --force --yes`)
   shops.close(site)
+}
+
+/** One command at the office, and a box that is only switched on. @returns False if that command is refused. */
+async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
+  const { shops, terminals } = chain
+  const office = officeOf(chain)
+  await terminals.sleep(CALM_MS)
+  await endDrains(chain)
+  const { code, out } = await chain.type(office, `token create --replaces ${dead.terms.name} --force`)
+  if (code !== 0) return false
+  const box = shops.unbox(dead)
+  shops.world.record(`${box.terms.name} is its spare`)
+  // The scenario tells hosts by their names.
+  const token = { ...must(decodeToken(out)), name: box.terms.name }
+  const joined = await terminals.wait<Outcome<undefined>>((done) =>
+    shops.cluster.joinWith(box, token, { unanswered: [] }, done),
+  )
+  const isOver = (): boolean =>
+    Object.keys(office.node?.context.agreement.mesh.state.spares ?? {}).length === 0
+  await until(chain, SPARE_MS, isOver)
+  if (!joined.ok || !isOver())
+    chain.flag(
+      'no way out',
+      box.terms.name,
+      joined.ok ? 'does not get the VMs' : describeFailure(joined.failure),
+    )
+  await checkNamed(chain)
+  return true
 }
 
 /** A new box joins and the dead one is removed. What becomes of its VMs is left to the advice of `status`. */

@@ -155,6 +155,18 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     flag('drill') === undefined
       ? { about: atSite(rest[0]), touches: ALL, goesBack: true, forces: true }
       : { about: [] },
+  // The spare acts on it when it joins.
+  'token create': ({ flag }) =>
+    flag('replaces') === undefined
+      ? { about: [] }
+      : {
+          about: lastSeenOn(flag('replaces')),
+          touches: ALL,
+          goesBack: true,
+          forces: true,
+          isLasting: true,
+          destroys: /^disk/,
+        },
   'volume delete': ({ rest }) => ({ about: () => true, destroys: new RegExp(`^volume (.*/)?${rest[0]}$`) }),
   'peer drain': ({ flag, rest }) => ({
     about: flag('move-back') === undefined ? hostNamed(rest[0]) : () => true,

@@ -380,7 +380,7 @@ function stopped(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
 }
 
 /** Ports that nobody has now, and no other test until this process ends. */
-async function freePorts(count: number): Promise<number[]> {
+export async function freePorts(count: number): Promise<number[]> {
   const found: number[] = []
   while (found.length < count) {
     const port = PORTS.first + Math.floor(Math.random() * (PORTS.last - PORTS.first))

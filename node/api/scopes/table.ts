@@ -76,6 +76,7 @@ const meshAdmins = rules('the whole mesh; for admins', { isForAdmins: true })
 
 const everyPeer = rules('nothing: every peer needs it, or the gossip has it', { free: relation.always })
 const trying = rules('nothing: it tells whether something could be done', { free: relation.always })
+const toSpare = rules('nothing: only a spare of their site can open the answer', { free: relation.always })
 const reading = rules('the site that is asked, which needs no signature for it', UNSIGNED)
 const ofData = rules("the VM's site, or a relation to the VM")
 const storing = rules("the VM's site, at a trusted one; else the site that is asked")
@@ -235,6 +236,7 @@ export const RULES: readonly Rule[] = [
   wholeSite(['image.verify', 'image.rename'], [mesh.allProjects, mesh.thisSite]),
 
   wholeMesh(['problems', 'links', 'round-trips', 'audit.list', 'audit.verify'], [mesh.wholeMesh]),
+  wholeMesh(['peer.bundle'], [mesh.wholeMesh]),
   wholeMesh(['raft.list', 'raft.health', 'raft.cuts', 'raft.transfer', 'site.witnesses'], [mesh.wholeMesh]),
   // No quota refuses these.
   wholeMesh(['vm.failover.plan', 'vm.failover', 'site.recover.plan'], [mesh.wholeMesh]),
@@ -255,7 +257,7 @@ export const RULES: readonly Rule[] = [
   admins(['token.revoke'], [mesh.token]),
 
   // A peer has all rights, and a viewer's token reads all sites.
-  meshAdmins(['token.create', 'token.create-viewer'], [mesh.wholeMesh]),
+  meshAdmins(['token.create', 'token.create-spare', 'token.create-viewer'], [mesh.wholeMesh]),
   meshAdmins(['project.create', 'project.set', 'project.delete'], [mesh.wholeMesh]),
   meshAdmins(['peer.remove', 'site.remove', 'site.limit', 'site.grant'], [mesh.wholeMesh]),
   meshAdmins(['raft.snapshot.save', 'raft.confirm'], [mesh.wholeMesh]),
@@ -268,6 +270,7 @@ export const RULES: readonly Rule[] = [
     ['move.check', 'move.check-host', 'move.cost', 'secrets.check', 'image.vouch', 'failover.check'],
     [],
   ),
+  toSpare(['secrets.hand-over'], []),
   reading(['job.page', 'job.recorded', 'history.read', 'load.read', 'round-trips.read'], [mesh.thisSite]),
   reading(['capacity.read', 'device.here', 'project.here', 'volume.page', 'usage.read'], [mesh.thisSite]),
   reading(['peer.votes', 'peer.lives', 'site.offer', 'failover.place', 'point.meet'], [mesh.thisSite]),
@@ -298,12 +301,19 @@ export const RULES: readonly Rule[] = [
   storing(['backup.tend'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
 
   trusted(
-    ['fleet.keep', 'peer.stores', 'network.probe-source', 'network.probe-target'],
+    [
+      'fleet.keep',
+      'peer.stores',
+      'spare.survey',
+      'token.listen',
+      'network.probe-source',
+      'network.probe-target',
+    ],
     [mesh.wholeMesh],
     UNSIGNED,
   ),
   // A job asks these, which cannot sign.
-  trusted(['plan.store', 'backup.revive'], [mesh.wholeMesh]),
+  trusted(['plan.store', 'backup.revive', 'spare.recover'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['failover.run'], [mesh.wholeMesh], { signed: SIGNED['failover.run'] }),
 ]

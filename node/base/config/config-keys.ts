@@ -33,6 +33,13 @@ const ROWS = [
     otherwise: '/var/lib/godwit-marks for root, ~/.local/state/godwit/marks for others',
   },
   {
+    key: 'joinDir',
+    kind: 'path',
+    summary:
+      'folder with the files token and config.yaml, with which a peer that has no mesh joins at its start',
+    otherwise: '/etc/godwit/join for root, ~/.config/godwit/join for others',
+  },
+  {
     key: 'socket',
     kind: 'path',
     summary: 'Unix socket for commands',
@@ -350,6 +357,20 @@ const ROWS = [
     kind: 'boolean',
     summary: 'kill VMs that still run after that; otherwise they run until the host ends their processes',
     otherwise: 'false',
+  },
+  {
+    key: 'hostChecks',
+    flag: 'host-check',
+    kind: 'labels',
+    summary:
+      'Monitoring Plugins that check the hardware of this host, as name=program, or in the file with a list of arguments; no shell runs',
+    otherwise: 'none',
+  },
+  {
+    key: 'hostCheckSeconds',
+    kind: 'number',
+    summary: 'pause between two runs of each of those',
+    otherwise: '60',
   },
   {
     key: 'placement.command',

@@ -6,6 +6,7 @@ import { DEFAULT_POOL, POOL_NAME } from '../../../protocols/pools.ts'
 import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
 import {
   HOST_BRIDGES_MAX,
+  HOST_CHECKS_MAX,
   HOST_FOLDERS_MAX,
   HOST_POOLS_MAX,
   LABELS_MAX,
@@ -157,8 +158,8 @@ function isPortRange(text: string): boolean {
   return Number(first) <= Number(last) && Number(last) <= 65_535
 }
 
-/** A line for a shell would fail only after the host has given up its VMs, or while it sleeps. */
-const powerCommand = listOf(
+/** A line for a shell would fail only much later, such as after the host has given up its VMs. */
+const command = listOf(
   z
     .array(z.string().min(1).max(4_096))
     .max(64)
@@ -172,6 +173,7 @@ const powerCommand = listOf(
 export const SCHEMAS = {
   dataDir: path,
   markDir: path,
+  joinDir: path,
   socket: path,
   operatorGroup: unixGroup,
   viewerGroup: unixGroup,
@@ -296,6 +298,13 @@ export const SCHEMAS = {
   // Systemd forces a shutdown after 30 minutes.
   'hostShutdown.seconds': z.int().min(0).max(1_500),
   'hostShutdown.kill': boolean,
+  hostChecks: z
+    .record(
+      z.string().regex(POOL_NAME, 'the name of a check has at most 32 of a-z, 0-9 and -'),
+      command.refine((words) => words.length > 0, 'must name a program'),
+    )
+    .refine((all) => Object.keys(all).length <= HOST_CHECKS_MAX, `at most ${HOST_CHECKS_MAX} checks`),
+  hostCheckSeconds: z.int().min(1).max(86_400),
   'placement.command': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
   'alerts.webhook': alertTarget(isWebUrl, 'a URL, https://…'),
   'alerts.slack': alertTarget(isWebUrl, 'a URL, https://hooks.slack.com/services/…'),
@@ -326,9 +335,9 @@ export const SCHEMAS = {
   'alerts.vmStarts': z.int().min(0).max(100),
   'alerts.lostMinutes': z.int().min(0).max(1_440),
   'alerts.clockMinutes': z.int().min(0).max(1_440),
-  'sleep.command': powerCommand,
+  'sleep.command': command,
   'sleep.interface': interfaceName,
-  'sleep.wakeCommand': powerCommand,
+  'sleep.wakeCommand': command,
   'sleep.timeoutSeconds': z.int().min(30).max(3_600),
   'traces.endpoint': alertTarget(
     (text) => isWebUrl(text) && !/[@?]/.test(text),

@@ -129,6 +129,10 @@ export async function readConfigFile(file: string): Promise<Outcome<object>> {
     const missing = (error as NodeJS.ErrnoException).code === 'ENOENT'
     return failed(missing ? { code: 'USAGE', why: `${file}: no such file` } : failureOf(error))
   }
+  return parseConfig(text, file)
+}
+
+export async function parseConfig(text: Uint8Array, file: string): Promise<Outcome<object>> {
   // Loaded only for a file: it takes 4 MiB and 20 ms.
   const { parseYaml } = await import('./yaml.ts')
   return parseYaml({
@@ -252,6 +256,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
   const values: Values = {
     dataDir,
     markDir: defaultMarkDir(env, machine.root),
+    joinDir: join(dirname(defaultConfigFile(env, machine.root)), 'join'),
     socket: join(dataDir, SOCKET_NAME),
     operatorGroup: '',
     viewerGroup: '',
@@ -300,6 +305,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     witness: false,
     'hostShutdown.seconds': 180,
     'hostShutdown.kill': false,
+    hostChecks: {},
+    hostCheckSeconds: 60,
     'placement.command': [],
     'alerts.webhook': 'off',
     'alerts.slack': 'off',

@@ -406,6 +406,19 @@ export const EVENTS = {
   'peers-lost': ofMany('warn', 'do not answer'),
   'peers-found': ofMany('info', 'answer'),
   'peer-removed': worded('warn', 'mesh', 'peer', 'other peers have removed this one: …'),
+  'host-replaced': row<{ host: string; job: string }>(
+    'warn',
+    'unsafe',
+    'host',
+    ({ host }) =>
+      `a spare replaces ${host}, by force: if that is only cut off, its VMs run twice until it learns of this`,
+  ),
+  'spare-refused': row<{ host: string }>(
+    'warn',
+    'mesh',
+    'host',
+    ({ host }) => `${host} answers again, so the token for its spare is revoked`,
+  ),
   'journal-replaced': ofPeer<Peer & Why>(
     'warn',
     (peer, { why }) => `the journal of ${peer} is not the one that was copied here: ${why}`,
@@ -521,6 +534,18 @@ export const EVENTS = {
   'guests-unknown': ofHost<Why>(
     'warn',
     ({ why }) => `no VM of this host is started, stopped or moved: ${why}`,
+  ),
+  'host-check-failed': row<{ peer: string; check: string; state: string; why: string }>(
+    'warn',
+    'host',
+    'peer',
+    ({ check, state, why }) => `its check ${check} is ${state}: ${why}`,
+  ),
+  'host-check-passed': row<{ peer: string; check: string }>(
+    'info',
+    'host',
+    'peer',
+    ({ check }) => `its check ${check} passes again`,
   ),
   'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
   'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 images'),

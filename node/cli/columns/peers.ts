@@ -79,6 +79,13 @@ const peer = view<PeerView>(fullName, [
     ...bytes<PeerView>('reserved', (v) => (v.memoryReservedMiB ? v.memoryReservedMiB * MIB : null), WIDE),
     isSparse: true,
   },
+  {
+    key: 'failed-checks',
+    wide: true,
+    value: (v) =>
+      v.failedChecks?.map(({ name, state, why }) => `${name} is ${state}: ${why}`).join('; ') ?? null,
+    isSparse: true,
+  },
 ])
 
 export const PEERS: Views = {
@@ -186,5 +193,9 @@ export const PEERS: Views = {
   ]),
   'driver-case': view<Verdict>('case', ['result', 'case', 'why']),
   'alert-delivery': view<DeliveryView>('target', ['target', 'result', 'why']),
+  'site-token': view<{ site: string; host: string | null; file: string; id: string; expiresAt: string }>(
+    'file',
+    ['site', 'host', 'file', 'id', 'expiresAt'],
+  ),
   joined: view<{ mesh: string; peer: string; site: string }>('peer', ['peer', 'site', 'mesh']),
 }

@@ -15,9 +15,10 @@ export const TOKEN_FILE = {
   file: 'read',
 } as const
 
+export const isName = (name: string): boolean => /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name)
+
 export function checkName(flag: string, name: string): void {
-  if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name))
-    usage(`${flag} ${name}: use up to 63 of a-z, 0-9 and -, with no - at either end`)
+  if (!isName(name)) usage(`${flag} ${name}: use up to 63 of a-z, 0-9 and -, with no - at either end`)
 }
 
 type Wanted = {

@@ -25,12 +25,20 @@ export const DOCTOR: Command = {
       summary: 'with --move: a card for its guest, as for vm create: bridge=br0',
       repeat: true,
     },
+    {
+      flags: '--bundle <file>',
+      summary:
+        'write what a bug report needs into this .tar.gz instead, with a CPU profile and without secrets',
+      file: 'written',
+    },
+    { flags: '--host <peer>', summary: 'with --bundle: of this peer, through the mesh', complete: 'peer' },
     ...CONFIG_OPTIONS,
   ],
   examples: [
     ['doctor', 'each finding, and what to do'],
     ['doctor --bridge br0 --data-dir /srv/godwit', 'before godwit init with the same options'],
     ['doctor --move mast', 'and whether a running guest moves to mast and back'],
+    ['doctor --bundle report.tar.gz --host hill/mast', 'for a bug report about mast'],
     ['doctor -o json', 'as JSON'],
   ],
   timeout: '15s',
@@ -38,6 +46,10 @@ export const DOCTOR: Command = {
 }
 
 async function diagnose(session: Session): Promise<number> {
+  const [bundle, host] = [session.text('bundle'), session.text('host')]
+  if (bundle === undefined && host !== undefined) usage('--host needs --bundle')
+  if (bundle !== undefined && session.text('move') !== undefined) usage('--bundle excludes --move')
+  if (bundle !== undefined) return (await import('../doctor/bundle.ts')).writeBundle(session, bundle, host)
   const { config } = await session.readConfig()
   const [{ findingsOf }, { factsOf }] = await Promise.all([
     import('../doctor/checks.ts'),

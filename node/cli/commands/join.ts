@@ -94,22 +94,18 @@ export const JOIN: Command = {
 }
 
 /** Undefined if the operator does not want a new site. */
-async function join(
-  session: Session,
-  { config }: Read,
-  token: Token,
-  site: string,
-): Promise<Join | undefined> {
+async function join(session: Session, read: Read, token: Token, site: string): Promise<Join | undefined> {
+  const [{ config }, name] = [read, nameFor(read, token)]
   const [{ joinMesh }, { encodeToken }] = await Promise.all([
     import('../../cluster/data-folder/init.ts'),
     import('../../../protocols/join/token.ts'),
   ])
-  const options = { token: encodeToken({ site: undefined, ...token }), site, name: config.name }
+  const options = { token: encodeToken({ site: undefined, ...token }), site, name }
   const first: Outcome<Join> = await joinMesh(config, {
     ...options,
     asksAboutSite: isAtTerminal(session) && token.site === undefined,
   })
-  if (!first.ok) advise(session, first.failure, `${site}/${config.name}`)
+  if (!first.ok) advise(session, first.failure, `${site}/${name}`)
   if (first.ok || first.failure.code !== 'SITE_NEW') return must(first)
   const { sites } = first.failure
   if (!(await isYes(session, `The mesh has no site named ${site}, only ${sites.join(', ')}. Create it?`))) {
@@ -119,6 +115,10 @@ async function join(
   const { sitesBefore: _, ...joined } = must(await joinMesh(config, options))
   return joined
 }
+
+/** A name that an operator has configured comes before that in the token, and that before the host name. */
+export const nameFor = ({ config, origins }: Read, token: Token): string =>
+  origins.name === 'default' ? (token.name ?? config.name) : config.name
 
 /** What the failure alone does not tell an operator who joins. */
 function advise(session: Session, failure: Failure, name: string): void {

@@ -1,11 +1,16 @@
 /** Commands on tokens: for peers, for operators at other machines, and for the status endpoints. */
+import { flagOf } from '../../base/config/config-keys.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
+import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
+
+/** All peers are asked for the site's log and for points, and some may not answer. */
+const SPARE_MS = 90_000
 
 export const TOKEN_COMMANDS: readonly Command[] = [
   {
@@ -31,17 +36,38 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       },
       { flags: '--limited', summary: 'the site that the peer founds reads and changes only itself' },
       { flags: '--trusted', summary: 'that site has all rights, although new sites are limited' },
+      {
+        flags: '--sites <file>',
+        summary: 'a token for each row of this CSV file, by its columns name and host; the sites are limited',
+        file: 'read',
+      },
+      {
+        flags: '--to <folder>',
+        summary: 'with --sites: gets a folder with the file token for each row',
+        file: 'written',
+      },
+      {
+        flags: '--replaces <peer>',
+        summary: 'the peer is a spare for this dead host, and gets its name and its VMs',
+        complete: 'peer',
+      },
+      { flags: '--force', summary: 'with --replaces: you know that the host is off, or reaches no client' },
+      { ...DRY_RUN, summary: 'with --replaces: only say what would be lost' },
+      YES_AT_TERMINAL,
       ...SCOPE_FLAGS,
       FOR,
       {
         flags: '--expiry <duration>',
-        summary: 'how long the token is valid; default: 3h, for a viewer until it is revoked',
+        summary:
+          'how long the token is valid; default: 3h, with --replaces 3d, with --sites 1y, for a viewer until it is revoked',
       },
     ],
     examples: [
       ['token create', 'valid for any site, for three hours'],
       ['token create --site shop-17 --limited', 'the new site commands only itself'],
       ['token create --site hill --expiry 10m > token', 'valid for site hill, for ten minutes'],
+      ['token create --sites shops.csv --to boxes', 'for boxes that join without a keyboard'],
+      ['token create --replaces shop-17/box --force > token', 'for the spare of a dead host'],
       [
         'token create --role operator --project retail --site hill > token',
         'for the VMs of one project at one site',
@@ -52,12 +78,15 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       ],
     ],
     timeout: '10s',
-    run(session) {
+    async run(session) {
+      checkCompanions(session)
       const [role = 'peer', scope] = [session.text('role'), scopeOf(session)]
       const isForPage = role === 'viewer' && scope === undefined
       if (session.text('for') !== undefined && (role === 'peer' || isForPage))
         usage("--for ends an operator's rights; --expiry ends this token")
       if (role === 'peer') return createForPeer(session)
+      if ((session.text('sites') ?? session.text('replaces')) !== undefined)
+        usage('--sites and --replaces are for tokens of peers')
       if (session.has('limited') || session.has('trusted'))
         usage('--limited and --trusted are for tokens of peers')
       if (isForPage) return createForViewer(session)
@@ -92,6 +121,20 @@ export const TOKEN_COMMANDS: readonly Command[] = [
   },
 ]
 
+function checkCompanions(session: Session): void {
+  const given = (name: string): boolean => session.has(name) || session.text(name) !== undefined
+  for (const [flag, needed] of [
+    ['to', 'sites'],
+    ['sites', 'to'],
+    ['force', 'replaces'],
+    ['dryRun', 'replaces'],
+  ] as const)
+    if (given(flag) && !given(needed)) usage(`--${flagOf(flag)} needs --${needed}`)
+  const [one, other] = ['replaces', 'sites', 'site'].filter(given)
+  if (other !== undefined) usage(`--${one} excludes --${other}`)
+  if (given('replaces') && (given('limited') || given('trusted'))) usage('a spare has the rights of its site')
+}
+
 const expiryOf = (text: string): number =>
   parseDuration(text) ?? usage(`--expiry ${text}: write a duration: 10m, 3h, 90d`)
 
@@ -100,14 +143,38 @@ async function createForPeer(session: Session): Promise<number> {
   if (session.text('project') !== undefined || session.has('mesh'))
     usage('--project and --mesh say where a role holds: add --role viewer, operator or admin')
   const site = session.text('site')
-  const expiryMs = expiryOf(session.text('expiry') ?? '3h')
   if (session.has('limited') && session.has('trusted')) usage('--limited excludes --trusted')
+  const [expiry, host, table] = ['expiry', 'replaces', 'sites'].map((flag) => session.text(flag))
+  if (host !== undefined) return createForSpare(session, host, expiryOf(expiry ?? '3d'))
+  if (table !== undefined)
+    return (await import('../boxes/site-tokens.ts')).writeSiteTokens(session, table, expiryOf(expiry ?? '1y'))
+  const expiryMs = expiryOf(expiry ?? '3h')
   const limited = session.has('trusted') ? false : session.has('limited') || undefined
   const answered = await session.ask('token.create', { site, expiryMs, limited })
   const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one peer${site === undefined ? '' : ` to site ${site}`} until ${expiresAt}`,
     `on the new peer: godwit join --site ${site ?? 'NAME'}, with the token on standard input`,
+  ])
+}
+
+async function createForSpare(session: Session, name: string, expiryMs: number): Promise<number> {
+  const { explainSpare } = await import('../boxes/spare-losses.ts')
+  const timeoutMs = session.timeoutOr(SPARE_MS)
+  const plan = await session.ask('token.create-spare', { name, expiryMs, dryRun: true }, timeoutMs)
+  const place = `${plan.value.site}/${plan.value.host}`
+  for (const line of explainSpare(plan.value)) session.note(line)
+  if (session.has('dryRun')) {
+    if (!session.isText) await session.show('token-created', plan)
+    return 0
+  }
+  const force = session.has('force')
+  if (force && !(await agreed(session, `Make a token for a spare that replaces ${place}?`))) return 1
+  const answered = await session.ask('token.create-spare', { name, expiryMs, force }, timeoutMs)
+  const { expiresAt, id } = answered.value
+  return print(session, answered, [
+    `token ${id} admits a spare in place of ${place} until ${expiresAt}, unless ${place} answers before`,
+    'on the spare: a file named token in /etc/godwit/join or on a USB stick labelled GODWIT, or godwit join',
   ])
 }
 

@@ -15,7 +15,8 @@ export const UP: Command = {
   worksOn: 'the host whose peer it runs',
   summary: 'Run the peer in the foreground',
   about:
-    'SIGTERM and Ctrl-C stop the peer within 20 s. Its VMs keep running, and the next `godwit up` manages them again.',
+    'SIGTERM and Ctrl-C stop the peer within 20 s. Its VMs keep running, and the next `godwit up` manages them again. ' +
+    'On a host without a mesh it first joins with the file token in /etc/godwit/join, or on a volume labelled GODWIT.',
   options: CONFIG_OPTIONS,
   examples: [
     ['up', 'with the configuration file, or with the defaults'],
@@ -101,7 +102,14 @@ export const TOOL_COMMANDS: readonly Command[] = [
 const POOL_THREADS = 128
 
 async function runPeer(session: Session): Promise<number> {
-  const { config } = await session.readConfig()
+  let { config } = await session.readConfig()
+  const { openLog } = await import('../../base/log.ts')
+  const stopped = session.io.stopped()
+  if ((await import('../boxes/join-files.ts')).mayHaveJoinFiles(config.joinDir)) {
+    const { joinAtFirstBoot } = await import('../boxes/first-boot.ts')
+    if (!(await joinAtFirstBoot(session, openLog(config.log.level), stopped))) return 0
+    config = (await session.readConfig()).config
+  }
   // libuv has read it long before the configuration is known.
   if (Object.keys(config.pools).length > 0 && !('UV_THREADPOOL_SIZE' in process.env)) {
     const env = { MALLOC_ARENA_MAX: '2', ...process.env, UV_THREADPOOL_SIZE: String(POOL_THREADS) }
@@ -113,7 +121,7 @@ async function runPeer(session: Session): Promise<number> {
   }
   // They hold secrets, and QEMU and every other program of the peer would inherit them.
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
-  const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])
+  const { up } = await import('../../peer.ts')
   const log = openLog(config.log.level)
   const { noteCrash } = await import('../../cluster/data-folder/crash-file.ts')
   logBugs(log, (error) => noteCrash(config.dataDir, error))
@@ -122,7 +130,7 @@ async function runPeer(session: Session): Promise<number> {
     log.debug({ error: String(error) }, 'the peer has the priority of its guests'),
   )
   const { startPeer } = await import('../../start.ts')
-  must(await up(config, log, startPeer, session.io.stopped()))
+  must(await up(config, log, startPeer, stopped))
   return 0
 }
 

@@ -15,7 +15,15 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 
-type Recipient = { readonly site: string; readonly project?: string | undefined }
+/** `escrow`: another site, whose hosts can add a spare to the recipients. */
+type Recipient = {
+  readonly site: string
+  readonly project?: string | undefined
+  readonly escrow?: string | undefined
+}
+
+/** One of them may be down when the spare starts. */
+const ESCROW_HOSTS = 2
 
 type Order = Recipient & {
   /** Only the secrets that it refers to are read; without it, all. */
@@ -34,7 +42,7 @@ export function secretSealer(
 ): (order: Order) => Promise<string | undefined> {
   const read = new Map<string, Promise<string>>()
   let peers: Promise<Answer<'peer.list'>> | undefined
-  return async ({ folder, project, secrets, site, userData }) => {
+  return async ({ escrow, folder, project, secrets, site, userData }) => {
     const names = userData === undefined ? Object.keys(secrets) : secretNamesIn(userData)
     if (names.length === 0) return undefined
     const cwd = resolve(session.io.cwd, folder)
@@ -52,7 +60,7 @@ export function secretSealer(
       )
     }
     peers ??= session.get('peer.list', { fresh: false })
-    const sealed = await sealFor(await peers, { site, project }, values, session.io.newKey)
+    const sealed = await sealFor(await peers, { site, project, escrow }, values, session.io.newKey)
     if (userData === undefined) return sealed
     const filled = fillSecrets(userData, values)
     const why = 'why' in filled ? filled.why : whyTooLong(withSealed(userData, sealed))
@@ -63,14 +71,18 @@ export function secretSealer(
 /** @throws GodwitError NOT_FOUND for a site without peers */
 export async function sealFor(
   peers: Answer<'peer.list'>,
-  { project = DEFAULT_PROJECT, site }: Recipient,
+  { escrow, project = DEFAULT_PROJECT, site }: Recipient,
   values: SecretValues,
   newKey = (): Buffer => randomBytes(32),
 ): Promise<string> {
-  const hosts = peers
-    .filter((peer) => peer.site === site && !peer.unaccepted)
-    .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
-  if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })
+  const hostsOf = (name: string): typeof peers => {
+    const found = peers.filter((peer) => peer.site === name && !peer.unaccepted)
+    if (found.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name })
+    return found.toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
+  }
+  // First, because a host that is added to a full envelope replaces the last.
+  const escrows = escrow === undefined || escrow === site ? [] : hostsOf(escrow).slice(0, ESCROW_HOSTS)
+  const hosts = [...escrows, ...hostsOf(site)]
   const { sealingKeyOf } = await import('../../../protocols/libp2p/sealing-keys.ts')
   return seal(
     values,

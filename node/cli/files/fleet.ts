@@ -102,6 +102,9 @@ async function plan(world: World, all: Written): Promise<Plan> {
     ...drift.map((each) => withOutlook(each, written, changes.length > 0)),
     ...ofSites(absent, 'skipped', 'not in the mesh yet'),
   ]
+  changes.push(
+    ...ofSites(await sitesWithNewHosts(session, current), 'change', 'secrets', 'sealed for its new hosts'),
+  )
   if (isForeign) changes.push(...differences(null, 'yours', 'signature'))
   if (base.ahead.some((site) => rows.has(site)) && candidate === undefined)
     changes.push(...ofSites(base.ahead, 'change', 'revision', 'one that the log has'))
@@ -178,6 +181,22 @@ const ofSites = (
   key: string,
   file: unknown = null,
 ): Difference[] => (sites.length === 0 ? [] : [{ kind, key, live: null, file, sites }])
+
+/** Sites with secrets, all of whose hosts have joined since those were sealed. A rollback has the envelopes of its original. */
+async function sitesWithNewHosts(
+  session: World['session'],
+  current: Revision | undefined,
+): Promise<string[]> {
+  const sealed = Object.entries(current?.sites ?? {}).flatMap(([site, row]) => (row.sealed ? site : []))
+  if (current === undefined || sealed.length === 0) return []
+  const history = await session.get('fleet.history', { name: current.fleet })
+  const { publishedAt } =
+    history.find(({ revision }) => revision === (current.restores ?? current.number)) ?? {}
+  const bySite = Map.groupBy(await session.get('peer.list', { fresh: false }), ({ site }) => site)
+  return sealed.filter(
+    (site) => publishedAt && bySite.get(site)?.every(({ joinedAt = '' }) => joinedAt > publishedAt),
+  )
+}
 
 /** Rows of shops that have yet to join. A name is rather misspelt if it resembles a site without a row, and then pruning would stop that site. */
 function absentSites(world: World, { sites }: Written, prune: readonly string[]): string[] {
@@ -276,12 +295,13 @@ async function sealedRows({ seal }: World, { project, sites, source }: Written):
   const rows = new Map<string, SiteRow>()
   for (const {
     name,
-    rendered: { secrets, spec },
+    rendered: { escrow, secrets, spec },
     values,
   } of sites) {
     const sealed = await seal({
       site: name,
       project,
+      escrow,
       secrets,
       folder: source.folder,
       userData: spec.cloudInit?.userData ?? '',

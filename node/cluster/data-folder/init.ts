@@ -2,7 +2,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { newSiteId, newUlid } from '../../../protocols/ids.ts'
-import { decodeToken } from '../../../protocols/join/token.ts'
+import { decodeToken, type Token } from '../../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { key } from '../../../storage/keyspace.ts'
@@ -81,7 +81,14 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
     }
     // Imported here, because `init` needs no network: without these packages it takes half the time.
     const { requestJoin } = await import('../../../protocols/libp2p/join-listener.ts')
-    const welcome = await requestJoin({ token, privateKey, hello, timeoutMs: JOIN_MS })
+    const askAt = (at: Partial<Token>) =>
+      requestJoin({ token: { ...token, ...at }, privateKey, hello, timeoutMs: JOIN_MS })
+    let welcome = await askAt({})
+    for (const deputy of token.deputies ?? []) {
+      // Any other failure is an answer, or the issuer may have admitted this peer.
+      if (welcome.ok || welcome.failure.code !== 'PEER_UNREACHABLE' || mayHaveAdmitted(welcome.failure)) break
+      welcome = await askAt(deputy)
+    }
     if (!welcome.ok) {
       if (!mayHaveAdmitted(welcome.failure)) await write(store, [attemptsOp(before)])
       return failed(explainExpired(welcome.failure, token.expiresMs))

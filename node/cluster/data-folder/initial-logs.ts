@@ -2,7 +2,7 @@
 import type { Dice } from '../../../protocols/clock.ts'
 import { recoverOwner } from '../../../storage/raft-log.ts'
 import { quarantineOps } from '../../../storage/raft-salvage.ts'
-import { type Identity, notLeftOp } from '../../../storage/records.ts'
+import { type Identity, notLeftOp, spareNoticeOp } from '../../../storage/records.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 import { foundAlone, groupsFounded, MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 
@@ -26,5 +26,6 @@ export function initialLogs(
     ...(keepsSite ? [] : quarantine(site)),
     ...found(foundsSite && !keepsSite),
     notLeftOp,
+    spareNoticeOp(undefined),
   ]
 }

@@ -6,7 +6,8 @@
  *
  * A removed peer is not ready and refuses every change. Its VMs go on under their grants. No other peer accepts its messages, so it can
  * harm no group. The removal is not written down: after a second `join` the log is replayed, and passes through the removal again. Only a
- * peer that left by `godwit leave` is stopped, and does not start again.
+ * peer that left by `godwit leave` is stopped, and does not start again. One that a spare has replaced ends its guests, and keeps the
+ * message on disk, so that a boot without a network starts none.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
@@ -15,7 +16,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { PROTOCOL, removed as removedMessage, type Removed } from '../../../protocols/removal/messages.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Events } from '../../base/events/event-log.ts'
-import { type Identity, leftOp } from '../../../storage/records.ts'
+import { type Identity, leftOp, spareNoticeIn, spareNoticeOp } from '../../../storage/records.ts'
 import type { Store } from '../../../storage/store.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import type { MeshAuthority } from '../agreement/mesh-authority.ts'
@@ -23,7 +24,7 @@ import type { Group } from '../raft/group.ts'
 import { nameOrId } from '../../state/peer-names.ts'
 
 type Peers = Pick<MeshState, 'peers' | 'removed'>
-type Details = { readonly atMs: number; readonly by: string }
+type Details = { readonly atMs: number; readonly by: string; readonly isReplaced?: boolean }
 
 type MeshLog = Pick<Group<MeshState, never>, 'state' | 'generation' | 'appliedIndex'>
 
@@ -48,18 +49,24 @@ export function removalOf(
   message: Removed | undefined,
 ): Details | undefined {
   const record = mesh.peers[self] === undefined ? mesh.removed?.[self] : undefined
-  if (record !== undefined) return { atMs: record.atMs, by: nameIn(mesh, record.by) }
+  if (record !== undefined) return detailsOf({ ...record, by: nameIn(mesh, record.by) })
   if (message === undefined || !isAhead(message, own)) return undefined
-  return { atMs: message.atMs, by: message.by }
+  return detailsOf(message)
 }
+
+const detailsOf = ({ atMs, by, isReplaced }: Details): Details => ({
+  atMs,
+  by,
+  ...(isReplaced && { isReplaced }),
+})
 
 /** The message for each removed peer that tries to connect. */
 export function removalNotices(mesh: Peers, position: Position): ReadonlyMap<PeerId, Uint8Array> {
   const parted = Object.values(mesh.removed ?? {}).filter(({ id }) => mesh.peers[id] === undefined)
   return new Map(
-    parted.map(({ id, atMs, by }) => [
-      id,
-      removedMessage.encode({ ...position, atMs, by: nameIn(mesh, by) }),
+    parted.map((each) => [
+      each.id,
+      removedMessage.encode({ ...position, ...detailsOf({ ...each, by: nameIn(mesh, each.by) }) }),
     ]),
   )
 }
@@ -75,6 +82,7 @@ export class Removal {
   #isLeaving = false
   #isWritten = false
   #isReported = false
+  #isNoticeKept: boolean
 
   /** `left`: this peer has left by its own command, and that is on disk: it should stop. */
   constructor(
@@ -88,6 +96,8 @@ export class Removal {
     this.#ports = ports
     this.#mesh = mesh
     this.#left = left
+    this.#message = spareNoticeIn(ports.store)
+    this.#isNoticeKept = this.#message !== undefined
     ports.transport.serve(PROTOCOL, {
       frame: (from, frame) => {
         const message = removedMessage.decode(frame)
@@ -104,6 +114,10 @@ export class Removal {
     if (details === undefined) return undefined
     const { atMs, by } = details
     return { code: 'REMOVED', by, at: new Date(atMs).toISOString(), site: this.#identity.siteName }
+  }
+
+  isReplaced(): boolean {
+    return this.#details()?.isReplaced === true
   }
 
   /** Also after `godwit leave`, which its own log may never show. */
@@ -136,6 +150,15 @@ export class Removal {
     if (this.#details() === undefined) this.#isReported = false
     else if (this.#isLeaving) this.#leave()
     else this.#report()
+    this.#keepNotice()
+  }
+
+  #keepNotice(): void {
+    const details = this.#details()
+    if (this.#isNoticeKept || details?.isReplaced !== true) return
+    this.#isNoticeKept = true
+    const notice = this.#message ?? { ...positionOf(this.#mesh()), ...details }
+    this.#ports.store.write([spareNoticeOp(notice)], true, ({ ok }) => (this.#isNoticeKept = ok))
   }
 
   /** Written down, so that this peer does not start again as a member. */

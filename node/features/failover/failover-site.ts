@@ -9,6 +9,7 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { attempt, parallel, poll, type Routine, sleep, within } from '../../base/routine.ts'
+import type { SiteGroup } from '../../cluster/agreement/agreement.ts'
 import { successorLog } from '../../cluster/data-folder/recover.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
@@ -56,26 +57,28 @@ export const FAILOVER_SITE = {
   },
 
   *'failover.recover'(context, { params }) {
-    const { agreement, config, ports } = context
-    const { mesh, site } = agreement
+    const { agreement, config } = context
+    const { site } = agreement
     const read = yield* attempt(catchUp(context, 'site'))
     const vm = site.state.vms[params.name]
     if (read.ok) return {}
     if (vm === undefined || !mayRecover(context, vm.host) || !isHostLost(context, vm.host))
       refuse(read.failure)
-    const terms = { mesh: mesh.state, wallMs: ports.clock.wallMs() }
-    site.recover((owner, held) => successorLog(site.name, config.identity, owner, held, terms, ports.dice))
-    const generation = printGeneration(site.generation)
-    ports.events.record('log-recovered', {
-      group: site.name,
-      generation,
-      host: uniqueNameOf(context, vm.host),
-    })
+    recoverWithout(context, site, vm.host)
     const isWritable = (): boolean => site.role === 'leader' && !isUnheard(site.state, config.identity.peer)
     if (yield* poll(LEAD_MS, isWritable)) return {}
     refuse({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })
   },
 } satisfies Handlers
+
+/** `raft recover` of a site's log or of a copy of one, without a restart. */
+export function recoverWithout(context: Context, log: SiteGroup, lost: PeerId): void {
+  const { agreement, config, ports } = context
+  const terms = { mesh: agreement.mesh.state, wallMs: ports.clock.wallMs() }
+  log.recover((owner, held) => successorLog(log.name, config.identity, owner, held, terms, ports.dice))
+  const generation = printGeneration(log.generation)
+  ports.events.record('log-recovered', { group: log.name, generation, host: uniqueNameOf(context, lost) })
+}
 
 /** A site that cannot be written gets a fork, so an election or a handover is waited for while enough voters answer. */
 function* readsLog(context: Context): Routine<boolean> {

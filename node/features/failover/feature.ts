@@ -1,12 +1,15 @@
 /**
  * Brings VMs back after their host or site is lost. Start with failover-plan.ts and failover.ts, which answer `vm failover`. lost-site/
- * does the same for a whole site, and pairing/ keeps the standby copies from which a VM fails over without an operator.
+ * does the same for a whole site, spares/ for a box that replaces a host, and pairing/ keeps the standby copies from which a VM fails over without an operator.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { FAILOVER_PLAN } from './failover-plan.ts'
 import { FAILOVER } from './failover.ts'
 import { SITE_RECOVERY } from './lost-site/recover.ts'
 import { REMAINS } from './lost-site/remains.ts'
+import { SPARES } from './spares/replacement.ts'
+import { SPARE_SITE_LOG } from './spares/site-log.ts'
+import { SPARE_TOKENS } from './spares/token.ts'
 import { STANDBY } from './standby.ts'
 import type { Context } from './context.ts'
 
@@ -17,5 +20,8 @@ export const FEATURE = {
     ...FAILOVER_PLAN,
     ...FAILOVER,
     ...STANDBY,
+    ...SPARE_TOKENS,
+    ...SPARE_SITE_LOG,
   },
+  loops: [SPARES],
 } satisfies Feature<Context>

@@ -4,6 +4,7 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { FLEET_HOST_WORK } from './host-work.ts'
+import { KEEPERS } from './keepers.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
 import { REVISION_LEASES } from './revisions.ts'
 import { ROLLOUTS } from './rollout-leader.ts'
@@ -20,5 +21,5 @@ export const FEATURE = {
     ...FLEET_HOST_WORK,
     ...FLEET_ORDERS,
   },
-  loops: [ROLLOUTS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
+  loops: [ROLLOUTS, KEEPERS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
 } satisfies Feature<Context>

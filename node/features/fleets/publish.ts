@@ -133,7 +133,11 @@ function* publish(
 }
 
 /** One peer each of other sites: unmetered ones first, and then those that need the images soonest. */
-function chooseHolders(context: Context, { fleet, sites }: Revision, without: readonly PeerId[]): PeerId[] {
+export function chooseHolders(
+  context: Context,
+  { fleet, sites }: Revision,
+  without: readonly PeerId[],
+): PeerId[] {
   const { state } = context.agreement.mesh
   const [metered, heard] = [meteredSites(state.peers), heardOf(context, fleet)]
   const waveOf = (site: string): number =>
@@ -163,10 +167,16 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
   return yield* keep(context, file, [...new Set(holders.flat())], true)
 }
 
-/** Has other peers fetch the revision from this one, and adds up their progress. */
-function* keepAt(context: Context, file: DiskImage, { images }: Revision, peers: readonly PeerId[]) {
-  const { agreement, config } = context
-  const params = { file, from: config.identity.peer }
+/** Has peers fetch the revision, and adds up their progress. */
+export function* keepAt(
+  context: Context,
+  file: DiskImage,
+  { images }: Revision,
+  peers: readonly PeerId[],
+  from = context.config.identity.peer,
+) {
+  const { agreement } = context
+  const params = { file, from }
   const replies = yield* parallel(peers, function* (id) {
     // The mesh's log does not name them yet.
     offer(context, id, [file, images])

@@ -36,12 +36,19 @@ export function updateJoinListener(issuer: Issuer): void {
   const open =
     isMember &&
     Object.values(tokens).some(
-      ({ expiresMs, issuer: by, operator }) =>
-        by === config.identity.peer && operator !== true && expiresMs > ports.clock.wallMs(),
+      (token) =>
+        admitsWith(token, config.identity.peer) &&
+        token.operator !== true &&
+        token.expiresMs > ports.clock.wallMs(),
     )
   if (open) listenForJoins(issuer, () => {})
   else ports.joinListener.close()
 }
+
+export const admitsWith = (
+  { deputies = [], issuer }: { readonly issuer: PeerId; readonly deputies?: readonly PeerId[] },
+  peer: PeerId,
+): boolean => issuer === peer || deputies.includes(peer)
 
 export function listenForJoins(issuer: Issuer, done: Done<unknown>): void {
   const runner = issuer.bugs.runner('a join')
@@ -61,6 +68,10 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
   if (isRepeated) refuseIf(otherNames(state, from, hello))
   const secretHash = ports.secrets.hash(hello.secret)
   refuseIf(refusesNewSite(state, hello, secretHash))
+  // The mesh's leader is about to revoke this token.
+  if (!isRepeated && ports.transport.connected().includes(state.spares?.[hello.tokenId]?.host ?? ''))
+    refuse({ code: 'TOKEN_REFUSED', why: 'revoked' })
+  const { peer: self } = config.identity
   const admission = (yield* proposeMesh(issuer, {
     kind: 'admit',
     tokenId: hello.tokenId,
@@ -72,6 +83,7 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
     newSite: newSiteId(ports.dice),
     addresses: hello.addresses,
     ...(repeats !== undefined && level >= REPEATED_JOINS && { repeats }),
+    ...(state.tokens[hello.tokenId]?.deputies?.includes(self) && { deputy: self }),
   })) as Admission
   const { peers, sites } = agreement.mesh.state
   // The log gets a new address of this peer some seconds late, and the new peer may have no other way into the mesh.

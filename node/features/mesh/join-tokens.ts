@@ -1,15 +1,27 @@
 /** Join tokens. A token's secret is shown once and stored nowhere: the mesh's group has its hash, and admits one peer for it. */
-import { ENDED_TOKENS, SITE_RIGHTS } from '../../../protocols/features.ts'
+import { ENDED_TOKENS, SITE_RIGHTS, UNATTENDED } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { ADDRESSES_MAX } from '../../../protocols/join/messages.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
+import { DEPUTIES_MAX } from '../../../protocols/limits.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
+import { namesSigners } from '../../state/signers.ts'
+import { isTrusted } from '../../state/site-rights.ts'
+import type { Spare } from '../../state/spares.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { findCurrent, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { listenForJoins } from './join-listener.ts'
 import { showTokens } from './show.ts'
 import { newToken } from './viewer-tokens.ts'
-import { siteNamed } from '../../state/mesh.ts'
+import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import type { Context, Handlers } from './context.ts'
+
+/** A token that lasts longer waits in a box, and its issuer may be gone by the time it is used. */
+const SHELF_MS = 7 * 86_400_000
 
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
@@ -20,39 +32,71 @@ export const JOIN_TOKENS = {
   },
 
   *'token.create'(context, { params }) {
-    const { limited, site } = params
-    const { agreement, config, ports } = context
-    const { mesh } = config.identity
-    yield* checkTrust(context, site, limited)
-    const { secret, ...made } = newToken(context, params)
-    const { expiresMs, id, issuer } = made
-    yield* proposeMesh(context, {
-      kind: 'token-create',
-      ...made,
-      siteName: site,
-      ...(limited !== undefined && agreement.mesh.level >= SITE_RIGHTS && { limited }),
-      ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
-    })
-    // The token contains the join listener's addresses, which are known once it is open.
-    const opened = yield* attempt(waitFor((done) => listenForJoins(context, done)))
-    if (!opened.ok) {
-      // Its secret was never shown. Unless revoked it would be listed as usable.
-      yield* attempt(proposeMesh(context, { kind: 'token-revoke', id }))
-      refuse(opened.failure)
-    }
-    const addresses = ports.joinListener.addresses()
-    const token = encodeToken({
-      mesh,
-      id,
-      secret,
-      issuer,
-      addresses,
-      expiresMs,
-      ...(site !== '' && { site }),
-    })
-    return { token, id, expiresAt: new Date(expiresMs).toISOString() }
+    yield* checkTrust(context, params.site, params.limited)
+    return yield* createJoinToken(context, params)
+  },
+
+  *'token.listen'(context) {
+    yield* waitFor((done) => listenForJoins(context, done))
+    return { addresses: context.ports.joinListener.addresses().slice(0, ADDRESSES_MAX) }
   },
 } satisfies Handlers
+
+export function* createJoinToken(
+  context: Context,
+  params: Params<'token.create'>,
+  spare?: Omit<Spare, 'id' | 'peer'>,
+): Routine<Answer<'token.create'>> {
+  const { expiryMs, limited, name, site } = params
+  const { agreement, config, ports } = context
+  const { secret, ...made } = newToken(context, params)
+  const { expiresMs, id, issuer } = made
+  const isForShelf = expiryMs > SHELF_MS && agreement.mesh.level >= UNATTENDED
+  const deputies = isForShelf ? chooseDeputies(context, site) : []
+  yield* proposeMesh(context, {
+    kind: 'token-create',
+    ...made,
+    siteName: site,
+    ...(limited !== undefined && agreement.mesh.level >= SITE_RIGHTS && { limited }),
+    ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
+    ...(isForShelf && { deputies }),
+    ...(spare && { spare }),
+  })
+  // The token contains the join listener's addresses, which are known once it is open.
+  const opened = yield* attempt(waitFor((done) => listenForJoins(context, done)))
+  if (!opened.ok) {
+    // Its secret was never shown. Unless revoked it would be listed as usable.
+    yield* attempt(proposeMesh(context, { kind: 'token-revoke', id }))
+    refuse(opened.failure)
+  }
+  const listening = yield* parallel(deputies, function* (peer) {
+    const answer = yield* attempt(ask(context, peer, 'token.listen', {}))
+    return answer.ok ? [{ issuer: peer, ...answer.value }] : []
+  })
+  const token = encodeToken({
+    mesh: config.identity.mesh,
+    id,
+    secret,
+    issuer,
+    addresses: ports.joinListener.addresses(),
+    expiresMs,
+    name,
+    ...(site !== '' && { site }),
+    ...(isForShelf && { deputies: listening.flat() }),
+  })
+  return { token, id, expiresAt: new Date(expiresMs).toISOString() }
+}
+
+/** Hosts of this site, then voters of the mesh, which new peers are most likely to reach. A site with signers admits its hosts itself. */
+function chooseDeputies({ agreement: { mesh }, config, observation }: Context, siteName: string): PeerId[] {
+  const { peer: self, site } = config.identity
+  const isClosed = namesSigners(mesh.state, siteNamed(mesh.state, siteName)?.id ?? '')
+  const voters =
+    isClosed || !isTrusted(mesh.state, self) ? [] : mesh.status().configuration.voters.map(peerOf)
+  return [...new Set([...peersOfSite(mesh.state, site), ...voters])]
+    .filter((peer) => peer !== self && observation.liveness.reaches(peer))
+    .slice(0, DEPUTIES_MAX)
+}
 
 /** A peer has the rights of its site, so the token for a site that exists cannot choose. */
 function* checkTrust(context: Context, name: string, limited: boolean | undefined): Routine {

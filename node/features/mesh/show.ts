@@ -16,6 +16,7 @@ import {
   withBug,
   withFault,
   poolFaultOf,
+  withFailedChecks,
   withPoolFault,
   withUnknownFolder,
 } from '../../observation/own-reports.ts'
@@ -111,6 +112,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
         self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
       ),
       ...withPoolFault(self ? poolFaultOf(ports.drivers, context.vms) : (sample ?? told)?.poolFault),
+      ...withFailedChecks(self ? ports.host.failedChecks?.() : (sample ?? told)?.failedChecks),
       ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
@@ -127,6 +129,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       version: self ? config.version : (sample?.version ?? told?.version ?? ''),
       labels: agreement.site.state.hosts[id]?.labels ?? (self ? { ...config.labels } : {}),
       draining: peer?.draining ?? false,
+      ...(peer?.admitted && { joinedAt: new Date(peer.admitted.atMs).toISOString() }),
       ...(isUnaccepted(context, id) && { unaccepted: true }),
       roles: roles(id),
       reported: host !== undefined || sample !== undefined,

@@ -4,6 +4,7 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { ALERT_DELIVERY, ALERT_WATCH } from './alert-loops.ts'
+import { BUNDLE } from './bundle.ts'
 import { CAPACITY } from './capacity.ts'
 import { HISTORY } from './history.ts'
 import { LOAD } from './load.ts'
@@ -18,6 +19,7 @@ export const FEATURE = {
     ...STATUS,
     ...CAPACITY,
     ...ALERT_TEST,
+    ...BUNDLE,
   },
   loops: [ALERT_WATCH, ALERT_DELIVERY],
 } satisfies Feature<Context>

@@ -38,10 +38,12 @@ const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHo
       const isDiskFull =
         sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
       const lacksFolder = sample?.unknownDisksFolder !== undefined
+      const criticalCheck = sample?.failedChecks?.find(({ state }) => state === 'critical')?.name
       const abilities =
         sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
       const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
-      return { ...host, published: { abilities, isDiskFull, lacksFolder, rttMs }, available: why === '', why }
+      const published = { abilities, criticalCheck, isDiskFull, lacksFolder, rttMs }
+      return { ...host, published, available: why === '', why }
     }),
   )
 

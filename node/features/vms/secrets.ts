@@ -28,6 +28,14 @@ export const VM_SECRETS = {
     return { envelope: yield* suspend<string | undefined>((resume) => secrets.share(envelope, host, resume)) }
   },
 
+  *'secrets.hand-over'({ agreement: { mesh }, config, secrets }, { params: { envelope, host } }) {
+    const { site = '', spareFrom } = mesh.state.peers[host] ?? {}
+    const isDue =
+      spareFrom === config.identity.site && mesh.state.sites[site]?.name === audienceOf(envelope).site
+    if (!isDue) return {}
+    return { envelope: yield* suspend<string | undefined>((resume) => secrets.add(envelope, host, resume)) }
+  },
+
   *'secrets.check'({ agreement, secrets }, { params }) {
     refuseIf(agreement.site.lacks(FLEETS))
     yield* waitFor((done) => secrets.open(params, [params.envelope], done))

@@ -18,7 +18,7 @@ export type Condition = {
   readonly holdMs: number
 }
 
-type Peer = Pick<PeerView, 'diskFullAt' | 'draining' | 'name' | 'site' | 'state'> & {
+type Peer = Pick<PeerView, 'diskFullAt' | 'draining' | 'failedChecks' | 'name' | 'site' | 'state'> & {
   /** Compared with most other peers. */
   readonly clockAheadMs?: number | undefined
 }
@@ -82,6 +82,20 @@ const budgetIn =
       return [[name, `site ${budgetSentence(name, worded)}; ${then}`]]
     })
 
+const failedCheck =
+  (states: readonly string[]) =>
+  ({ peers, sites = [] }: Facts): Found[] =>
+    peers
+      .filter((peer) => sites.some(({ name }) => name === peer.site))
+      .flatMap((peer) =>
+        (peer.failedChecks ?? [])
+          .filter(({ state }) => states.includes(state))
+          .map(({ name, state, why }) => [
+            `${placeOf(peer)}/${name}`,
+            `the check ${name} of ${placeOf(peer)} is ${state}: ${why}`,
+          ]),
+      )
+
 const rules = {
   'disk-full': (facts: Facts, { diskFullDays }: AlertLimits): Found[] =>
     ownOf(facts).flatMap((peer) => {
@@ -112,6 +126,8 @@ const rules = {
       const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
     }),
+  'host-check': failedCheck(['warning', 'unknown']),
+  'host-critical': failedCheck(['critical']),
   'budget-low': budgetIn(['short', 'low', 'spent'], 'low'),
   'budget-spent': budgetIn(['spent'], 'spent'),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),

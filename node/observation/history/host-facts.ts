@@ -1,5 +1,5 @@
 /** Port: measurements of this host. Synchronous and cheap, because a sample is taken every SAMPLE_MS. */
-import type { HostSample } from '../../../protocols/telemetry/messages.ts'
+import type { FailedCheck, HostSample } from '../../../protocols/telemetry/messages.ts'
 import type { HostCounters } from './rates.ts'
 import type { Listener } from '../../vm/forwards.ts'
 
@@ -17,6 +17,8 @@ export type HostFacts = {
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** The same of the file system that gets new chunks, which may be a pool's. */
   readonly storeDisk?: HostFacts['disk']
+  /** Absent: the configuration has no `hostChecks`. */
+  readonly failedChecks?: () => FailedCheck[]
   /** `mains` for a host without a battery. */
   power(): 'mains' | 'battery'
   /** What VMs may use unless the configuration says otherwise. Read once, at start. */

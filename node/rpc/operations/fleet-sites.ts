@@ -43,7 +43,10 @@ export type FleetSite = z.infer<typeof fleetSite>
 export const FLEET_SITE_OPERATIONS = {
   'fleet.site': { params: atSite, answer: fleetSite, kind: 'fleet-site', changes: false, askers: 'mesh' },
   'fleet.order': {
-    params: atSite.extend({ order: z.enum(['hold', 'resume', 'reset', 'adopt', 'release']), dryRun: flag }),
+    params: atSite.extend({
+      order: z.enum(['hold', 'resume', 'reset', 'recreate', 'adopt', 'release']),
+      dryRun: flag,
+    }),
     answer: fleetSite,
     kind: 'fleet-site',
     changes: true,

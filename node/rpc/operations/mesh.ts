@@ -28,6 +28,11 @@ import {
   typedName,
 } from './row.ts'
 
+const plainName = z
+  .string()
+  .max(NAME_LENGTH_MAX)
+  .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name is a-z, 0-9 and -, not at its ends')
+
 export const MESH = {
   status: {
     params: nothing,
@@ -119,6 +124,22 @@ export const MESH = {
     changes: true,
   },
 
+  'peer.bundle': {
+    params: z.strictObject({
+      name: typedName.optional().describe('absent: this peer'),
+      profileMs: z.int().min(0).max(30_000).default(5_000).describe('for how long its CPU is profiled'),
+    }),
+    answer: z.object({
+      files: z.record(z.string(), z.base64()).describe('by their names, compressed with gzip'),
+      missing: z.record(z.string(), z.string()).describe('why each other file is not among them'),
+    }),
+    kind: 'bundle',
+    changes: false,
+    reaches: 'files',
+    askers: 'mesh',
+    foundIn: ['mesh'],
+  },
+
   'peer.dial-backs': listOf('dial-back', dialBack),
 
   'site.list': { ...listOf('site', siteView), path: '/v1/sites' },
@@ -149,7 +170,13 @@ export const MESH = {
     params: z.strictObject({
       site: z.string().max(63).default(''),
       limited: z.boolean().optional().describe('of the site that it founds; absent: as for new sites'),
+      name: plainName.optional().describe('of the peer, unless its operator gives another'),
       ...tokenOrder,
+      expiryMs: z
+        .int()
+        .min(1_000)
+        .max(2 * 366 * 86_400_000)
+        .default(3 * 3_600_000),
     }),
     answer: createdToken,
     kind: 'token-created',
@@ -157,11 +184,7 @@ export const MESH = {
   },
   'token.create-viewer': {
     params: z.strictObject({
-      name: z
-        .string()
-        .max(NAME_LENGTH_MAX)
-        .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name is a-z, 0-9 and -, not at its ends')
-        .optional(),
+      name: plainName.optional(),
       expiryMs: z
         .int()
         .min(1_000)

@@ -34,6 +34,13 @@ export const SECRET_QUESTIONS = {
     askers: 'site',
     changes: true,
   },
+  /** The same at the site of their escrow, for a spare that it has ordered. */
+  'secrets.hand-over': {
+    params: z.strictObject({ envelope, host: z.string().max(64) }),
+    answer: z.object({ envelope: envelope.optional() }),
+    askers: 'mesh',
+    changes: true,
+  },
   /** Fails unless this host can open the secrets of a VM that is to move here. */
   'secrets.check': {
     params: z.strictObject({ vm: z.string().regex(VM_ID), name, project: name, envelope }),

@@ -1,19 +1,45 @@
 /** Commands by which peers enter the mesh: its founding, join tokens, and admissions. */
-import { ENDED_TOKENS, OPERATORS, REPEATED_JOINS, SITE_RIGHTS } from '../../../protocols/features.ts'
+import {
+  ENDED_TOKENS,
+  OPERATORS,
+  REPEATED_JOINS,
+  SITE_RIGHTS,
+  UNATTENDED,
+} from '../../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, ulid } from '../../../protocols/ids.ts'
-import { PEERS_MAX, SITES_MAX, TOKENS_MAX, VOTERS_MAX } from '../../../protocols/limits.ts'
+import {
+  PEERS_MAX,
+  SHELF_TOKENS_MAX,
+  SITES_MAX,
+  SPARES_MAX,
+  TOKENS_MAX,
+  VOTERS_MAX,
+} from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { boolean, list, optional, record, type RecordOf, since, text } from '../../../protocols/shape.ts'
 import { type At, meshRow } from '../commands.ts'
-import { addresses, including, type MeshState, secretHash, siteNamed, tokenTerms, wallMs } from '../mesh.ts'
+import {
+  addresses,
+  deputy,
+  including,
+  type MeshState,
+  secretHash,
+  siteNamed,
+  tokenTerms,
+  wallMs,
+} from '../mesh.ts'
 import { ISSUER, itself, OPERATOR } from '../proposers.ts'
 import { rights } from '../rights.ts'
 import { NO_GRANTS } from '../site-rights.ts'
 import { sponsorOf } from '../sponsors.ts'
 import { removedSiteOf } from '../site-removal.ts'
+import { spareFields } from '../spares.ts'
+import { remove } from './peers.ts'
 
 export type Admission = { site: string; founder: boolean; mesh: string }
+type Token = MeshState['tokens'][string]
+type Admit = RecordOf<typeof admitFields>
 
 const admitFields = {
   tokenId: ulid,
@@ -26,6 +52,7 @@ const admitFields = {
   addresses,
   /** The token of an earlier admission of this peer, whose answer it never got. */
   repeats: since(REPEATED_JOINS, optional(ulid)),
+  deputy,
 }
 
 export const ADMISSIONS = {
@@ -76,19 +103,30 @@ export const ADMISSIONS = {
     operator: since(OPERATORS, optional(boolean)),
     rights,
     ...tokenTerms,
+    /** The peer that it admits replaces a host of that site. */
+    spare: since(UNATTENDED, optional(record(spareFields))),
   })({
     by: itself('issuer'),
     uncommitted: 'applied',
-    apply(state, { nowMs, makesRoom = false, operator = false, ...made }) {
+    apply(state, { nowMs, makesRoom = false, operator = false, spare, ...made }) {
       for (const token of Object.values(state.tokens)) {
         // Kept for a day after the end, so that a peer that still uses the token learns why it is refused.
         if (token.expiresMs + 86_400_000 < nowMs) delete state.tokens[token.id]
       }
-      if (makesRoom) forgetEnded(state.tokens, nowMs, TOKENS_MAX - 1)
-      if (Object.keys(state.tokens).length >= TOKENS_MAX) {
-        const firstMs = Math.min(...Object.values(state.tokens).map((token) => token.expiresMs))
+      const max = made.deputies === undefined ? TOKENS_MAX : SHELF_TOKENS_MAX
+      const alike = (): Token[] =>
+        Object.values(state.tokens).filter((token) => !token.deputies === !made.deputies)
+      if (makesRoom) for (const { id } of endedBeyond(alike(), nowMs, max - 1)) delete state.tokens[id]
+      if (alike().length >= max) {
+        const firstMs = Math.min(...alike().map((token) => token.expiresMs))
         const retryAfterMs = makesRoom ? Math.max(0, firstMs - nowMs) : 86_400_000
         return failed({ code: 'RATE_LIMITED', what: { say: 'join-tokens' }, retryAfterMs })
+      }
+      if (spare !== undefined) {
+        if (state.sites[state.peers[spare.host]?.site ?? '']?.name !== made.siteName)
+          return failed({ code: 'NOT_FOUND', what: 'peer', name: spare.host })
+        if (Object.keys(state.spares ?? {}).length >= SPARES_MAX) return failed(tooMany('spares'))
+        state.spares = { ...state.spares, [made.id]: { id: made.id, ...spare } }
       }
       state.tokens[made.id] = { ...made, state: 'open', usedBy: '', ...(operator && { operator }) }
       return ok(undefined)
@@ -106,26 +144,38 @@ export const ADMISSIONS = {
     },
   }),
 
+  /** `peer`: the spare whose work is done. Absent: the token is unused, and stays so. */
+  'spare-end': meshRow({ id: ulid, peer: optional(peerId) })({
+    level: UNATTENDED,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply({ spares = {}, tokens }, { id, peer }) {
+      if (spares[id]?.peer !== peer)
+        return failed({ code: 'STALE', what: 'the spare', expected: 'unchanged', found: 'changed' })
+      delete spares[id]
+      if (tokens[id]?.state === 'open') tokens[id].state = 'revoked'
+      return ok(undefined)
+    },
+  }),
+
   /** `newSite` is the id of the site if `siteName` is a new one. */
   admit: meshRow(admitFields)({ by: ISSUER, uncommitted: 'applied', apply: admit }),
 }
 
 /**
- * Deletes ended tokens until `room` are left. Revoked ones go first, then expired ones by the clock of the client, then
+ * The ended tokens that have to go so that `room` are left. Revoked ones go first, then expired ones by the clock of the client, then
  * used ones, because a peer that has lost the answer to its admission asks again with its token. Among equals the
  * oldest goes first, by id.
  */
-function forgetEnded(tokens: MeshState['tokens'], nowMs: number, room: number): void {
-  const all = Object.values(tokens)
-  const rank = ({ state }: (typeof all)[number]): number =>
-    state === 'revoked' ? 0 : state === 'open' ? 1 : 2
+function endedBeyond(all: readonly Token[], nowMs: number, room: number): Token[] {
+  const rank = ({ state }: Token): number => (state === 'revoked' ? 0 : state === 'open' ? 1 : 2)
   const ended = all
     .filter(({ expiresMs, state }) => expiresMs < nowMs || state !== 'open')
     .toSorted((a, b) => rank(a) - rank(b) || (a.id < b.id ? -1 : 1))
-  for (const { id } of ended.slice(0, Math.max(0, all.length - room))) delete tokens[id]
+  return ended.slice(0, Math.max(0, all.length - room))
 }
 
-function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level }: At): Outcome<Admission> {
+function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admission> {
   const { peer, peerName, siteName } = command
   const token = state.tokens[command.tokenId]
   const refuse = (why: 'unknown' | 'used' | 'expired' | 'revoked' | 'site' | 'not-new'): Outcome<Admission> =>
@@ -138,7 +188,7 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
   const earlier = state.tokens[command.repeats ?? '']
   const founds = earlier?.usedBy === peer && earlier.founds === true
   const again = (self: NonNullable<typeof known>): Outcome<Admission> =>
-    ok({ site: self.site, founder: founds || isAlone(state, self), mesh: state.mesh })
+    ok({ site: self.site, founder: founds || (isAlone(state, self) && !self.spareFrom), mesh: state.mesh })
   if (token.state === 'used' && token.usedBy === peer && known !== undefined) return again(known)
   if (token.state !== 'open') return refuse(token.state)
   if (known !== undefined && earlier?.usedBy === peer) {
@@ -158,6 +208,7 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
   }
   if (command.nowMs > token.expiresMs) return refuse('expired')
   if (token.siteName !== '' && token.siteName !== siteName) return refuse('site')
+  if (state.spares?.[token.id] !== undefined) return admitSpare(state, command, token)
   if (Object.keys(state.peers).length >= PEERS_MAX) return failed(tooMany({ say: 'peers' }))
 
   const site = siteNamed(state, siteName)
@@ -197,12 +248,37 @@ function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level 
   token.state = 'used'
   token.usedBy = peer
   if (state.removed !== undefined) delete state.removed[peer]
-  const origin = level >= SITE_RIGHTS && { admitted: { by: sponsorOf(token), atMs: command.nowMs } }
+  const origin = level >= SITE_RIGHTS && originOf(command, token)
   const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses, ...origin }
   state.peers = including(state.peers, admitted)
   const founder = isAlone(state, admitted)
   if (founder && level >= REPEATED_JOINS) token.founds = true
   return ok({ site: siteOfPeer, founder, mesh: state.mesh })
+}
+
+const originOf = ({ deputy: via, nowMs }: Admit, token: Token) => ({
+  admitted: { by: sponsorOf(token), atMs: nowMs, ...(via && { deputy: via }) },
+})
+
+/** It founds no group, also as the only peer of its site: the site's log comes from a copy. */
+function admitSpare(state: MeshState, command: Admit, token: Token): Outcome<Admission> {
+  const { addresses: at, nowMs: atMs, peer: id, peerName } = command
+  const spare = state.spares?.[token.id]
+  const [host, issuer] = [state.peers[spare?.host ?? ''], state.peers[token.issuer]]
+  // An operator has removed the host, or another spare was first.
+  if (spare === undefined || host === undefined || issuer === undefined)
+    return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })
+  if (hasPeer(state, host.site, (each) => each.name === peerName && each !== host))
+    return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${token.siteName}/${peerName}` })
+  remove(state, host.id, { atMs, orphans: spare.vms, by: issuer.id, isReplaced: true })
+  for (const each of Object.values(state.tokens))
+    if (each.issuer === host.id && each.state === 'open') each.state = 'revoked'
+  Object.assign(token, { state: 'used', usedBy: id })
+  spare.peer = id
+  delete state.removed?.[id]
+  const origin = { ...originOf(command, token), spareFrom: issuer.site }
+  state.peers = including(state.peers, { id, name: peerName, site: host.site, addresses: at, ...origin })
+  return ok({ site: host.site, founder: false, mesh: state.mesh })
 }
 
 /** The only peer of a site has the log of its group, or founds the group. */

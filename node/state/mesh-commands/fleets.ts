@@ -5,7 +5,7 @@
  *                 ├──withdraw──▶ withdrawn
  *                 └──publish───▶ superseded
  */
-import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
+import { FLEETS, LAST_COPIES, UNATTENDED } from '../../../protocols/features.ts'
 import { revisionNumber } from '../../../protocols/fleets.ts'
 import { name } from '../../../protocols/ids.ts'
 import { FLEETS_MAX, REVISIONS_KEPT, SITES_MAX } from '../../../protocols/limits.ts'
@@ -63,6 +63,18 @@ export const FLEET_COMMANDS = {
         generation: generationOf(state),
       }
       state.fleets = { ...state.fleets, [names.name]: fleet }
+      return ok(undefined)
+    },
+  }),
+
+  /** Other peers have the images of a revision in place of keepers that were removed. */
+  'fleet-keepers': meshRow({ name, number: revisionNumber, keepers: publishedFields.keepers })({
+    ...OF_FLEET,
+    level: UNATTENDED,
+    apply(state, { keepers, number, ...command }) {
+      const revision = fleetNamed(state, command.name)?.revisions.find((each) => each.number === number)
+      if (revision === undefined) return failed({ code: 'FLEET_CHANGED', fleet: command.name })
+      revision.keepers = keepers
       return ok(undefined)
     },
   }),

@@ -128,8 +128,10 @@ export const PEERS = {
         remove(state, each, { atMs, orphans: each === id ? orphans : 0, ...(by !== undefined && { by }) })
       const isOfEnded = (token: { issuer: string }): boolean =>
         ended.has(token.issuer) || ended.has(sponsorOf(token))
-      for (const token of Object.values(state.tokens).filter(isOfEnded))
-        if (revokes && token.state === 'open') token.state = 'revoked'
+      for (const token of Object.values(state.tokens).filter(isOfEnded)) {
+        const hasDeputy = stolenMs === undefined && token.deputies?.some((each) => state.peers[each])
+        if (revokes && token.state === 'open' && !hasDeputy) token.state = 'revoked'
+      }
       for (const token of Object.values(state.viewerTokens ?? {}).filter(isOfEnded))
         if (stolenMs !== undefined) token.isRevoked = true
       return ok(undefined)
@@ -180,7 +182,11 @@ export const PEERS = {
 }
 
 /** Of a peer or an operator. */
-function remove(state: MeshState, id: string, terms: { atMs: number; orphans: number; by?: string }): void {
+export function remove(
+  state: MeshState,
+  id: string,
+  terms: { atMs: number; orphans: number; by?: string; isReplaced?: true },
+): void {
   const peer = state.peers[id]
   if (peer === undefined) return void delete state.operators?.[id]
   state.peers = without(state.peers, id)

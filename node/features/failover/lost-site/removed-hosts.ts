@@ -48,7 +48,7 @@ export function* askIfLost(context: Context, name: string): Routine<LostGroup[] 
   return [{ name, silent, holder: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } }]
 }
 
-const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
+export const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
   2 * voters.filter((peer) => isRemoved(agreement.mesh.state, peer)).length >= voters.length
 
 function isLed({ agreement, config, observation }: Context, site: string): boolean {

@@ -26,6 +26,16 @@ export type Order = (
   isFirst?: boolean,
 ) => Outcome<Entry | undefined>
 
+const recreate: Order = (site, fleet, newVm) => {
+  const target = targetOf(fleet.head)
+  const gone = fleet.members.find(
+    ({ phase, vm }) => !site.vms[vm] && (phase !== 'creating' || deletedUnder(site, vm)),
+  )
+  return ok(
+    gone && target && { member: newMember(target, gone.index, newVm, gone.index >= fleet.head.count) },
+  )
+}
+
 export const ORDERS = {
   hold: (_, { head }) => ok(head.isHeld ? undefined : { head: { ...head, isHeld: true } }),
 
@@ -45,18 +55,13 @@ export const ORDERS = {
   },
 
   reset(site, fleet, newVm) {
-    const target = targetOf(fleet.head)
     const changed = placedIn(site, fleet).find(
       (each) => isRestored(each) || changesOf(each).some(({ key }) => !isLasting(key)),
     )
-    if (changed !== undefined) return reset(changed)
-    const gone = fleet.members.find(
-      ({ phase, vm }) => !site.vms[vm] && (phase !== 'creating' || deletedUnder(site, vm)),
-    )
-    return ok(
-      gone && target && { member: newMember(target, gone.index, newVm, gone.index >= fleet.head.count) },
-    )
+    return changed === undefined ? recreate(site, fleet, newVm) : reset(changed)
   },
+
+  recreate,
 
   adopt(site, fleet) {
     const target = targetOf(fleet.head)

@@ -172,7 +172,7 @@ type Scope = {
 /** Keys that take no placeholder in a text of some form. */
 const FIXED: readonly (readonly [key: RegExp, text: RegExp, why: string])[] = [
   [
-    /^(fleet|project|defaults|update\.(waves|maxFailed))\b|\.\d+\.replace$/,
+    /^(fleet|project|defaults|escrow|update\.(waves|maxFailed))\b|\.\d+\.replace$/,
     /^/,
     'is the same for all sites, and takes no placeholder',
   ],

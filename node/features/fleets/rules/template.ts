@@ -125,6 +125,9 @@ export const fleetKeys = z.strictObject({
     .default({})
     .describe("by column, the value of an empty cell; `''` leaves out the key that has the placeholder"),
   secrets: secretSources.default({}),
+  escrow: plainName
+    .optional()
+    .describe('a site that can open the secrets too, and hands them to a spare that is ordered there'),
   count: count.prefault(1).describe('VMs at each site: a number, or the keys below'),
   vm: withSizeAlias('memory', vm, withImpliedFirmware).describe(
     'the spec of a VM, without `name` and `project`',

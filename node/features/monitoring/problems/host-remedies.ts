@@ -58,6 +58,24 @@ export const forMissingPool = (on: PeerView): Remedy => ({
   does: 'see its pools',
 })
 
+export const isCritical = ({ failedChecks = [] }: PeerView): boolean =>
+  failedChecks.some(({ state }) => state === 'critical')
+
+export const forHostCheck = (host: PeerView): Remedy => ({
+  next: ['godwit', 'peer', 'show', placeOf(host)],
+  does: 'see what its checks say',
+})
+
+export function forFailingHost(host: PeerView, { peers }: Known): Remedy {
+  const isRefuge = (peer: PeerView): boolean =>
+    peer.site === host.site && peer.state === 'alive' && !peer.witness && !peer.draining && !isCritical(peer)
+  if (host.vms === 0 || !peers.some(isRefuge)) return forHostCheck(host)
+  return {
+    next: ['godwit', 'peer', 'drain', placeOf(host), '--move-vms'],
+    does: 'move its VMs to other hosts',
+  }
+}
+
 /** Undefined unless a site was refused because it is limited. */
 export function forGrant(why: string | undefined, { peers, sites }: Known): Remedy | undefined {
   const [, site, other] = /site (\S+) is limited, and this concerns site ([\w-]+)/.exec(why ?? '') ?? []

@@ -43,7 +43,13 @@ import {
 } from './row.ts'
 import { ABSENCES, hasLostGroup, isUndecided } from './absences.ts'
 import { forBackup, forFailed, forMissingDisks, forNoPoints, forSlow, forTaken, remedy } from './remedies.ts'
-import { forMissingPool, forUnknownFolder } from './host-remedies.ts'
+import {
+  forFailingHost,
+  forHostCheck,
+  forMissingPool,
+  forUnknownFolder,
+  isCritical,
+} from './host-remedies.ts'
 import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
 import { idRecordOf } from '../../../vm/disks-folder.ts'
 import { LOST_DATA, lostDiskOf } from './lost-data.ts'
@@ -65,6 +71,8 @@ const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'
 
 const timeOf = (iso: string | null | undefined): number | undefined =>
   iso === null || iso === undefined ? undefined : Date.parse(iso)
+const checksText = ({ failedChecks = [], name: host }: PeerView): string =>
+  `On ${host}, ${failedChecks.map(({ name, state, why }) => `${name} is ${state}: ${why}`).join('; ')}`
 const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site, name: status.peer })
 
 /** With a single other site, either of the two may be the one that is cut off. */
@@ -329,7 +337,8 @@ const rows = {
       (recoveryOf(known, sites) ??
         failoverOf(known, sites.length === 1 ? 'the site' : 'a site', (vm) =>
           sites.some(({ name }) => name === vm.site),
-        )),
+        )) +
+      spareFor(known, sites),
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: (sites) =>
       sites.length === 1
@@ -442,6 +451,13 @@ const rows = {
       `Pool ${poolFault?.pool} of ${name}, ${poolFault?.path}, has only its reserve left. A full one stops ${poolFault?.stops || 'no VM'}.`,
     ...remedy(forMissingPool),
   }),
+  'critical-host': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => isCritical(peer) && !isOut(peer)),
+    title: (peers) => `The hardware of ${placesOf(peers)} is failing`,
+    text: ([peer]) => `${checksText(peer)}. It gets no new VM.`,
+    ...remedy(forFailingHost),
+  }),
   'missing-disks': row<VmView>({
     level: 'act',
     of: ({ vms }) => vms.filter((vm) => vm.lacksDisks !== undefined && !isLost(vm)),
@@ -533,8 +549,8 @@ const rows = {
     level: 'act',
     of: runningTwins,
     title: ([twins]) => `${placesOf(twins)} are one machine, and both run`,
-    text: ([[older, newer]]) =>
-      `${placeOf(newer)} was made by a failover or from a backup to replace ${placeOf(older)}. They have the same MAC addresses, and each has data that the other lacks.`,
+    text: ([[older, newer], ...others]) =>
+      `${placeOf(newer)} was made by a failover or from a backup to replace ${placeOf(older)}. They have the same MAC addresses, and each has data that the other lacks.${others.length === 0 ? '' : ` Other twins run too: ${placesOf(others.flat())}.`}`,
     next: ([[older]]) => ['godwit', 'vm', 'stop', placeOf(older)],
     does: () => 'stop the older one, which keeps its disks; or stop the other',
   }),
@@ -572,7 +588,7 @@ const rows = {
     of: ({ fleets = [], nowMs }) => fleets.filter((fleet) => hasStopped(fleet, nowMs)),
     title: (fleets) => `The rollout of ${namesOf(fleets)} has stopped`,
     text: ([{ name, state, why }], known) =>
-      `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they are back, or after godwit fleet promote ${name}.`}`,
+      `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they can take part again, or after godwit fleet promote ${name}.`}`,
     since: ({ since }) => timeOf(since),
     next: ([{ name, stable, state }]) =>
       state === 'failed' && stable !== null
@@ -587,7 +603,12 @@ const rows = {
     level: 'act',
     of: fleetSites((site) => cannotUpdate(site) && !hasOutsider(site)),
     title: (all) => `A fleet cannot be updated at ${sitesOf(all)}`,
-    text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
+    text: (all) =>
+      [...Map.groupBy(all, ({ fleet }) => fleet).values()]
+        .flatMap((same) => same.slice(0, 1))
+        .slice(0, APART_MAX)
+        .map(({ id, state, why }) => `${id} is ${state}${why && `: ${why}`}.`)
+        .join(' '),
     next: fleetCommand('resume'),
     does: () => 'try again, once the cause is mended',
   }),
@@ -765,6 +786,13 @@ const rows = {
     text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
     next: resume,
     does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
+  }),
+  'host-check': row<PeerView>({
+    level: 'watch',
+    of: ({ peers }) => peers.filter((peer) => peer.failedChecks && !isCritical(peer) && !isOut(peer)),
+    title: (peers) => `A check of the hardware does not pass on ${placesOf(peers)}`,
+    text: ([peer]) => `${checksText(peer)}.`,
+    ...remedy(forHostCheck),
   }),
   emulation: row<PeerView>({
     level: 'watch',
@@ -991,6 +1019,13 @@ function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string 
     vm &&
     ` If ${vm.site} is lost, godwit site recover ${vm.site} --to ${status.site} starts its protected VMs from their replicas.`
   )
+}
+
+/** Empty unless one site is cut off, and that has a single host with VMs. */
+function spareFor({ peers }: Known, sites: readonly SiteView[]): string {
+  const [host, other] = peers.filter(({ site }) => sites.some(({ name }) => name === site))
+  if (host === undefined || other !== undefined || host.vms === 0) return ''
+  return ` For a spare box, type godwit token create --replaces ${placeOf(host)}.`
 }
 
 function cutOffText(sites: Cases<SiteView>): string {

@@ -26,7 +26,7 @@ import {
   runningTwinOf,
   vmCommand,
 } from './row.ts'
-import { isOldHostBack, type TakenVm } from './takeovers.ts'
+import { isOldHostBack, isOnSpare, type TakenVm } from './takeovers.ts'
 
 /** The part of a row that says what to type, for the first of its cases. */
 export const remedy = <C>(
@@ -68,7 +68,11 @@ export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
   const cancel = ['godwit', 'job', 'cancel', vm.job]
   const { phase, toPeer, toSite } = details?.get(vm.id)?.move ?? {}
   if (phase !== 'uncertain')
-    return { on, next: cancel, does: 'run it where it was, if the move does not end' }
+    return {
+      on,
+      next: cancel,
+      does: 'run it where it was, if the move does not end; a destination that may have it must answer first',
+    }
   const destination = peers.find(({ name, site }) => name === toPeer && site === toSite)
   if (destination === undefined)
     return {
@@ -309,7 +313,8 @@ export function forSlow(vm: VmView): Remedy {
 
 export function forTaken(vm: TakenVm, { peers }: Known): Remedy {
   const old = peerNamed(peers, vm.takeover.from, vm.site)
-  if (old === undefined) return { next: vmCommand('points', [vm]), does: 'see its recovery points' }
+  if (old === undefined || isOnSpare(vm))
+    return { next: vmCommand('points', [vm]), does: 'see its recovery points' }
   if (old.unknownDisksFolder !== undefined && !isOut(old)) return forUnknownFolder(old)
   return {
     next: vmCommand(

@@ -9,6 +9,10 @@ const NAMED_MAX = 8
 
 export const isTaken = (vm: VmView): vm is TakenVm => vm.takeover !== undefined
 
+/** Whether its host is a spare, which has the name of the one that it was taken from. */
+export const isOnSpare = ({ host, site, takeover: { from } }: TakenVm): boolean =>
+  [host, `${site}/${host}`].includes(from)
+
 /** Whether the host that the VM was taken from answers again, and has its disks. */
 export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
   peers.some(
@@ -20,7 +24,11 @@ export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly P
 
 export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: readonly PeerView[]): string {
   const hosts = (isBack: boolean): string[] => [
-    ...new Set(vms.filter((vm) => isOldHostBack(vm, peers) === isBack).map(({ takeover }) => takeover.from)),
+    ...new Set(
+      vms
+        .filter((vm) => !isOnSpare(vm) && isOldHostBack(vm, peers) === isBack)
+        .map(({ takeover }) => takeover.from),
+    ),
   ]
   const [back, away] = [listed(hosts(true)), listed(hosts(false))]
   const points = `godwit vm points ${vms[0].site}/${vms[0].name}`
@@ -29,7 +37,9 @@ export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: reado
     vms.length > NAMED_MAX && `${vms.length - NAMED_MAX} more VMs were taken over.`,
     back && `The old disks are kept on ${back}: ${points} lists them.`,
     away && `The old disks stay on ${away}, and become recovery points on return (${points}).`,
-    'Nothing moves back by itself.',
+    vms.every(isOnSpare)
+      ? 'The old disks stay in the box that the spare has replaced.'
+      : 'Nothing moves back by itself.',
   ]
     .filter(Boolean)
     .join(' ')

@@ -108,6 +108,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'full-pool': peer({
     poolFault: { pool: 'bulk', path: '/tank/godwit', why: 'is nearly full', stops: 'archive', link: '' },
   }),
+  'critical-host': peer({ failedChecks: [{ name: 'raid', state: 'critical', why: 'md0 is degraded' }] }),
+  'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(

@@ -1,0 +1,80 @@
+/**
+ * `godwit up` on a box that has no mesh, and finds a token (join-files.ts): it joins, and tries until it is admitted. Each attempt reads
+ * the files again, so another USB stick mends a wrong one.
+ */
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { describeFailure, failureOf } from '../../../protocols/errors.ts'
+import { findToken } from '../../../protocols/join/pasted-token.ts'
+import { encodeToken } from '../../../protocols/join/token.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { backoffMs } from '../../../protocols/tasks.ts'
+import { writeWhole } from '../../../storage/files/durable.ts'
+import { makeFolder } from '../../../storage/files/folders.ts'
+import { defaultConfigFile } from '../../base/config/config-keys.ts'
+import { parseConfig, type Read } from '../../base/config/config.ts'
+import type { Log } from '../../base/log.ts'
+import { joinMesh } from '../../cluster/data-folder/init.ts'
+import { openFolder } from '../../cluster/data-folder/open.ts'
+import { nameFor } from '../commands/join.ts'
+import { usage } from '../failures.ts'
+import { textOf } from '../input/text-input.ts'
+import type { Session } from '../session.ts'
+import { findJoinFiles, type JoinFile } from './join-files.ts'
+
+/** The issuer takes five attempts a minute from one address. */
+const RETRY_MS = [2_000, 30_000] as const
+
+/** @returns False if the peer is to stop. Without a token it returns at once. */
+export async function joinAtFirstBoot(
+  session: Session,
+  log: Log,
+  stopped: Promise<unknown>,
+): Promise<boolean> {
+  if (await hasMesh(await session.readConfig())) return true
+  for (let failures = 0, said = ''; ; failures++) {
+    const why = await join(session, log).catch((error: unknown) => describeFailure(failureOf(error)))
+    if (why === undefined) return true
+    if (why !== said) log.warn({}, `this host has not joined yet, and goes on trying: ${why}`)
+    said = why
+    const paused = session.io.sleep(backoffMs(...RETRY_MS, failures)).then(() => true)
+    if (!(await Promise.race([paused, stopped.then(() => false)]))) return false
+  }
+}
+
+async function hasMesh({ config }: Read): Promise<boolean> {
+  const { identity, store } = must(await openFolder(config.dataDir))
+  await store.close()
+  return identity !== undefined
+}
+
+async function join(session: Session, log: Log): Promise<undefined> {
+  const before = await session.readConfig()
+  const files = await findJoinFiles(before.config.joinDir)
+  if (files === undefined) return
+  const { bytes, path } = files.token
+  const token = must(findToken(textOf(bytes, path)))
+  const site = token.site ?? usage(`${path} names no site: make it with token create --site, or --sites`)
+  if (files.config !== undefined) await keepConfig(session, before, files.config, log)
+  const read = await session.readConfig()
+  const options = { token: encodeToken(token), site, name: nameFor(read, token) }
+  const joined = must(await joinMesh(read.config, options))
+  log.info({ site: joined.site, name: joined.peer, token: path }, 'this host has joined its mesh')
+  // It is used up. A box whose data is wiped must not try it again.
+  if (dirname(path) === before.config.joinDir) await rm(path).catch(() => {})
+}
+
+async function keepConfig(
+  { io }: Session,
+  { file }: Read,
+  { bytes, path }: JoinFile,
+  log: Log,
+): Promise<void> {
+  const usual = defaultConfigFile(io.env, process.getuid?.() === 0)
+  if (file !== undefined || existsSync(usual))
+    return log.info({}, `${file ?? usual} stays, and ${path} is not read`)
+  must(await parseConfig(bytes, path))
+  makeFolder(dirname(usual))
+  await writeWhole(usual, (to) => to.writeFile(bytes), 0o644)
+}

@@ -1,0 +1,31 @@
+/** Says what is lost when a spare replaces a host. */
+import { listed } from '../../base/text.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { localTime } from '../input/times.ts'
+import { humanDuration } from '../output/human.ts'
+
+type Plan = Answer<'token.create-spare'>
+
+export function explainSpare({ host, isAlone, site, vms, volumes }: Plan): string[] {
+  const lines = vms.map((vm) => fateOf(site, vm))
+  if (vms.length === 0) lines.push(`${host} has no VMs`)
+  if (volumes.length > 0)
+    lines.push(`these free volumes are only on ${host}, and are lost: ${listed(volumes)}`)
+  if (isAlone && vms.length > 0)
+    lines.push(
+      'a VM with secrets starts if its fleet has its escrow at this site; else after godwit apply, or vm seal',
+    )
+  lines.push(
+    `if ${site}/${host} is only cut off, it runs its guests until it learns of the spare; then it ends them, and keeps their disks`,
+  )
+  return lines
+}
+
+function fateOf(site: string, { at, hasBackups, how, lostMs, name }: Plan['vms'][number]): string {
+  if (at !== null)
+    return `${name} comes back as it was at ${localTime(at)}; what it wrote later is lost: ${humanDuration(lostMs ?? 0)}`
+  if (how === 'anew')
+    return `${name} has no replica and no backup: its data is lost, and its fleet makes it anew`
+  const next = hasBackups ? `; then: godwit backup restore PLACE ${site}/${name}` : ''
+  return `${name} has no recovery point on a peer that answers, so the spare may not get it${next}`
+}

@@ -1,0 +1,163 @@
+/**
+ * At the mesh's leader: does for a spare that has joined what an operator would type (node/state/spares.ts).
+ *
+ *   recover the site's log, if the host had its majority ─▶ label the spare ─▶ fail each VM over, by force ─▶ fleets make the others anew
+ *
+ * Each step begins with what the site's log still has on the dead host, so another leader goes on with the rest.
+ */
+import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import { UNATTENDED } from '../../../../protocols/features.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
+import { must, type Outcome, refuse } from '../../../../protocols/outcome.ts'
+import { attempt, parallel, poll, type Routine, sleep } from '../../../base/routine.ts'
+import { listed } from '../../../base/text.ts'
+import type { Answer } from '../../../rpc/operations.ts'
+import { siteGroupOf } from '../../../state/genesis.ts'
+import { fullName } from '../../../state/peer-names.ts'
+import type { Spare } from '../../../state/spares.ts'
+import { ask, askHere } from '../../../toolkit/ask.ts'
+import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
+import { type Job, startJob } from '../../../toolkit/jobs/runner.ts'
+import { proposeMesh } from '../../../toolkit/logs.ts'
+import type { Loop } from '../../../toolkit/loops.ts'
+import { findHolders } from '../../mesh/log-holders.ts'
+import { CHECK_MS } from '../failover-site.ts'
+import type { Context } from '../context.ts'
+
+type Joined = Spare & { readonly peer: PeerId; readonly site: string }
+type Vm = Answer<'spare.survey'>['vms'][number]
+
+/** The first attempts follow each other quickly, because a shop waits. */
+const RETRY_MS = { first: 500, max: 30_000 }
+/** After this long the points are no longer those that the operator has agreed to start from. */
+const GIVE_UP_MS = 24 * 3_600_000
+/** A log without a leader and a link that is down pass. All else needs an operator. */
+const PASSING: ReadonlySet<Failure['code']> = new Set([
+  'NO_LEADER',
+  'NO_QUORUM',
+  'NOT_LEADER',
+  'OUTCOME_UNKNOWN',
+  'PEER_UNREACHABLE',
+  'PEER_BUSY',
+  'STOPPING',
+  'TIMEOUT',
+  'HOST_SILENT',
+  'FAILOVER_DUE',
+  'BUSY',
+])
+/** A new host has to report its abilities before a VM fits, and a download may be cut. */
+const ATTEMPTS_OF_OTHERS = 5
+
+export const SPARES: Loop<Context> = {
+  name: 'spares',
+  on: 'mesh-leader',
+  level: UNATTENDED,
+  due: (context) =>
+    Object.values(context.agreement.mesh.state.spares ?? {}).flatMap((spare) =>
+      isDue(context, spare) ? spare.id : [],
+    ),
+  delayMs: 100,
+  retryMs: 5_000,
+  *run(context, id) {
+    const { agreement, jobs, ports } = context
+    const { peers, sites, spares } = agreement.mesh.state
+    const spare = spares?.[id] as Spare
+    const { host, peer } = spare
+    const [site, subject = ''] = [
+      sites[peers[peer ?? '']?.site ?? '']?.name,
+      fullName(agreement.mesh.state, host),
+    ]
+    if (peer !== undefined && site !== undefined) {
+      const { job } = yield* startJob(context, { kind: 'replace', subject }, (own) =>
+        replace(context, own, { ...spare, peer, site }),
+      )
+      yield* poll(Infinity, () => jobs.get(job)?.state !== 'running')
+    } else if (isWaiting(context, spare)) {
+      // A peer that has just started takes all others for alive.
+      if (!(yield* attempt(ask(context, host, 'peer.votes', { name: host }))).ok)
+        return { restMs: RETRY_MS.max }
+      ports.events.record('spare-refused', { host: subject })
+    }
+    yield* proposeMesh(context, { kind: 'spare-end', id, ...(peer && { peer }) })
+    return undefined
+  },
+}
+
+function isDue(context: Context, spare: Spare): boolean {
+  const { agreement, observation } = context
+  const isWatched =
+    spare.peer === undefined ? isWaiting(context, spare) : spare.peer in agreement.mesh.state.peers
+  return !isWatched || observation.liveness.stateOf(spare.peer ?? spare.host) === 'alive'
+}
+
+function isWaiting({ agreement: { mesh }, ports }: Context, { host, id }: Spare): boolean {
+  const token = mesh.state.tokens[id]
+  return token?.state === 'open' && ports.clock.wallMs() <= token.expiresMs && host in mesh.state.peers
+}
+
+function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: string }> {
+  const host = fullName(context.agreement.mesh.state, spare.host) ?? spare.site
+  context.ports.events.record('host-replaced', { host, job: job.id })
+  job.phase('recovering')
+  const vms = must(yield* persist(context, job, () => findStranded(context, spare)))
+  const labels = { name: spare.peer, set: spare.labels, remove: [], dryRun: false }
+  must(yield* persist(context, job, () => askHere(context, 'peer.label', labels)))
+  job.phase('starting')
+  const faults = yield* parallel(vms, function* (vm) {
+    const outcome = yield* persist(context, job, () => bringBack(context, job, spare, vm))
+    return outcome.ok ? [] : [`${vm.name}: ${describeFailure(outcome.failure)}`]
+  })
+  if (faults.flat().length > 0)
+    refuse({ code: 'USAGE', why: `the spare did not get ${listed(faults.flat())}`, next: 'godwit status' })
+  return { vms: vms.map(({ name }) => name).join(', ') }
+}
+
+/** The VMs that are still on the dead host. Fails until the spare has a log with a leader. */
+function* findStranded(context: Context, { host, peer, site }: Joined): Routine<Vm[]> {
+  const { isLed, vms } = yield* ask(context, peer, 'spare.survey', { site, host }, { timeoutMs: CHECK_MS })
+  if (isLed) return vms
+  const group = siteGroupOf({ siteName: site })
+  const { holders, silent } = yield* findHolders(context, group)
+  const { peers } = context.agreement.mesh.state
+  const isOfSite = (other: PeerId): boolean => peers[other]?.site === peers[peer]?.site
+  const [newest] = holders
+  // A silent host may lead the site. One that answers has more than a copy: the entries that it has not applied yet.
+  const best = holders.find((each) => isOfSite(each.peer) && each.generation === newest?.generation) ?? newest
+  if (best !== undefined && !silent.some(isOfSite))
+    yield* ask(context, best.peer, 'spare.recover', { site }, { timeoutMs: CHECK_MS })
+  refuse({ code: 'NO_LEADER', group, afterMs: 0 })
+}
+
+function* bringBack(context: Context, job: Job, spare: Joined, { fleet, id }: Vm): Routine {
+  const isStranded = (yield* findStranded(context, spare)).some((vm) => vm.id === id)
+  if (fleet !== undefined && spare.anew.includes(id)) {
+    if (isStranded) yield* askHere(context, 'vm.delete', { name: id, force: true })
+    yield* askHere(context, 'fleet.order', {
+      name: fleet,
+      site: spare.site,
+      order: 'recreate',
+      dryRun: false,
+    })
+    return
+  }
+  if (!isStranded) return
+  const atSpare = yield* attempt(askHere(context, 'vm.failover.plan', { name: id, to: spare.peer }))
+  // A synchronous copy starts only where it is, and the spare may be smaller than another host.
+  const plan = atSpare.ok ? atSpare.value : yield* askHere(context, 'vm.failover.plan', { name: id })
+  if (plan.mode === 'fork')
+    refuse({ code: 'NO_LEADER', group: siteGroupOf({ siteName: spare.site }), afterMs: 0 })
+  const order = { name: id, point: plan.point.id, to: plan.toId, force: true }
+  yield* awaitJob(context, job, plan.toId, (yield* askHere(context, 'vm.failover', order)).job)
+}
+
+function* persist<T>({ ports: { clock } }: Context, job: Job, step: () => Routine<T>): Routine<Outcome<T>> {
+  const begunMs = clock.nowMs()
+  for (let others = 0; ;) {
+    job.endIfCancelled('the replacement')
+    const outcome = yield* attempt(step())
+    const passedMs = clock.nowMs() - begunMs
+    if (outcome.ok || passedMs > GIVE_UP_MS) return outcome
+    if (!PASSING.has(outcome.failure.code) && ++others === ATTEMPTS_OF_OTHERS) return outcome
+    yield* sleep(Math.min(RETRY_MS.max, RETRY_MS.first * 2 ** others + passedMs / 20))
+  }
+}

@@ -1,0 +1,61 @@
+/** What a peer with the log of a site, or with a copy of it, does for a spare: it tells what the dead host had, and recovers that log. */
+import { refuse } from '../../../../protocols/outcome.ts'
+import { votersOf } from '../../../../protocols/raft/configuration.ts'
+import { peerOf } from '../../../../protocols/raft/member.ts'
+import { attempt } from '../../../base/routine.ts'
+import type { SiteGroup } from '../../../cluster/agreement/agreement.ts'
+import { siteGroupOf } from '../../../state/genesis.ts'
+import { siteNamed } from '../../../state/mesh.ts'
+import { standbyOf } from '../../../state/pair-status.ts'
+import { fleetOfVm } from '../../../state/site-fleets.ts'
+import { catchUp } from '../../../toolkit/logs.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import { recoverWithout } from '../failover-site.ts'
+import { lacksMajority } from '../lost-site/removed-hosts.ts'
+import type { Context, Handlers } from '../context.ts'
+
+export const SPARE_SITE_LOG = {
+  *'spare.survey'(context, { params: { host, site } }) {
+    const log = logOf(context, site)
+    const mayBeLed = log === context.agreement.site && log.leader !== ''
+    const isLed = mayBeLed && (yield* attempt(catchUp(context, 'site'))).ok
+    const { state } = log
+    const vms = Object.values(state.vms).filter((vm) => vm.host === host && !vm.deleting)
+    return {
+      isLed,
+      labels: state.hosts[host]?.labels ?? {},
+      vms: vms.map((vm) => {
+        const { backups = [], replicas = [] } = specOf(vm).protect ?? {}
+        const fleet = fleetOfVm(state, vm.id)?.name
+        // The rule of the site may ask for either.
+        const hasCopies = replicas.length > 0 || standbyOf(vm) !== undefined || state.protect !== undefined
+        return {
+          id: vm.id,
+          name: vm.name,
+          ...(fleet && { fleet }),
+          hasCopies,
+          hasBackups: backups.length > 0,
+        }
+      }),
+      volumes: (state.volumes ?? []).flatMap((each) => (each.host === host ? each.name : [])),
+    }
+  },
+
+  *'spare.recover'(context, { params: { site } }) {
+    yield* catchUp(context, 'mesh')
+    const { state } = context.agreement.mesh
+    const log = logOf(context, site)
+    const id = siteNamed(state, site)?.id
+    const spare = Object.values(state.spares ?? {}).find(({ peer = '' }) => state.peers[peer]?.site === id)
+    const voters = votersOf(log.status().configuration).map(peerOf)
+    if (spare !== undefined && voters.includes(spare.host) && lacksMajority(context, voters))
+      recoverWithout(context, log, spare.host)
+    return {}
+  },
+} satisfies Handlers
+
+function logOf({ agreement, copies }: Context, siteName: string): SiteGroup {
+  const group = siteGroupOf({ siteName })
+  const log = group === agreement.siteGroup ? agreement.site : copies.get(group)
+  return log ?? refuse({ code: 'NOT_FOUND', what: 'log of group', name: group })
+}

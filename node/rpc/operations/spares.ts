@@ -1,0 +1,71 @@
+/** The token for a spare box (operations.ts), and what the mesh's leader asks while that takes a host's place (peer-questions.ts). */
+import { z } from 'zod'
+import { LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { createdToken, flag, named, type Rows, sponsor, VM_ID } from './row.ts'
+
+const DAY_MS = 86_400_000
+
+const lostVm = z.object({
+  name: z.string(),
+  how: z
+    .enum(['point', 'anew', 'none'])
+    .describe('it comes back from a recovery point; its fleet makes it again; the spare does not get it'),
+  at: z.string().nullable().describe('of its newest point'),
+  lostMs: z.number().nullable().describe('from then until its host was last heard'),
+  hasBackups: z.boolean(),
+})
+
+export const SPARE_OPERATIONS = {
+  'token.create-spare': {
+    params: named.extend({
+      force: flag,
+      dryRun: flag,
+      sponsor,
+      // What it will lose was true when it was made.
+      expiryMs: z
+        .int()
+        .min(1_000)
+        .max(7 * DAY_MS)
+        .default(3 * DAY_MS),
+    }),
+    answer: createdToken.extend({
+      site: z.string(),
+      host: z.string(),
+      vms: z.array(lostVm),
+      volumes: z.array(z.string()).describe('free ones that the host has'),
+      isAlone: z.boolean().describe('no other host of its site can open its secrets'),
+    }),
+    kind: 'token-created',
+    changes: true,
+    foundIn: ['mesh'],
+  },
+} as const satisfies Rows
+
+const word = z.string().max(64)
+const atSite = z.strictObject({ site: word })
+
+export const SPARE_QUESTIONS = {
+  /** At a peer with the log of that site, or a copy: what it has on a host. `isLed`: a leader has confirmed that. */
+  'spare.survey': {
+    params: atSite.extend({ host: word }),
+    answer: z.object({
+      isLed: z.boolean(),
+      labels: z.record(word, word).refine((all) => Object.keys(all).length <= LABELS_MAX),
+      vms: z
+        .array(
+          z.object({
+            id: z.string().regex(VM_ID),
+            name: word,
+            fleet: word.optional(),
+            hasCopies: z.boolean(),
+            hasBackups: z.boolean(),
+          }),
+        )
+        .max(SITE_VMS_MAX),
+      volumes: z.array(word),
+    }),
+    askers: 'mesh',
+  },
+  /** There too: starts a new generation of that log, if a spare has replaced its majority. */
+  'spare.recover': { params: atSite, answer: z.object({}), askers: 'mesh', changes: true },
+} as const

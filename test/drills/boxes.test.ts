@@ -1,0 +1,221 @@
+/** Real peers on boxes that nobody visits: a first boot, a spare, a UPS that fails, and a bundle for a bug report. It needs root. */
+import { execFileSync, spawn } from 'node:child_process'
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { counted, createGuest, guestsOn, importGuest, newest, printed, vmNamed } from '../e2e/guests.ts'
+import { freePorts, killGuests, logOf, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { listening } from '../protocols/web/servers.ts'
+
+function open(t: ExecutionContext) {
+  const mesh = new Mesh()
+  t.timeout(900_000)
+  t.teardown(() => mesh.close())
+  const type = async (at: Peer, line: string): Promise<string> => {
+    const { err, out } = must(await mesh.godwit(at, line.split(' ')))
+    return out + err
+  }
+  const shows = (at: Peer, line: string, what: RegExp): Promise<unknown> =>
+    until(`${line} to show ${what}`, async () => what.test((await mesh.godwit(at, line.split(' '))).out))
+  return { mesh, shows, type }
+}
+
+/** A box as it leaves the shelf: it has no name of its own, and an empty folder for its token. */
+async function newBox(mesh: Mesh, name: string, options: Parameters<Mesh['peer']>[2] = {}) {
+  const box = await mesh.peer(name, '', options)
+  const joinDir = `${box.folder}-join`
+  mkdirSync(joinDir)
+  writeFileSync(box.config, readFileSync(box.config, 'utf8').replace(/^name: .*/m, `joinDir: ${joinDir}`))
+  return { box, token: join(joinDir, 'token') }
+}
+
+const logs = (peer: Peer, what: RegExp): Promise<unknown> =>
+  until(`${peer.name} to log ${what}`, () => what.test(readFileSync(logOf(peer), 'utf8')))
+
+test.serial(
+  'a box joins with the token in its image, after a wrong one, a cut line and a kill',
+  async (t) => {
+    const { mesh, shows, type } = open(t)
+    const office = await mesh.peer('office', 'office')
+    await mesh.form(office)
+    const at = (file: string): string => join(mesh.folder, file)
+    writeFileSync(at('shops.csv'), 'name,host\naalst,till\n')
+    await type(office, `token create --sites ${at('shops.csv')} --to ${at('boxes')}`)
+    await mesh.kill(office)
+
+    const { box, token } = await newBox(mesh, 'box')
+    writeFileSync(token, 'see the mail\n')
+    mesh.launch(box)
+    await logs(box, /has not joined yet.*token/)
+    // As Notepad saves it.
+    writeFileSync(token, `\uFEFF${readFileSync(at('boxes/aalst/till/token'), 'utf8').trim()}\r\n`, 'utf16le')
+    await logs(box, /has not joined yet.*127\.0\.0\.1/)
+    await mesh.kill(box)
+    mesh.launch(box)
+    await mesh.up(office)
+    await shows(office, 'peer list', /till +aalst +alive/)
+    await shows(office, 'site list -o json --filter name=aalst', /"limited": ?\{/)
+    t.false(existsSync(token))
+  },
+)
+
+test.serial('a box joins with the token on a volume labelled GODWIT', async (t) => {
+  const { mesh, shows, type } = open(t)
+  const office = await mesh.peer('office', 'office')
+  await mesh.form(office)
+  const [stick, dev] = [join(mesh.folder, 'stick'), join(mesh.folder, 'dev')]
+  for (const folder of [stick, dev]) mkdirSync(folder)
+  writeFileSync(join(stick, 'TOKEN.TXT'), await type(office, 'token create --site aalst'))
+  execFileSync('mkfs.ext4', ['-q', '-L', 'GODWIT', '-d', stick, `${stick}.raw`, '4M'])
+  const device = execFileSync('losetup', ['--find', '--show', `${stick}.raw`], { encoding: 'utf8' }).trim()
+  t.teardown(() => void execFileSync('losetup', ['--detach', device]))
+  // The link of udev, in a /dev that only this peer sees.
+  const script = `mount -t tmpfs dev ${dev}; cp -a /dev/null /dev/urandom ${dev}; mkdir -p ${dev}/disk/by-label
+    cp -a ${device} ${dev}/disk/by-label/GODWIT; mount --bind ${dev} /dev; exec "$@"`
+  const { box } = await newBox(mesh, 'box', { prefix: ['unshare', '--mount', 'sh', '-euc', script, 'sh'] })
+  await mesh.up(box)
+  await shows(office, 'peer list', / aalst +alive/)
+  t.notRegex(readFileSync(`/proc/${box.process?.pid}/mounts`, 'utf8'), /godwit-volume/)
+})
+
+test.serial(
+  "a spare runs the VM of a shop's only box, and the old box ends its guest when it returns",
+  async (t) => {
+    const { mesh, shows, type } = open(t)
+    const [old, office] = [
+      await mesh.peer('box', 'shop', { driver: 'tcg' }),
+      await mesh.peer('office', 'office'),
+    ]
+    await mesh.form(office, old)
+    await importGuest(mesh, old, 'guest')
+    const { id } = await createGuest(mesh, old, 'till', 'guest')
+    await type(old, 'vm protect till --replica office --rpo 15s')
+    const [least, since] = [await counted(old, id, newest(old, id) + 5), new Date().toISOString()]
+    await until('a replica', async () => ((await vmNamed(mesh, old, 'till'))?.safeAt ?? '') > since)
+    await type(office, 'site limit shop --yes')
+    await shows(office, 'raft list', /site\/shop/)
+    // Its guest runs on, as behind a cut line.
+    await mesh.kill(old)
+    await shows(office, 'status', /token\s+create\s+--replaces/)
+
+    const { box: spare, token } = await newBox(mesh, 'spare', { driver: 'tcg' })
+    const made = must(await mesh.godwit(office, 'token create --replaces shop/box --force'.split(' ')))
+    t.regex(made.err, /till comes back as it was at/)
+    writeFileSync(token, made.out)
+    const startedMs = performance.now()
+    mesh.launch(spare)
+    await counted(spare, id, 1)
+    t.log(
+      `${Math.round(performance.now() - startedMs)} ms from the start of the spare to its guest's first line`,
+    )
+    t.true((printed(spare, id)[0]?.count ?? 0) >= least)
+    await shows(office, 'vm list', /till +shop +box +running/)
+
+    t.is((await guestsOn(old)).length, 1)
+    await mesh.open(old)
+    await until('the old guest to end', async () => (await guestsOn(old)).length === 0)
+    t.true(readdirSync(join(old.folder, 'disks'), { recursive: true }).some((path) => path.includes(id)))
+    await killGuests(spare)
+  },
+)
+
+/** NUT's dummy UPS. @returns The check of the Monitoring Plugins for it, and what sets its state. */
+async function startUps(t: ExecutionContext, folder: string) {
+  mkdirSync(folder)
+  const [port] = await freePorts(1)
+  const set = (state: string): void =>
+    writeFileSync(join(folder, 'ups.seq'), `ups.status: ${state}\nTIMER 1\n`)
+  set('OL')
+  writeFileSync(join(folder, 'ups.conf'), 'pollinterval = 1\n[ups]\ndriver = dummy-ups\nport = ups.seq\n')
+  writeFileSync(join(folder, 'upsd.conf'), `LISTEN 127.0.0.1 ${port}\n`)
+  writeFileSync(join(folder, 'upsd.users'), '')
+  const env = { NUT_CONFPATH: folder, NUT_STATEPATH: folder, NUT_ALTPIDPATH: folder }
+  for (const [program = '', ...args] of [['dummy-ups', '-a', 'ups'], ['upsd']]) {
+    const child = spawn(`/lib/nut/${program}`, [...args, '-D', '-u', 'root'], { env, stdio: 'ignore' })
+    t.teardown(() => void child.kill('SIGKILL'))
+  }
+  return { set, check: `[/usr/lib/nagios/plugins/check_ups, -H, 127.0.0.1, -p, '${port}', -u, ups]` }
+}
+
+test.serial(
+  'a UPS on its battery is a problem and an alert, and with a low one the host gets no VM',
+  async (t) => {
+    const { mesh, shows, type } = open(t)
+    let alerts = ''
+    const hook = createServer((request, response) =>
+      request.on('data', (part) => (alerts += part)).on('end', () => response.end()),
+    )
+    const ups = await startUps(t, join(mesh.folder, 'nut'))
+    const [box, office] = [
+      await mesh.peer('box', 'shop', { driver: 'tcg' }),
+      await mesh.peer('office', 'office'),
+    ]
+    const webhook = `http://127.0.0.1:${await listening(t, hook)}/`
+    appendFileSync(
+      box.config,
+      `hostChecks: { ups: ${ups.check} }\nhostCheckSeconds: 1\nalerts: { webhook: '${webhook}' }\n`,
+    )
+    await mesh.form(office, box)
+    await importGuest(mesh, box, 'guest')
+    await shows(office, 'status', /All is well/)
+
+    ups.set('OB')
+    await shows(office, 'status', /ups is warning: .*On Battery/)
+    ups.set('OB LB')
+    await shows(office, 'status', /hardware of shop\/box is failing/)
+    t.regex(
+      (await mesh.godwit(box, 'vm create web --image guest --memory 32MiB'.split(' '))).err,
+      /its check ups is critical/,
+    )
+    await until('the alert', () => alerts.includes('host-critical'))
+    ups.set('OL')
+    await shows(office, 'status', /All is well/)
+    t.regex(await type(office, 'events'), /its check ups passes again/)
+  },
+)
+
+test.serial(
+  'a bundle of another host has a profile and no secret, and one of a dead peer says what is missing',
+  async (t) => {
+    const { mesh, type } = open(t)
+    const [box, office] = [
+      await mesh.peer('box', 'shop', { driver: 'tcg' }),
+      await mesh.peer('office', 'office'),
+    ]
+    const settings = [
+      "alerts: { webhook: 'http://127.0.0.1:1/PLANTED', command: [/bin/true, PLANTED] }",
+      'hostChecks: { raid: [/bin/true, --password, PLANTED] }',
+      'placement: { command: [/bin/true, PLANTED] }',
+    ]
+    await mesh.form(office, box)
+    await importGuest(mesh, box, 'guest')
+    const at = (file: string): string => join(mesh.folder, file)
+    writeFileSync(at('user-data'), '#cloud-config\npassword: PLANTED\n')
+    await type(box, `vm create web --image guest --memory 32MiB --user-data ${at('user-data')}`)
+    await mesh.end(box, 'SIGTERM')
+    appendFileSync(box.config, `${settings.join('\n')}\n`)
+    await mesh.up(box)
+    const [token = ''] = (await type(box, 'token create')).split('\n')
+    const read = (file = '*'): string =>
+      execFileSync('tar', ['-xzOf', at('report.tar.gz'), '--wildcards', `godwit-bundle/${file}`], {
+        encoding: 'utf8',
+      })
+
+    await until(
+      'the office to reach it',
+      async () => (await mesh.try(office, 'vm.show', { name: 'shop/web' })).ok,
+    )
+    t.notRegex(await type(office, `doctor --bundle ${at('report.tar.gz')} --host shop/box`), /missing/)
+    t.true(JSON.parse(read('peer.cpuprofile')).samples.length > 100)
+    t.regex(read('vm.list.json'), /"web"/)
+    t.like(JSON.parse(read('config.json')), { hostChecks: { raid: ['/bin/true'] } })
+    for (const secret of ['PLANTED', token]) t.false(read().includes(secret), secret)
+
+    await mesh.kill(box)
+    await type(box, `doctor --bundle ${at('report.tar.gz')}`)
+    t.regex(read('missing.txt'), /what the peer knows is missing/)
+    t.regex(read('doctor.json'), /qemu/)
+    t.false(read().includes('PLANTED'))
+  },
+)
