@@ -59,14 +59,16 @@ export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
   return rule?.backups?.some(({ via }) => meansPeer(context, via, peer)) === true
 }
 
-/** They take a guest's data along, or admit somebody who would count as one of this site. */
+/** They take a guest's data or the host's configuration along, or admit somebody who would count as one of this site. */
 const AROUND: ReadonlySet<string> = new Set([
   'vm.export',
   'point.contents',
   'point.export',
   'image.export',
   'backup.create',
+  'peer.bundle',
   'token.create',
+  'token.create-spare',
   'token.create-operator',
 ])
 

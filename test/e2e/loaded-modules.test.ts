@@ -38,6 +38,7 @@ const IDLE_PEER: Uses = {
   msgpackr: 'messages and records',
   pino: 'the log',
   yaml: 'this peer has a configuration file',
+  'node/cli/boxes/join-files.ts': 'looks for a token at the start',
   zod: 'checks the configuration and requests',
   'protocols/{compare,follow,journal,libp2p,membership,raft,reach,roles,telemetry}':
     'what idle peers say to each other',

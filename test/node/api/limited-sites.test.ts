@@ -130,6 +130,7 @@ const OPEN = {
     'raft.read raft.electable raft.kept digests.read digests.fresh vm.find vm.page',
   'it tells whether something could be done': 'image.vouch failover.check',
   'the answer has only what concerns the asker': 'point.page job.show events events.news image.find',
+  'only a spare of the site that owns a secret can open the answer': 'secrets.hand-over',
   'it checks a signature': 'signature.present',
   'it tells what a host can run': 'host.abilities',
 }

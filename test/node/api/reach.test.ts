@@ -91,6 +91,7 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.seal', { envelope: '1:aa:default:a', secrets: [], dryRun: true }],
   ['vm.rehearse', { to: 'auto', checks: ['true'] }],
   ['vm.forecast', { to: 'bb' }],
+  ['peer.bundle', { name: 'aa-1', profileMs: 0 }],
 ]
 
 function whileClosed(host: string, run: () => void): void {

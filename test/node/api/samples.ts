@@ -133,6 +133,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'site.offer': { rules: { prefer: [{ if: 'site = hill', weight: 10 }], otherSites: true } },
   'image.pin': { name: 'a'.repeat(64), peer: undefined },
   events: { after: undefined },
+  'token.create': { name: 'box' },
   'token.create-viewer': { name: 'anna' },
 }
 

@@ -32,13 +32,13 @@ const OPEN_COMMANDS = {
     'move-take move-cancel vm-deleted vm-withhold vm-ties',
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
   'operators at other machines need signatures': 'operator-admit operator-remove operator-set',
-  'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke',
+  'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke spare-end',
   'a site that gets a role still needs signatures': 'site-grant',
   'the site has no peers': 'site-remove',
   'networks belong to the mesh: threats.md':
     'network-create network-delete rule-add rule-remove rule-default',
   'a quota stops no VM: threats.md': 'project-create project-set project-delete',
-  'the site checks the signature of what it names': 'fleet-publish fleet-step queue-add',
+  'the site checks the signature of what it names': 'fleet-publish fleet-step fleet-keepers queue-add',
   'the site keeps its VMs, and its record of the fleet': 'fleet-delete',
   'it keeps a queued command from its site': 'queue-drop',
 }

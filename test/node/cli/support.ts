@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { VERSION } from '../../../node/base/version.ts'
 import type { Io } from '../../../node/cli/invocation.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import type { Peer } from '../../../node/endpoints/control/peer.ts'
@@ -29,7 +30,7 @@ import type {
 } from '../../../node/rpc/views.ts'
 import { sampleOf } from '../api/samples.ts'
 
-export const VERSION = '0.1.0'
+export { VERSION }
 
 export const peerView: PeerView = {
   id: '12D3KooWHarbour1',
@@ -93,7 +94,7 @@ export const siteView: SiteView = {
   vmsRunning: 1,
   memoryMiB: 48_000,
   memoryCommittedMiB: 2_048,
-  versions: ['0.1.0'],
+  versions: [VERSION],
   reported: true,
   outOfSightSince: null,
   missingVoters: [],

@@ -109,7 +109,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     poolFault: { pool: 'bulk', path: '/tank/godwit', why: 'is nearly full', stops: 'archive', link: '' },
   }),
   'critical-host': peer({ failedChecks: [{ name: 'raid', state: 'critical', why: 'md0 is degraded' }] }),
-  'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(
@@ -203,6 +202,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'fleet-conflict': fleet({}, { conflicts: 1 }),
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
+  'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
   'missing-device': known(
     vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
