@@ -4,6 +4,7 @@
  * root, mmdebstrap, systemd-nspawn and the mirror of Debian; what is missing is named.
  */
 import { spawn, spawnSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
 import {
   copyFileSync,
   cpSync,
@@ -12,6 +13,7 @@ import {
   mkdirSync,
   mkdtempSync,
   readdirSync,
+  readFileSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
@@ -204,6 +206,20 @@ for (const suite of ['bookworm', 'trixie'])
     await host.do('apt-get', 'purge', '-y', 'godwit')
     t.false(data(), 'one that was told to does')
   })
+
+long('two builds of one commit give the same package', (t) => {
+  t.timeout(TIMEOUT_MS)
+  const hash = (): string =>
+    createHash('sha256')
+      .update(readFileSync(newest('godwit_*_amd64.deb')))
+      .digest('hex')
+  const first = hash()
+  t.is(
+    spawnSync(process.execPath, ['node/packaging/main.ts', '--quick', 'amd64'], { cwd: PROJECT }).status,
+    0,
+  )
+  t.is(hash(), first)
+})
 
 /** e_machine of ELF, by the architecture of the package. */
 const MACHINES = { amd64: 'x86-64', arm64: 'ARM aarch64' } as const

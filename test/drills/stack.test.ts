@@ -130,14 +130,14 @@ step('it is backed up, and restored', async () => {
   await typed(`backup restore ${place} shop-app --yes`)
 })
 
-step('it is deleted, and comes back from its backup to its port and its files', async () => {
+step('it is deleted, and comes back from its backup to its port and its files', async (t) => {
   const place = `${join(sites.mesh.folder, 'backups')} --plain`
   await typed(`vm backup shop-app --to ${place}`)
   await typed('vm delete shop-app --yes')
   for (const volume of (await typed('volume list -o name')).trim().split('\n'))
     if (volume.includes('html')) await typed(`volume delete ${volume} --yes`)
   await typed(`backup restore ${place} shop-app --yes`)
-  await typed(`diff -f ${file('shop.yaml')} --detailed-exitcode`)
+  t.regex(await typed(`diff -f ${file('shop.yaml')}`), /shop-app: unchanged/)
 })
 
 step('it moves to another site', async (t) => {

@@ -195,7 +195,13 @@ export const PEERS: Views = {
   'alert-delivery': view<DeliveryView>('target', ['target', 'result', 'why']),
   'site-token': view<{ site: string; host: string | null; file: string; id: string; expiresAt: string }>(
     'file',
-    ['site', 'host', 'file', 'id', 'expiresAt'],
+    [
+      'site',
+      'host',
+      'file',
+      'id',
+      { key: 'expires', value: (v) => v.expiresAt, text: (v, nowMs) => humanTime(v.expiresAt, nowMs) },
+    ],
   ),
   joined: view<{ mesh: string; peer: string; site: string }>('peer', ['peer', 'site', 'mesh']),
 }
