@@ -80,7 +80,7 @@ test.serial('a box joins with the token on a volume labelled GODWIT', async (t) 
 })
 
 test.serial(
-  "a spare runs the VM of a shop's only box, and the old box ends its guest when it returns",
+  "a spare runs the VM of a shop's only box, and the old box keeps its disks when it returns",
   async (t) => {
     const { mesh, shows, type } = open(t)
     const [old, office] = [
@@ -95,8 +95,8 @@ test.serial(
     await until('a replica', async () => ((await vmNamed(mesh, old, 'till'))?.safeAt ?? '') > since)
     await type(office, 'site limit shop --yes')
     await shows(office, 'raft list', /site\/shop/)
-    // Its guest runs on, as behind a cut line.
     await mesh.kill(old)
+    await killGuests(old)
     await shows(office, 'status', /token\s+create\s+--replaces/)
 
     const { box: spare, token } = await newBox(mesh, 'spare', { driver: 'tcg' })
@@ -112,11 +112,13 @@ test.serial(
     t.true((printed(spare, id)[0]?.count ?? 0) >= least)
     await shows(office, 'vm list', /till +shop +box +running/)
 
-    t.is((await guestsOn(old)).length, 1)
+    // Two peers of one machine never run the same VM, so the spare's guest would hide a fault.
+    await mesh.kill(spare)
+    await killGuests(spare)
     await mesh.open(old)
+    await shows(old, 'vm plan', /a spare has replaced this host/)
     await until('the old guest to end', async () => (await guestsOn(old)).length === 0)
     t.true(readdirSync(join(old.folder, 'disks'), { recursive: true }).some((path) => path.includes(id)))
-    await killGuests(spare)
   },
 )
 
