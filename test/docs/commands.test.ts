@@ -43,6 +43,7 @@ const withNetwork: Situation = {
 }
 const withPodman: Situation = { lacks: 'Podman; test/drills/runtimes.test.ts runs it' }
 const withForeign: Situation = { lacks: 'files of other programs; test/drills/imports.test.ts runs it' }
+const withDeadBox: Situation = { lacks: 'a dead host; test/drills/boxes.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -80,6 +81,11 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm restore web --at 10:42': {
     lacks: 'an hour of history; test/node/features/points/history.test.ts goes back by time',
   },
+  'godwit token create --sites shops.csv --to boxes': {
+    before: async () => void (await pageMesh.run('quay', "printf 'name\\naalst\\n' > shops.csv")),
+  },
+  'godwit token create --replaces aalst/box --dry-run': withDeadBox,
+  'godwit token create --replaces aalst/box --force > token': withDeadBox,
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit vm failover --host heron --force': {
     lacks: 'a lost host; test/node/features/failover/survivor-commands.test.ts runs it',
