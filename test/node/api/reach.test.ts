@@ -1,6 +1,7 @@
 /** What requests reach: nothing of a viewer enters a guest, a site can keep others out, and no text for people has the command of a check. */
 import test from 'ava'
 import { refusesOperator } from '../../../node/toolkit/closed-guests.ts'
+import { BUNDLED } from '../../../node/features/monitoring/bundle.ts'
 import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { mayAsk, operationOf } from '../../../node/rpc/roles.ts'
 import { withoutCheck } from '../../../node/drivers/guest-access/checks.ts'
@@ -78,6 +79,10 @@ test.serial('a viewer keeps forecasts; with checks they are another operation, f
   t.false(mayAsk('viewer', 'vm.rehearse'))
   t.is(codeOf(mesh.answer('bb-2', 'vm.rehearse', terms)), 'ok')
   t.deepEqual(reached.splice(0), ['guests.run'])
+})
+
+test('a bundle has only what a viewer may ask', (t) => {
+  for (const method of Object.keys(BUNDLED)) t.true(mayAsk('viewer', method as Method), method)
 })
 
 const WAYS_IN: readonly (readonly [Method, object])[] = [
