@@ -240,7 +240,7 @@ longSerial('a row that was removed earlier can be pruned', async (t) => {
 })
 
 test.serial('diff says where the disks of a fleet do not fit', async (t) => {
-  write('large.yaml', 'fleet: large\nsites: [bb]\nvm: { disks: [{ image: base }, { size: 900GiB }] }')
+  write('large.yaml', 'fleet: large\nsites: [bb]\nvm: { disks: [{ image: base }, { size: 4TiB }] }')
   await run(t, 'diff -f large.yaml', 0, /at bb: .*(room|disk)/)
 })
 
