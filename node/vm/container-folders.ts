@@ -10,3 +10,9 @@ export const ownMounts = ({ container, sidecars = {} }: Spec): { readonly folder
 export const foldersOf = (spec: Spec): string[] => [
   ...new Set(ownMounts(spec).flatMap(({ folder }) => folder ?? [])),
 ]
+
+/** Reads a value of the configuration key `folders`: PATH or PATH:ro. */
+export const readHostFolder = (written: string): { path: string; isReadOnly: boolean } => ({
+  path: written.replace(/:ro$/, ''),
+  isReadOnly: written.endsWith(':ro'),
+})

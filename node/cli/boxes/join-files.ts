@@ -16,7 +16,13 @@ const NAMES = { token: /^token(\.txt)?$/i, config: /^config\.ya?ml(\.txt)?$/i }
 
 const hasVolume = (): boolean => process.getuid?.() === 0 && existsSync(VOLUME)
 
-export const mayHaveJoinFiles = (folder: string): boolean => existsSync(folder) || hasVolume()
+/** The folder stays after a join. Looking for the token spares each later start from opening the data folder twice. */
+export const mayHaveJoinFiles = async (folder: string): Promise<boolean> =>
+  hasVolume() ||
+  readdir(folder).then(
+    (names) => names.some((name) => NAMES.token.test(name)),
+    () => existsSync(folder),
+  )
 
 /** The volume comes first: it can be changed without a keyboard. Undefined if neither has a token. */
 export async function findJoinFiles(folder: string): Promise<JoinFiles | undefined> {

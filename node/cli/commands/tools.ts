@@ -105,7 +105,8 @@ async function runPeer(session: Session): Promise<number> {
   let { config } = await session.readConfig()
   const { openLog } = await import('../../base/log.ts')
   const stopped = session.io.stopped()
-  if ((await import('../boxes/join-files.ts')).mayHaveJoinFiles(config.joinDir)) {
+  const { mayHaveJoinFiles } = await import('../boxes/join-files.ts')
+  if (await mayHaveJoinFiles(config.joinDir)) {
     const { joinAtFirstBoot } = await import('../boxes/first-boot.ts')
     if (!(await joinAtFirstBoot(session, openLog(config.log.level), stopped))) return 0
     config = (await session.readConfig()).config

@@ -44,13 +44,13 @@ export type Facts = {
   readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
   /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
   readonly whyRoot: readonly string[] | undefined
-  /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
   readonly folders?: readonly {
     readonly name: string
     readonly path: string
     readonly isMissing: boolean
     readonly allowsSetuid: boolean
   }[]
+  /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
   readonly bridges: {
     readonly stranded?: readonly (readonly [bridge: string, vlan: number])[]
     readonly wanted: readonly string[]

@@ -28,6 +28,7 @@ import { installedFirmware } from '../../drivers/qemu/firmware.ts'
 import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
 import { lastLine, outputOf } from '../../../storage/files/subprocess.ts'
+import { readHostFolder } from '../../vm/container-folders.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -128,10 +129,10 @@ async function acceleratorOf(config: Config, status: StatusView | undefined): Pr
 async function folderFacts([name, written]: [string, string]): Promise<
   NonNullable<Facts['folders']>[number]
 > {
-  const path = written.replace(/:ro$/, '')
+  const { isReadOnly, path } = readHostFolder(written)
   const options = await outputOf(['findmnt', '--noheadings', '--output=OPTIONS', '--target', path], TOOL_MS)
   // Of mounts on top of each other the last one counts.
-  const isSafe = path !== written || /\b(nosuid|noexec)\b/.test(lastLine(options))
+  const isSafe = isReadOnly || /\b(nosuid|noexec)\b/.test(lastLine(options))
   return { name, path, isMissing: !existsSync(path), allowsSetuid: !isSafe }
 }
 

@@ -12,6 +12,7 @@ import type { QemuMachine } from '../qemu/machine.ts'
 import { type Card, cardSteps, hostFiles, routerSteps, type Step } from './cards.ts'
 import { type Groups, HYBRID } from './groups.ts'
 import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
+import { readHostFolder } from '../../vm/container-folders.ts'
 
 /** `emptying`: as in qemu/disk-folder/emptying.ts. */
 export type Planned = Member & { readonly command: ContainerProcess; readonly emptying: string }
@@ -167,8 +168,8 @@ function mountSteps(
     return [['text', source, isReadOnly, name, hash('sha256', `${mode} ${content}`), content, mode, uid, gid]]
   }
   if (folder === undefined) return []
-  const [, top = '', onlyRead] = /^(.*?)(:ro)?$/s.exec(terms.folders[folder] ?? '') ?? []
-  return [['folder', source, Number(mount.readOnly === true || onlyRead !== undefined), top, subpath, folder]]
+  const top = readHostFolder(terms.folders[folder] ?? '')
+  return [['folder', source, Number(mount.readOnly === true || top.isReadOnly), top.path, subpath, folder]]
 }
 
 const groupSteps = ({ folders, hybrid, path }: Groups): Step[] =>

@@ -26,21 +26,17 @@ export const SECRET_OPERATIONS = {
   },
 } as const satisfies Rows
 
+const addsRecipient = {
+  params: z.strictObject({ envelope, host: z.string().max(64) }),
+  answer: z.object({ envelope: envelope.optional() }),
+  changes: true,
+} as const
+
 export const SECRET_QUESTIONS = {
   /** Adds a host of this site to the recipients. Absent: this host is none of them. */
-  'secrets.share': {
-    params: z.strictObject({ envelope, host: z.string().max(64) }),
-    answer: z.object({ envelope: envelope.optional() }),
-    askers: 'site',
-    changes: true,
-  },
-  /** The same at the site of their escrow, for a spare that it has ordered. */
-  'secrets.hand-over': {
-    params: z.strictObject({ envelope, host: z.string().max(64) }),
-    answer: z.object({ envelope: envelope.optional() }),
-    askers: 'mesh',
-    changes: true,
-  },
+  'secrets.share': { ...addsRecipient, askers: 'site' },
+  /** A host of the escrow site adds a spare to the recipients, if that site has made the spare's token. */
+  'secrets.hand-over': { ...addsRecipient, askers: 'mesh' },
   /** Fails unless this host can open the secrets of a VM that is to move here. */
   'secrets.check': {
     params: z.strictObject({ vm: z.string().regex(VM_ID), name, project: name, envelope }),
