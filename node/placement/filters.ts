@@ -64,7 +64,7 @@ export const FILTERS: readonly Filter[] = [
   },
   {
     name: 'hardware',
-    // A VM whose host is lost had better run on failing hardware than nowhere.
+    // A failover may use such a host as its last resort, because the VM would otherwise stay down.
     refuse: ({ id, logs, published }, request) =>
       published?.criticalCheck === undefined ||
       request.isLastResort === true ||

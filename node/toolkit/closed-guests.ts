@@ -59,7 +59,7 @@ export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
   return rule?.backups?.some(({ via }) => meansPeer(context, via, peer)) === true
 }
 
-/** They take a guest's data or the host's configuration along, or admit somebody who would count as one of this site. */
+/** These operations export a guest's data or the host's configuration, or admit a peer or operator with this site's access. */
 const AROUND: ReadonlySet<string> = new Set([
   'vm.export',
   'point.contents',

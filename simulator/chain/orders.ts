@@ -116,7 +116,7 @@ export class Orders {
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
-    // Who can write to a repository can prune it, and who holds a replica can start it at its own site.
+    // A limited site may prune any repository that it can write to, and may start a replica that it holds.
     const mayTouch = ({ site }: Vm): boolean =>
       ['backup prune', 'vm failover'].includes(command) || this.#shops.mayCommand(at, site)
     for (const vm of typeof about === 'function'

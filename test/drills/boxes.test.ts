@@ -1,4 +1,4 @@
-/** Real peers on boxes that nobody visits: a first boot, a spare, a UPS that fails, and a bundle for a bug report. It needs root. */
+/** Real peers on unattended hosts: a first boot, a spare, a UPS that fails, and a bundle for a bug report. It needs root. */
 import { execFileSync, spawn } from 'node:child_process'
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'

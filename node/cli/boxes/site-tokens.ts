@@ -54,7 +54,7 @@ function boxesIn({ io }: Session, table: string, folder: string): Box[] {
       const { column = 1, line = 1 } = row.get(key) ?? {}
       throw new GodwitError({ code: 'SPEC_INVALID', file: table, line, column, key, why })
     }
-    // A spreadsheet capitalises the first letter by itself.
+    // Names are lower case, but spreadsheets often capitalise the first letter of a cell.
     const [site = '', host = ''] = ['name', 'host'].map((key) => row.get(key)?.text.toLowerCase())
     if (!isName(site)) refuse('name', 'must be up to 63 of a-z, 0-9 and -')
     if (host !== '' && !isName(host)) refuse('host', 'must be up to 63 of a-z, 0-9 and -')

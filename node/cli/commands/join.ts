@@ -116,7 +116,7 @@ async function join(session: Session, read: Read, token: Token, site: string): P
   return joined
 }
 
-/** A name that an operator has configured comes before that in the token, and that before the host name. */
+/** The peer's name is the configured one, else the one in the token, else the host name. */
 export const nameFor = ({ config, origins }: Read, token: Token): string =>
   origins.name === 'default' ? (token.name ?? config.name) : config.name
 

@@ -1,6 +1,7 @@
 /**
  * Brings VMs back after their host or site is lost. Start with failover-plan.ts and failover.ts, which answer `vm failover`. lost-site/
- * does the same for a whole site, spares/ for a box that replaces a host, and pairing/ keeps the standby copies from which a VM fails over without an operator.
+ * does the same for a whole site, and spares/ for a box that replaces a host. pairing/ keeps the standby copies from which a VM fails
+ * over without an operator.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { FAILOVER_PLAN } from './failover-plan.ts'

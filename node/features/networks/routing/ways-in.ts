@@ -51,7 +51,7 @@ export function waysIn(
   }
 }
 
-/** A VM that is gone leaves its port to the one that has come back from its backup under the same name. */
+/** A VM that is restored from a backup has a new id. If its original is gone, it gets the ports that were published for that. */
 export function targetsOf<C extends Card>(
   { name, vm }: { readonly name: string; readonly vm?: VmId | undefined },
   cards: readonly C[],
