@@ -125,6 +125,11 @@ async function obey(chain: Chain, reader: Host, problem: ProblemView): Promise<v
   const host = chain.hosts.running().find(({ name }) => name === on)
   if (program !== 'godwit' || host === undefined) return
   chain.advised++
+  // These hosts have no systemd. Their power cuts keep the id of the boot, so a peer counts them as kills, and may advise this.
+  if (words.join(' ') === 'peer restart') {
+    await chain.hosts.mesh.end(host.peer, 'SIGTERM')
+    return chain.hosts.mesh.up(host.peer)
+  }
   const needsStop = problem.does.includes('peer is stopped')
   if (needsStop) await chain.hosts.mesh.end(host.peer, 'SIGTERM')
   let ran = await chain.attempt(words, host)
