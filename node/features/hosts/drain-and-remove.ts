@@ -20,6 +20,7 @@ import {
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
+import { isTrusted } from '../../state/site-rights.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -149,7 +150,8 @@ const hasNeighbours = ({ agreement }: Context, { siteId }: FoundPeer): boolean =
 
 /** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
 function* findVotes(context: Context, peer: FoundPeer): Routine<string[]> {
-  const hasOthers = Object.keys(context.agreement.mesh.state.peers).length > 1
+  const { state } = context.agreement.mesh
+  const hasOthers = Object.keys(state.peers).some((other) => other !== peer.id && isTrusted(state, other))
   const groups = yield* findGroups(context, peer, 'votes')
   return groups.filter((group) => group !== 'mesh' || hasOthers)
 }
