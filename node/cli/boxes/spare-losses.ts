@@ -10,7 +10,9 @@ export function explainSpare({ host, isAlone, site, vms, volumes }: Plan): strin
   const lines = vms.map((vm) => fateOf(site, vm))
   if (vms.length === 0) lines.push(`${host} has no VMs`)
   if (volumes.length > 0)
-    lines.push(`these free volumes are only on ${host}, and are lost: ${listed(volumes)}`)
+    lines.push(
+      `these free volumes of ${host} are lost${isAlone ? '' : ', unless another host has its copy by now'}: ${listed(volumes)}`,
+    )
   if (isAlone && vms.length > 0)
     lines.push(
       'a VM with secrets starts if its fleet has its escrow at this site; else after godwit apply, or vm seal',

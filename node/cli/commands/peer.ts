@@ -332,7 +332,10 @@ async function remove(session: Session, name: string): Promise<number> {
     session.note(
       `warning: not all that ${peer} holds is known. Snapshots, replicas and images that only it has leave the mesh with it`,
     )
-  if (volumes) session.note(`warning: these volumes exist only on ${peer}: ${volumes.join(', ')}`)
+  if (volumes)
+    session.note(
+      `warning: these volumes of ${peer} are lost, unless another host of its site has a copy: ${volumes.join(', ')}`,
+    )
   for (const group of leaderless)
     session.note(
       `warning: group ${group} has no quorum now. godwit raft health --group ${group} names the peers that have its log. On one of them: godwit raft recover --group ${group}`,

@@ -6,6 +6,7 @@
  *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
  *   a recovered log lacks one of those in a kept point   shelve it under the old generation; the last row adds it
  *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
+ *   this host is the second for a free one               fetch ─▶ shelve; commit only when the first host is removed
  *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
  *
  * Invariant: before the log names this host for an image, all of it is in the store, and a synced record on the shelf refers to it. So it
@@ -205,9 +206,19 @@ export class HostVolumes {
       return found ? [[name, () => this.#release(lostWith, record, found)]] : []
     }
     if (content === undefined) return []
-    const isShelved = this.#shelf.find(name, content.image)?.generation === agreement.site.generation
-    const isDue = host === self ? !isShelved : this.#isNextHost(record)
-    return isDue ? [[name, () => this.#keep(record, content)]] : []
+    const item = this.#shelf.find(name, content.image)
+    const isShelved = item?.generation === agreement.site.generation && !item.isSecond
+    const isHeir = item !== undefined && host !== undefined && isRemoved(agreement.mesh.state, host)
+    if (host === self ? !isShelved : isHeir || this.#isNextHost(record))
+      return [[name, () => this.#keep(record, content)]]
+    const isDue = item === undefined && this.#isSecondHost(record) && this.#ports.reaches(host ?? '')
+    return isDue ? [[name, () => this.#copy(record, content)]] : []
+  }
+
+  *#copy(record: VolumeRecord, content: DiskImage): Routine {
+    yield* this.#ports.catchUp()
+    if (recordNamed(this.#ports.agreement.site.state, record.name) === record)
+      yield* this.#shelve(record, content, { isSecond: true })
   }
 
   /** Shelves a free volume, and has the log name this host for it. */
@@ -244,7 +255,7 @@ export class HostVolumes {
     for (const held of volumesOf(point)) {
       const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
       if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) continue
-      yield* this.#shelve(recordFrom(point, held), content, generation)
+      yield* this.#shelve(recordFrom(point, held), content, { generation })
     }
     if (holdings.of(point.vm).includes(kept))
       yield* waitFor((done) => holdings.add({ ...kept, isSalvaged: true }, done))
@@ -268,16 +279,29 @@ export class HostVolumes {
       ?.point
   }
 
-  /** The host with the largest disk. Two that disagree both fetch it, and the log takes one. */
+  /** Two hosts that disagree both fetch it, and the log takes one. */
   #isNextHost({ host }: VolumeRecord): boolean {
     const { agreement, reaches, self } = this.#ports
-    const [mesh, site] = [agreement.mesh.state, agreement.site.state]
-    const stays = (id: PeerId): boolean => refusesVms(mesh, id) === '' && !isResting(site, id)
-    if (host !== undefined && (stays(host) || isRemoved(mesh, host) || !reaches(host))) return false
-    const [first] = Object.values(site.hosts)
-      .filter((each) => !isWitness(each) && stays(each.id) && (each.id === self || reaches(each.id)))
+    if (host !== undefined && (this.#stays(host) || isRemoved(agreement.mesh.state, host) || !reaches(host)))
+      return false
+    return this.#hostsByDisk().find((id) => id === self || reaches(id)) === self
+  }
+
+  #isSecondHost({ host }: VolumeRecord): boolean {
+    return host !== undefined && this.#hostsByDisk().find((id) => id !== host) === this.#ports.self
+  }
+
+  /** Those that can keep a volume, the largest first. */
+  #hostsByDisk(): PeerId[] {
+    return Object.values(this.#ports.agreement.site.state.hosts)
+      .filter((each) => !isWitness(each) && this.#stays(each.id))
       .sort((a, b) => b.diskBytes - a.diskBytes || (a.id < b.id ? -1 : 1))
-    return first?.id === self
+      .map(({ id }) => id)
+  }
+
+  #stays(id: PeerId): boolean {
+    const { mesh, site } = this.#ports.agreement
+    return refusesVms(mesh.state, id) === '' && !isResting(site.state, id)
   }
 
   *#store(vm: SiteVm, { slot, source }: SlottedDisk, record: VolumeRecord): Routine {
@@ -312,7 +336,7 @@ export class HostVolumes {
   *#shelve(
     { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
     content: DiskImage,
-    generation?: number,
+    how: Partial<Pick<Shelved, 'generation' | 'isSecond'>> = {},
   ): Routine<VolumeRecord> {
     const { agreement, manifests, pull } = this.#ports
     const { image } = content
@@ -321,15 +345,20 @@ export class HostVolumes {
     yield* waitFor((done) => pull({ images: [content], holders }, () => {}, done))
     const manifest = yield* readManifest(manifests, image)
     const volume = { ...record, content, dataBytes: dataBytesOf(manifest) }
-    yield* this.#shelf.put({ volume, image, generation: generation ?? agreement.site.generation })
+    yield* this.#shelf.put({ volume, image, generation: agreement.site.generation, ...how })
     return volume
   }
 
   /** Also while a command that names this host may still be committed. */
   #isNeeded({ image, volume: { name } }: Shelved): boolean {
-    const { agreement, self } = this.#ports
+    const { agreement, reaches, self } = this.#ports
     const record = recordNamed(agreement.site.state, name)
-    if (record?.content?.image === image && (record.host === self || this.#isNextHost(record))) return true
+    if (record?.content?.image === image) {
+      const { host } = record
+      const mayBeLast =
+        host !== undefined && (host === self || isRemoved(agreement.mesh.state, host) || !reaches(host))
+      if (mayBeLast || this.#isNextHost(record) || this.#isSecondHost(record)) return true
+    }
     const holder = holderOf(agreement.site.state, name)
     return holder
       ? holder.host === self && isLeaving(holder, name)
@@ -347,7 +376,8 @@ export class HostVolumes {
       state.volumes?.some(
         ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
       )
-    if (item.generation !== generation && !isKnown) {
+    // A second copy may be of a volume that was attached or deleted while this host was away.
+    if (item.generation !== generation && !isKnown && !item.isSecond) {
       yield* proposeSite(this.#ports, { kind: 'volume-present', volume, host: self })
       return
     }

@@ -1,17 +1,18 @@
 /** The free volumes whose images this host keeps, on disk. */
 import { codec } from '../../../protocols/codec.ts'
 import { type ImageId, imageId } from '../../../protocols/ids.ts'
-import { integer, type Of, record } from '../../../protocols/shape.ts'
+import { boolean, integer, type Of, optional, record } from '../../../protocols/shape.ts'
 import { key } from '../../../storage/keyspace.ts'
 import type { Store } from '../../../storage/store.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
 
-/** `generation`: of the site's log when it last had the volume. */
+/** `generation`: of the site's log when it last had the volume. `isSecond`: another host is the one that the log names. */
 const shape = record({
   volume: volumeRecord,
   image: imageId,
   generation: integer(0, Number.MAX_SAFE_INTEGER),
+  isSecond: optional(boolean),
 })
 const shelved = codec('volume', shape, 4_096)
 export type Shelved = Of<typeof shape>

@@ -126,6 +126,31 @@ long(
 )
 
 long(
+  'the second host of a free volume takes the place of one that is removed, and drops its copy when the volume is attached',
+  played(async ({ create, has, listed, run, stage, typed, write }) => {
+    const keepers = (): number =>
+      stage.cluster.hosts.filter(({ node }) => node?.context.volumes.references().length).length
+    await create('web', 'harbour-3')
+    write('one')
+    await typed('vm delete web --yes')
+    await stage.until('two copies', () => keepers() === 2)
+    stage.cluster.host('harbour-3').cutPower()
+    await stage.until('the silence', async () =>
+      (await run('volume show data')).out.includes('does not answer'),
+    )
+    await typed('peer remove harbour-3 --force --yes')
+    await stage.until('another host', async () =>
+      /host: +harbour-[12]/.test((await run('volume show data')).out),
+    )
+    await stage.until('two copies again', () => keepers() === 2)
+    await create('db', 'harbour-2')
+    has('one')
+    await listed('data attached db harbour-2')
+    await stage.until('no copy', () => keepers() === 0)
+  }),
+)
+
+long(
   'no host leaves with a volume unnoticed',
   played(async ({ create, has, listed, refused, run, stage, typed, write }, t) => {
     await create('web', 'harbour-3')
@@ -253,11 +278,15 @@ long(
   played(async ({ create, listed, run, stage, typed, write }, t) => {
     const advice = async (peer: string): Promise<string[]> =>
       ((await run('status', '', peer)).out.match(/vm (set \S+ --remove-\S+|delete) \S+/g) ?? []).toSorted()
+    const others = ['harbour-2', 'harbour-3'].map((name) => stage.cluster.host(name))
     await create('old', 'harbour-1', '--volume aa --volume bb --volume cc')
     for (const name of ['aa', 'bb', 'cc']) write(name, name)
-    await typed('vm delete old --yes')
     for (const name of ['db', 'disc', 'web']) await create(name, 'harbour-3', '--memory 64MiB')
+    // The other hosts have no room for second copies.
+    for (const { chunks } of others) chunks.full = true
+    await typed('vm delete old --yes')
     stage.cluster.host('harbour-1').cutPower()
+    for (const { chunks } of others) chunks.full = false
     await stage.until('the silence', async () =>
       (await run('volume show aa')).out.includes('does not answer'),
     )
