@@ -278,6 +278,9 @@ async function openAll(
     ...(config.placement.command.length > 0 && {
       placementProgram: placementProgram(config.placement.command),
     }),
+    ...(config.upgrade.signers.length > 0 && {
+      upgrades: (await import('./drivers/common/package-upgrades.ts')).packageUpgrades(config, images),
+    }),
     load: (module, done) => answer(done, async () => module()),
     secrets: {
       ...secrets,

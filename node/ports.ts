@@ -30,6 +30,7 @@ import type { PowerSwitch } from './drivers/power/power-switch.ts'
 import type { Done } from '../protocols/outcome.ts'
 import type { SealingKeys } from './reconcile/host-secrets.ts'
 import type { BugMark } from './base/events/bugs.ts'
+import type { Upgrades } from './drivers/upgrades.ts'
 
 /** `() => import(path)`. */
 export type Module<T> = () => PromiseLike<T>
@@ -85,6 +86,8 @@ export type Ports = {
   readonly spans?: Spans
   /** Absent: the configuration has no `placement.command`. */
   readonly placementProgram?: PlacementProgram
+  /** Absent: the configuration has no `upgrade.signers`, or the peer is not of the Debian package. */
+  readonly upgrades?: Upgrades | undefined
   /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. The code of `keys` is loaded at its first use. */
   readonly secrets: {
     make(): Uint8Array

@@ -820,6 +820,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `a mesh has at most ${f.max} fleets`,
     next: () => 'godwit fleet list, and godwit fleet delete for one that has no VMs',
   },
+  HOST_FLEET_EXISTS: {
+    retry: false,
+    exit: 4,
+    say: (f) => `a mesh has one fleet of hosts, and that is ${f.fleet}`,
+    next: (f) => `add the sites to the table of ${f.fleet}; its columns can give each another release`,
+  },
   FLEET_IN_USE: {
     retry: false,
     exit: 4,

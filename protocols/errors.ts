@@ -198,6 +198,7 @@ export type Failure =
   | { code: 'FLEET_IN_USE'; fleet: string; site: string; why: string }
   | { code: 'FLEETS_FULL'; max: number }
   | { code: 'FLEET_CHANGED'; fleet: string }
+  | { code: 'HOST_FLEET_EXISTS'; fleet: string }
   | { code: 'NO_ROLLOUT'; fleet: string }
   | { code: 'ROLLOUT_ENDED'; fleet: string; why: string }
   // Networks

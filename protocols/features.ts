@@ -332,11 +332,11 @@ export const FEATURES: readonly Feature[] = [
   },
   {
     level: UNATTENDED,
-    name: 'spares, and tokens for the shelf',
+    name: 'spares, tokens for the shelf, and fleets of hosts',
     gates:
-      'field `spares` of the mesh group, and command `spare-end`; `deputies` of a token; command `fleet-keepers`',
+      'field `spares` of the mesh group, and command `spare-end`; `deputies` of a token; command `fleet-keepers`; `isOfHosts` of a fleet, and `level` of its report',
     until:
-      'a token needs its issuer, a host is replaced by hand, and a fleet has fewer keepers after a removal',
+      'a token needs its issuer, a host is replaced and upgraded by hand, and a fleet has fewer keepers after a removal',
   },
 ]
 

@@ -1,7 +1,8 @@
 /** What a site tells the mesh about each of its fleets. */
+import { UNATTENDED } from './features.ts'
 import { name } from './ids.ts'
 import { FLEET_COUNT_MAX } from './limits.ts'
-import { clipped, integer, known, type Of, optional, record, text } from './shape.ts'
+import { clipped, integer, known, type Of, optional, record, since, text } from './shape.ts'
 
 /** 0: none. */
 export const revisionNumber = integer(0, 2 ** 32)
@@ -42,5 +43,7 @@ export const fleetReport = record({
   /** Keys that were changed at the site, and those of them that the files have changed since. */
   changes: optional(integer(0, 2 ** 16)),
   conflicts: optional(integer(0, 2 ** 16)),
+  /** Of a fleet of hosts: the feature level of the site's group, which all its hosts have for good. */
+  level: since(UNATTENDED, optional(integer(0, 2 ** 16))),
 })
 export type FleetReport = Of<typeof fleetReport>

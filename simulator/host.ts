@@ -60,6 +60,7 @@ import { whyUnfit } from './start-checks.ts'
 import { simImageFiles } from './image-files.ts'
 import { SimRouters } from './routers.ts'
 import { loadAtOnce } from './features.ts'
+import type { SimUpgrades } from './upgrades.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -124,6 +125,8 @@ export class SimHost {
   abilities: Abilities | undefined
   /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
+  /** Absent: its configuration has no `upgrade.signers`. */
+  upgrades: SimUpgrades | undefined
   /** Of its hardware. */
   failedChecks: FailedCheck[] = []
   /** Called at each start of the peer. A test may add drivers. */
@@ -189,6 +192,7 @@ export class SimHost {
   /** Starts the peer, for the first time or on the state that its last life left. */
   start(done: () => void = () => {}): void {
     if (this.node !== undefined || this.identity === undefined) return
+    if (this.upgrades?.startsPeer() === false) return
     const { cpus, memoryMiB, diskBytes } = this.terms
     this.#world.record(`host ${this.terms.name} starts its peer`)
     if (this.disks.shelf.isFull) this.#setFull(true)
@@ -341,6 +345,7 @@ export class SimHost {
     this.#world.record(`host ${this.terms.name} loses power`)
     this.#end('power')
     this.#boots++
+    this.upgrades?.powerCut()
     this.tunnels.powerCut()
     this.pairing.powerCut()
     this.routers.plans = []
@@ -478,6 +483,7 @@ export class SimHost {
       },
       host: this.#facts(),
       power: this.power.port(life),
+      upgrades: this.upgrades?.portOf(life),
       routers: this.routers.port(clock, this.terms.id, this.tunnels),
       vitals: () => ({
         residentBytes: 0,

@@ -141,6 +141,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'simulator/chain/run.ts': 'awaits real command lines',
   'simulator/chain/shrink.ts': 'awaits real command lines',
   'simulator/chain/trust.ts': 'awaits real command lines',
+  'simulator/chain/upgrades.ts': 'awaits real command lines',
   'simulator/chain/week.ts': 'awaits real command lines',
   'simulator/batch.ts': 'spreads seeds over threads',
   'simulator/nightly/main.ts': 'entry point',

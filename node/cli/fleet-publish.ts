@@ -13,6 +13,7 @@ import { usage } from './failures.ts'
 import { humanShare } from './output/human.ts'
 import type { Session } from './session.ts'
 import { signed } from './credentials/signing-key.ts'
+import { isOfHosts } from '../features/fleets/rules/host-terms.ts'
 
 export type ReadFleet = Published & {
   readonly base: Answer<'fleet.base'>
@@ -58,7 +59,13 @@ export async function isUnvouched(session: Session, { revision, signature }: Rev
 /** @throws GodwitError FLEET_CHANGED if the fleet has other revisions than those that were read. */
 export async function publishRevision(session: Session, fleet: ReadFleet, draft: Draft): Promise<Revision> {
   const { io } = session
-  const revision = planRevision(await withVouchedPrunes(session, fleet), draft)
+  const planned = planRevision(await withVouchedPrunes(session, fleet), draft)
+  // The clock of this machine may be behind that of the last signer.
+  const madeMs = Math.max(
+    Math.round(io.nowMs()),
+    ...fleet.files.map((each) => (each.revision.madeMs ?? 0) + 1),
+  )
+  const revision = isOfHosts(draft) ? { ...planned, madeMs } : planned
   const bytes = writeRevision(revision, await signed(session, 'revision', revision))
   const [names, what] = [
     { name: draft.fleet, project: draft.project },

@@ -10,6 +10,7 @@ import { commit } from '../base/commit.ts'
 import { copyPackages } from './packages.ts'
 import { about, type Arch, PROJECT, run, toJson } from './project.ts'
 import { builtPageModule, PAGE_MODULE } from './status-page.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 
 const FOLDERS = '{protocols,storage,migration,node,simulator}'
 /** What belongs to a checkout only, as the sources of the status page do. */
@@ -28,7 +29,10 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
   }
   writeFileSync(join(folder, `${PAGE_MODULE}.js`), builtPageModule())
   copyFileSync(join(PROJECT, 'LICENSE'), join(folder, 'LICENSE'))
-  writeFileSync(join(folder, 'package.json'), toJson({ ...about(), type: 'module', commit: commit() }))
+  writeFileSync(
+    join(folder, 'package.json'),
+    toJson({ ...about(), type: 'module', commit: commit(), featureLevel: FEATURE_LEVEL }),
+  )
   copyPackages(importedBy(folder), folder, archs)
   run(process.execPath, [join(import.meta.dirname, 'bundler.ts'), folder])
 }

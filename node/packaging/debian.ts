@@ -25,6 +25,7 @@ const TRIPLET: Readonly<Record<Arch, string>> = { x64: 'x86_64-linux-gnu', arm64
 const HOME = 'usr/lib/godwit'
 /** Link to the folder of the newest version, which debian/versions.sh makes of HOME. */
 const CURRENT = 'usr/lib/godwit-versions/current'
+const UPDATER = 'godwit-upgrade.service'
 const DEBIAN = join(import.meta.dirname, 'debian')
 /** Without programs that every Debian has. Guests are x86 machines on every host. */
 const DEPENDS = [
@@ -114,6 +115,8 @@ function fill(root: string, arch: Arch): void {
   const unit = 'usr/lib/systemd/system/godwit.service'
   copy(join(PROJECT, 'node/godwit.service'), join(root, unit), 0o644)
   copy(join(DEBIAN, 'versions.conf'), join(root, `${unit}.d/versions.conf`), 0o644)
+  copy(join(DEBIAN, UPDATER), join(root, dirname(unit), UPDATER), 0o644)
+  link(`../${UPDATER}`, join(root, dirname(unit), 'multi-user.target.wants', UPDATER))
   const completion = join(PROJECT, 'node/cli/completion')
   for (const [shell, path] of [
     ['bash', 'usr/share/bash-completion/completions/godwit'],
@@ -124,6 +127,7 @@ function fill(root: string, arch: Arch): void {
   for (const name of ['incus', 'pct', 'podman', 'qm'])
     copy(join(PROJECT, 'docs/examples/runtimes', name), join(root, 'usr/share/godwit/runtimes', name), 0o755)
   copy(join(PROJECT, 'docs/examples/checks/smart'), join(root, 'usr/share/godwit/checks/smart'), 0o755)
+  copy(join(PROJECT, 'docs/examples/os/apt'), join(root, 'usr/share/godwit/os/apt'), 0o755)
   write(join(root, 'usr/share/man/man1/godwit.1.gz'), gzipSync(manualPage(), { level: 9 }))
   write(join(root, 'usr/share/doc/godwit/copyright'), COPYRIGHT)
 }

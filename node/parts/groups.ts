@@ -36,11 +36,12 @@ import type { Knowledge } from '../cluster/agreement/candidate-survey.ts'
 import { QUIET } from '../../protocols/features.ts'
 import { hasLimitedSites, isTrusted } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
+import { hostFleetOf } from '../state/mesh-fleets.ts'
 
 type Dependencies = {
   readonly network: Pick<Network, 'authority' | 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
-  observation(): Pick<Observation, 'liveness'>
+  observation(): Pick<Observation, 'digest' | 'liveness'>
   /** The agreed state of a group has changed. */
   changed(): void
   /** The mesh's has, by this command; by any number of them when it is undefined. */
@@ -174,7 +175,7 @@ export class Groups {
     const { authority, patience, permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
       patience,
-      levelMax: this.#config.raft.levelMax,
+      levelMax: Math.min(this.#config.raft.levelMax ?? Infinity, this.#ports.upgrades?.heldLevel ?? Infinity),
       changed: () => this.#deps.changed(),
       agreed: (command) => this.#deps.meshChanged(command),
       isReachable: (peer) =>
@@ -200,7 +201,8 @@ export class Groups {
         const { name, state } = this.agreement.mesh
         // A host that sleeps would come back halted. In its site's group it is a learner, and so holds the level itself.
         const resting = group === name ? [...restingPeers(state.peers).values()] : []
-        return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level))
+        const ofSites = group === name ? this.#levelsOfSites() : []
+        return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level), ...ofSites)
       },
       mayVote: (from, group, generation) => {
         const { mesh } = this.agreement
@@ -211,6 +213,17 @@ export class Groups {
       },
       refuses: (...proposal) => permissions.proposal(...proposal),
       refusesOwn: (command) => this.#deps.network.border.refusesCommand(this.#config.identity.peer, command),
+    })
+  }
+
+  /** With a fleet of hosts, the mesh's level waits for sites that are cut off: a peer that is halted could not read its next revision. */
+  #levelsOfSites(): number[] {
+    const { state } = this.agreement.mesh
+    const fleet = hostFleetOf(state)
+    if (fleet === undefined) return []
+    return [...admittedBySite(state.peers).keys()].map((site) => {
+      const { fleets, level = 0 } = this.#deps.observation().digest(site)?.digest ?? {}
+      return fleets?.find(({ name }) => name === fleet.name)?.level ?? level
     })
   }
 

@@ -1,5 +1,6 @@
 /** What the mesh's log keeps of a fleet: which revisions there are, and how far the newest has gone. Their content is in the swarm. */
 import { diskImage } from '../../protocols/disk-state.ts'
+import { UNATTENDED } from '../../protocols/features.ts'
 import { revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name, peerId } from '../../protocols/ids.ts'
 import {
@@ -20,6 +21,7 @@ import {
   oneOf,
   optional,
   record,
+  since,
   text,
 } from '../../protocols/shape.ts'
 import { generation } from './recovery.ts'
@@ -53,9 +55,13 @@ const listedRevision = record({
 })
 export type ListedRevision = Of<typeof listedRevision>
 
+/** A fleet that changes hosts, and has no VMs. A mesh has at most one. */
+export const isOfHosts = since(UNATTENDED, optional(boolean))
+
 const meshFleet = record({
   name,
   project: name,
+  isOfHosts,
   /** The newest last. The newest stable one is never dropped. */
   revisions: list(listedRevision, REVISIONS_KEPT),
   /** Of the candidate: waves up to this one are open. The first is 1. */
@@ -78,6 +84,9 @@ export const fleetsOf = ({ fleets = {} }: WithFleets): MeshFleet[] => Object.val
 
 export const fleetNamed = ({ fleets = {} }: WithFleets, fleet: string): MeshFleet | undefined =>
   Object.hasOwn(fleets, fleet) ? fleets[fleet] : undefined
+
+export const hostFleetOf = (state: WithFleets): MeshFleet | undefined =>
+  fleetsOf(state).find((fleet) => fleet.isOfHosts)
 
 export const newestNumber = (fleet: MeshFleet | undefined): number => fleet?.revisions.at(-1)?.number ?? 0
 

@@ -22,6 +22,7 @@ import { recoverLog, SLOWNESS } from './faults.ts'
 import { type Line, piped } from './script.ts'
 import { checkStrangers, loseOffice } from './trust.ts'
 import { OFFICE, type Vm } from './shops.ts'
+import { endUpgrades } from './upgrades.ts'
 
 const POLL_MS = 5_000
 /** For peers to find each other again, and for commands to end. */
@@ -47,6 +48,7 @@ export async function ending(chain: Chain): Promise<void> {
   const { shops, terminals } = chain
   chain.endFaults()
   for (const host of shops.cluster.hosts) if (!shops.dead.has(host)) host.power.pressButton()
+  await endUpgrades(chain)
   await terminals.sleep(CALM_MS)
   if (shops.world.random('slow ending').chance(SLOW_SHARE)) await slowDown(chain)
   await checkNamed(chain)

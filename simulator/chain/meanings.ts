@@ -200,6 +200,7 @@ export function meaningOf(
 }
 
 function applied(stdin: string): Meaning {
-  const { site, vm } = JSON.parse(stdin) as { site?: string; vm?: unknown }
+  const { host, site, vm } = JSON.parse(stdin) as { host?: unknown; site?: string; vm?: unknown }
+  if (typeof host === 'object') return { about: [] }
   return typeof vm === 'string' ? { about: [`${site}/${vm}`], touches: /^(?!exists|name|host)/ } : rollout()
 }

@@ -3,16 +3,18 @@
  *
  *   the mesh forms ──▶ a week, drawn by the seed (week.ts) or read from a script ──▶ the ending (ending.ts)
  */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { must } from '../../protocols/outcome.ts'
 import { stackOf, Violation } from '../scenario.ts'
+import { SIGNING_KEY } from '../upgrades.ts'
 import { World } from '../world.ts'
 import { Chain, type Finding } from './chain.ts'
 import { ending } from './ending.ts'
 import type { Step } from './script.ts'
 import { OFFICE, PLACES, sourceOf } from './shops.ts'
+import { KEY_FILE } from './upgrades.ts'
 import { Week } from './week.ts'
 
 export type Terms = {
@@ -56,6 +58,7 @@ export async function runChain(
   const before = cpuMs()
   const world = new World(seed, TRACE_LINES_MAX)
   const folder = mkdtempSync(join(tmpdir(), 'godwit-chain-'))
+  writeFileSync(join(folder, KEY_FILE), SIGNING_KEY)
   const chain = new Chain(world, shops, folder)
   let week = chain.script
   const play = async (): Promise<void> => {

@@ -9,6 +9,7 @@ import { Cluster } from '../cluster.ts'
 import { simGuestImage } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { realKeys } from '../peer-keys.ts'
+import { type Defect, SimUpgrades } from '../upgrades.ts'
 import type { World } from '../world.ts'
 
 export const OFFICE = 'office'
@@ -28,6 +29,8 @@ const FILES = [
   'kernel-x86-64',
   'app-1',
   'app-2',
+  'godwit-2',
+  'godwit-exits',
 ]
 export const sourceOf = (image: string): string =>
   image.startsWith('app') ? `docker://registry.example/${image}:1` : `/${image}`
@@ -80,6 +83,7 @@ export class Shops {
   /** `site other` for each role of a limited site that somebody has ever tried to grant. */
   readonly grants = new Set<string>()
   readonly #logs = new Map<string, { generation: number; index: number; state: SiteState; vms: Vm[] }>()
+  readonly #defects: ReadonlyMap<string, Defect>
   #vms = new Map<string, Vm>()
 
   constructor(world: World, shops: number) {
@@ -101,6 +105,7 @@ export class Shops {
     this.areLimited = world.seed % 2 === 0
     this.sites = sites.map(({ name }) => name)
     this.cluster = new Cluster(world, { sites, cpus: 64, memoryMiB: 65_536, images, keysOf: realKeys })
+    this.#defects = new Map([[images.get('/godwit-exits')?.manifest.image ?? '', 'exits']])
     for (const host of this.cluster.hosts) this.#equip(host)
   }
 
@@ -130,6 +135,7 @@ export class Shops {
     host.disks.shelf.pool = host.terms.name.endsWith('-3') ? undefined : 'bulk'
     host.disks.shelf.mergeMs = MERGE_MS
     host.failsOnBug = false
+    host.upgrades = new SimUpgrades(this.world, this.cluster, host, this.#defects)
     host.devices['printer'] = 'usb:04b8:0202'
     if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }
   }

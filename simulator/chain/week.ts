@@ -22,6 +22,7 @@ import { isDrill } from './checkers/changes.ts'
 import { playPlot, type Stage } from './plots.ts'
 import { FLEET, OFFICE, type Vm } from './shops.ts'
 import { drawTill, type Till } from './traits.ts'
+import { upgradeHosts } from './upgrades.ts'
 
 /** A week lasts this many virtual ms, and until this many commands are typed. */
 const LEAST = { ms: 80_000, commands: 110 }
@@ -74,6 +75,7 @@ export class Week {
       this.#runErrands(),
       this.#rescue(),
       this.#strike(),
+      upgradeHosts(this.#chain, (at, line) => this.#type(at, line)),
     ])
   }
 

@@ -26,6 +26,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'an idle peer: time to ready, memory, CPU, writes to disk, time of a command; the disk that two years of history take',
     load: async () => (await import('./footprint.ts')).footprint,
   },
+  hosts: {
+    what: 'upgrades of Godwit by the fleet of hosts: visits after broken releases and power cuts, bytes; a spare box',
+    load: async () => (await import('./hosts.ts')).hosts,
+  },
   ingest: {
     what: 'import of real file-system data, raw and qcow2: speed and memory',
     load: async () => (await import('./ingest.ts')).ingest,

@@ -43,6 +43,9 @@ const withNetwork: Situation = {
 }
 const withPodman: Situation = { lacks: 'Podman; test/drills/runtimes.test.ts runs it' }
 const withForeign: Situation = { lacks: 'files of other programs; test/drills/imports.test.ts runs it' }
+const withPackage: Situation = {
+  lacks: 'hosts with the Debian package; test/drills/host-fleet.test.ts runs it',
+}
 const withDeadBox: Situation = { lacks: 'a dead host; test/drills/boxes.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
@@ -84,6 +87,9 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit token create --sites shops.csv --to boxes': {
     before: async () => void (await pageMesh.run('quay', "printf 'name\\naalst\\n' > shops.csv")),
   },
+  'godwit image import godwit-next godwit_next_amd64.deb': withPackage,
+  'godwit apply -f hosts.yaml --sign-with hosts.key': withPackage,
+  'godwit fleet status hosts': withPackage,
   'godwit token create --replaces aalst/box --dry-run': withDeadBox,
   'godwit token create --replaces aalst/box --force > token': withDeadBox,
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },

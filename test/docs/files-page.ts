@@ -16,7 +16,7 @@ const ELSEWHERE: Partial<Record<KindName, readonly [text: string, has: (key: str
     (key) => (/^\w+/.exec(key)?.[0] ?? '') in storedSpec.shape,
   ],
   fleet: [
-    '`vm` has the keys of [a spec](vm-spec.md).',
+    '`vm` has the keys of [a spec](vm-spec.md). A [fleet of hosts](../guides/host-fleet.md) has `host` in its place, and no `secrets`, `escrow`, `count`, `locked` or `update.checks`.',
     (key) => key.startsWith('vm.') && !key.endsWith('.replace'),
   ],
 }

@@ -52,7 +52,7 @@ export class DebianMachine implements SystemdMachine {
     return checked('systemd-nspawn', [...this.#options(), '--console=pipe', ...shell])
   }
 
-  async boot(): Promise<void> {
+  async boot({ waitsForUnits = true } = {}): Promise<void> {
     const options = [...this.#options(), '--private-network', '--console=pipe', '--boot']
     this.#container = spawn('systemd-nspawn', options, {
       env: { ...process.env, SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: '1' },
@@ -64,7 +64,8 @@ export class DebianMachine implements SystemdMachine {
       this.#init = Number(readQuietly(`/proc/${pid}/task/${pid}/children`).trim())
       if (readQuietly(`/proc/${this.#init}/comm`).trim() === 'systemd') {
         const { out } = await this.run(['systemctl', 'is-system-running'])
-        if (/^(running|degraded)/.test(out)) return
+        // A peer that never gets ready keeps the boot from ending.
+        if (/^(running|degraded)/.test(out) || (out.startsWith('starting') && !waitsForUnits)) return
       }
       await sleep(POLL_MS)
     }
@@ -86,13 +87,17 @@ export class DebianMachine implements SystemdMachine {
     })
   }
 
+  /** Resolves once the machine has shut down by itself. For a reboot, too, it has to be booted again. */
+  async ended(): Promise<void> {
+    const container = this.#container
+    if (container?.exitCode === null) await new Promise((resolve) => container.once('close', resolve))
+    this.#init = 0
+  }
+
   /** Ends everything that runs in it, as a power cut does. */
   async shutDown(): Promise<void> {
     if (this.#init > 0) process.kill(this.#init, 'SIGKILL')
-    const container = this.#container
-    if (container !== undefined && container.exitCode === null)
-      await new Promise((resolve) => container.once('close', resolve))
-    this.#init = 0
+    await this.ended()
   }
 
   async close(): Promise<void> {

@@ -17,6 +17,8 @@ import { findInMesh, findPeer, theOne } from '../../toolkit/lookup.ts'
 export { allProjects, demandProject, thisSite } from './request.ts'
 import { type Check, demand, demandProject, demandSite, deny, type Request } from './request.ts'
 import { checkSpec } from './vm-checks.ts'
+import { isOfHosts } from '../../features/fleets/rules/host-terms.ts'
+import type { Revision } from '../../features/fleets/rules/revision.ts'
 
 type Named = { name: string }
 
@@ -76,8 +78,7 @@ export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
   const { file } = request.params
   if (lastPassed.get(rights) === file.image) return
   const read = yield* revisionsOf(context).load({ file, keepers: [] })
-  for (const name of Object.keys(read.revision.sites))
-    checkSpec(request, must(termsOf(read.revision, name)).spec, name)
+  checkRevision(request, read.revision)
   lastPassed.set(rights, file.image)
 }
 
@@ -87,8 +88,12 @@ export function* rollback(request: Request<Params<'fleet.rollback'>>): Routine {
   const { base, restores } = yield* askHere(context, 'fleet.rollback', { ...params, dryRun: true })
   params.ifBase = base
   if (restores === null) return
-  const earlier = yield* revisionOf(context, params.name, restores)
-  for (const name of Object.keys(earlier.sites)) checkSpec(request, must(termsOf(earlier, name)).spec, name)
+  checkRevision(request, yield* revisionOf(context, params.name, restores))
+}
+
+function checkRevision(request: Request, read: Revision): void {
+  if (isOfHosts(read)) return demand(request, {})
+  for (const name of Object.keys(read.sites)) checkSpec(request, must(termsOf(read, name)).spec, name)
 }
 
 /** An admin gives rights only within its own scope. */

@@ -79,6 +79,20 @@ const ROWS = [
     otherwise: 'none',
   },
   {
+    key: 'upgrade.signers',
+    kind: 'list',
+    summary:
+      'public keys (ssh-ed25519 ...), one of which must sign a revision of the fleet of hosts; each gives root on this host',
+    otherwise: 'none: no fleet changes this host',
+  },
+  {
+    key: 'upgrade.osCommand',
+    kind: 'list',
+    summary:
+      'program that updates the operating system for the fleet of hosts, and its arguments; no shell runs',
+    otherwise: 'none',
+  },
+  {
     key: 'name',
     kind: 'text',
     summary: 'name of this peer',
@@ -524,6 +538,10 @@ export const CONFIG_KEYS: readonly ConfigKey[] = ROWS.map((row) => {
   const flag = flagOf(row.key)
   return { flag, env: `GODWIT_${flag.toUpperCase().replaceAll('-', '_')}`, ...row }
 })
+
+/** The keys that a fleet of hosts may set. The others name signers, programs, files or rights. */
+export const FLEET_KEYS =
+  /^(\w*[lL]isten|announce|copyPorts|tunnelPort|mdns|labels|bridges|metered|monthlyBudget|billingDay|hostCheckSeconds|http\.(listen|hosts)|store\.(quota|level)|raft\.(vote|uplink)|sleep\.(interface|timeoutSeconds)|(capacity|torrent|transfer|hostShutdown|alerts|traces|log)\.(?!command)\w+)$/
 
 /** Values by their keys, in the form of the file: `http.listen` becomes `listen` in `http`. */
 export function nested<T>(values: Iterable<readonly [string, T]>): Record<string, T | Record<string, T>> {

@@ -170,6 +170,16 @@ const command = listOf(
 )
 
 /** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
+const publicKeys = listOf(
+  z
+    .array(
+      z
+        .string()
+        .refine(keyInLine, 'must be a public key as godwit signer create prints it: ssh-ed25519 AAAA...'),
+    )
+    .max(SIGNERS_MAX),
+)
+
 export const SCHEMAS = {
   dataDir: path,
   markDir: path,
@@ -179,15 +189,9 @@ export const SCHEMAS = {
   viewerGroup: unixGroup,
   viewerSocket: path,
   guestAccess: z.enum(['mesh', 'site']),
-  signers: listOf(
-    z
-      .array(
-        z
-          .string()
-          .refine(keyInLine, 'must be a public key as godwit signer create prints it: ssh-ed25519 AAAA...'),
-      )
-      .max(SIGNERS_MAX),
-  ),
+  signers: publicKeys,
+  'upgrade.signers': publicKeys,
+  'upgrade.osCommand': command,
   name: z
     .string()
     .max(NAME_LENGTH_MAX)

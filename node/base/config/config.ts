@@ -1,6 +1,6 @@
 /**
- * Reads the configuration of a peer: a flag comes before a GODWIT_* variable, that before the file, and that before the default.
- * Each value has its origin. An invalid value or an unknown key is refused.
+ * Reads the configuration of a peer: a flag comes before a GODWIT_* variable, that before the file of the fleet of hosts, that
+ * before the host's own file, and that before the default. Each value has its origin. An invalid value or an unknown key is refused.
  */
 import { existsSync, readFileSync, statfsSync } from 'node:fs'
 import { availableParallelism, hostname, totalmem } from 'node:os'
@@ -19,6 +19,7 @@ import {
   defaultMarkDir,
   type Environment,
   type Flags,
+  FLEET_KEYS,
   type Key,
   nested,
   OPERATOR_PORT_ABOVE,
@@ -36,8 +37,9 @@ type Outer<K> = K extends `${infer Section}.${string}` ? Section : K
 type Section<S extends string> = {
   readonly [K in Key as K extends `${S}.${infer Inner}` ? Inner : never]: Values[K]
 }
-/** All values, nested as in the file. */
-export type Config = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
+type Nested = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
+/** All values, nested as in the file. `fleetFile`: where a fleet of hosts puts its configuration. */
+export type Config = Nested & { readonly fleetFile: string }
 
 /** The origin of each value: `flag --name`, `env GODWIT_NAME`, `file /etc/godwit/config.yaml`, `default`. */
 type Origins = Readonly<Record<Key, string>>
@@ -71,10 +73,15 @@ export async function readConfig(
   flags: Flags,
   env: Environment,
   machine: Machine = thisMachine(),
+  { withFleetFile = true } = {},
 ): Promise<Outcome<Read>> {
   const file = configFile(flags, env, machine)
   const written = file === undefined ? ok({}) : await readConfigFile(file)
   if (!written.ok) return written
+  const fleetFile = `${(file ?? defaultConfigFile(env, machine.root)).replace(/\.ya?ml$/, '')}.fleet.yaml`
+  const hasFleetFile = withFleetFile && existsSync(fleetFile)
+  const ofFleet = hasFleetFile ? forFleet(await readConfigFile(fleetFile)) : ok({})
+  if (!ofFleet.ok) return ofFleet
   const values = new Map<Key, unknown>()
   const asTyped = new Map<Key, unknown>()
   const origins = {} as Record<Key, string>
@@ -88,7 +95,11 @@ export async function readConfig(
       continue
     }
     const inFile = pick(written.value, row.key)
-    if (inFile !== undefined && file !== undefined) {
+    const inFleet = pick(ofFleet.value, row.key)
+    if (inFleet !== undefined) {
+      values.set(row.key, inFleet)
+      origins[row.key] = `file ${fleetFile}`
+    } else if (inFile !== undefined && file !== undefined) {
       const text = row.kind === 'path' ? resolve(dirname(file), withHome(inFile as string, env)) : inFile
       values.set(row.key, text)
       origins[row.key] = `file ${file}`
@@ -96,7 +107,7 @@ export async function readConfig(
       origins[row.key] = 'default'
     }
   }
-  const config = complete(Object.fromEntries(values), env, machine)
+  const config = { ...complete(Object.fromEntries(values), env, machine), fleetFile }
   const longest =
     Buffer.byteLength(config.socket) < Buffer.byteLength(config.viewerSocket)
       ? config.viewerSocket
@@ -143,6 +154,15 @@ export async function parseConfig(text: Uint8Array, file: string): Promise<Outco
     schema: fileSchema,
     hasDottedKeys: true,
   })
+}
+
+/** Refuses a configuration with a key that no fleet may set. */
+export function forFleet(read: Outcome<object>): Outcome<object> {
+  const barred =
+    read.ok && CONFIG_KEYS.find(({ key }) => !FLEET_KEYS.test(key) && pick(read.value, key) !== undefined)
+  return barred
+    ? failed({ code: 'USAGE', why: `${barred.key}: only a host's own configuration can set it` })
+    : read
 }
 
 /** The value of one key, for `config show`. */
@@ -249,7 +269,7 @@ function split(word: string): [string, unknown] {
 }
 
 /** Adds the defaults. */
-function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
+function complete(given: Partial<Values>, env: Environment, machine: Machine): Nested {
   const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
   // Both families, whatever addresses the host has: they may come after the peer has started.
   const listen = given.listen ?? ['/ip4/0.0.0.0/tcp/4710', ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : [])]
@@ -300,6 +320,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     devices: {},
     guestAccess: 'mesh',
     signers: [],
+    'upgrade.signers': [],
+    'upgrade.osCommand': [],
     driver: 'auto',
     runtimes: {},
     witness: false,
@@ -334,7 +356,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     ...(given.witness === true && { driver: 'none' }),
   }
   const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))
-  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config
+  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Nested
 }
 
 /** Port 0 means any free port. It stays 0, and follows the last port. */

@@ -24,7 +24,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
     about:
       'Takes raw, qcow2, VMDK, VDI, VHD and VHDX, also compressed, in a tar archive or an OVA. A mounted device and a disk in use by a ' +
       'guest are refused. To continue an interrupted download, repeat the command. For containers it takes images of registries, ' +
-      'archives of OCI and of docker save, and root file systems as tar or squashfs.',
+      'archives of OCI and of docker save, and root file systems as tar or squashfs. A Debian package of Godwit becomes a release for the fleet of hosts.',
     arguments: [
       { name: 'name', summary: 'name of the image at this site' },
       {
@@ -156,6 +156,8 @@ async function importImage(session: Session): Promise<number> {
     start(session, 'image.import', { ...params, path }, needs)
   if (typed === '-') return withInput(session, (path) => begin(path, 'command'))
   const path = located(session.io.cwd, typed)
+  if (/^\/.*\.deb$/i.test(path) && params.format === 'auto')
+    return (await import('./image-release.ts')).importRelease(session, path, params)
   if (path.startsWith('/')) return readByPeer(session, path, begin)
   if (/^nbd/i.test(path) && (await remoteOf(session.io)) !== undefined)
     usage('a peer at another machine reaches no NBD export of this one: copy it to a file, and import that')

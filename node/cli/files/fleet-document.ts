@@ -10,12 +10,13 @@ import { namesIn } from '../../features/fleets/rules/placeholders.ts'
 import { type Rendered, renderer } from '../../features/fleets/rules/render.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { readSiteTable } from '../../features/fleets/rules/site-table.ts'
-import { columnKey, fleetKeys } from '../../features/fleets/rules/template.ts'
+import { columnKey, fleetKeys, hostFleetKeys } from '../../features/fleets/rules/template.ts'
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
 import { withoutSystemCall } from '../failures.ts'
 import type { Io } from '../invocation.ts'
 import { readBytes } from '../input/text-input.ts'
 import { checked, mistake, type Source } from './documents.ts'
+import { hostRenderer, type RenderedHost } from '../../features/fleets/rules/host-terms.ts'
 
 const names = z.array(z.string()).max(SITES_MAX)
 
@@ -27,6 +28,8 @@ export const fleetDocument = z.strictObject({
       'the CSV file with a row for each site, from the folder of this file; or the names of the sites',
   }),
   ...fleetKeys.omit({ fleet: true }).shape,
+  vm: fleetKeys.shape.vm.optional(),
+  host: hostFleetKeys.shape.host.optional(),
 })
 
 export type Row = {
@@ -94,10 +97,19 @@ function tableOf(source: Source, io: Io): Row[] {
   }))
 }
 
-export function render(source: Source, row: Row): Rendered {
+export const render = (source: Source, row: Row): Rendered => renderWith(source, row, renderer(row.cells))
+
+export const renderHost = (source: Source, row: Row): RenderedHost =>
+  renderWith(source, row, hostRenderer(row.cells))
+
+function renderWith<T extends Partial<Pick<Rendered, 'spec' | 'timeZone'>>>(
+  source: Source,
+  row: Row,
+  schema: z.ZodType<T>,
+): T {
   // Not in the renderer, with which sites also read revisions that are published already.
   const read = source.check(
-    renderer(row.cells).superRefine(({ spec, timeZone = '' }, context) => {
+    schema.superRefine(({ spec, timeZone = '' }, context) => {
       const whyZone = whyMisreadZone(timeZone)
       if (whyZone !== undefined)
         context.addIssue({ code: 'custom', path: ['defaults', 'timezone'], message: whyZone })

@@ -1,6 +1,6 @@
 /** The document of a fleet: a draft of its next revision, which is published if it differs from the one in force. */
-import { failureOf } from '../../../protocols/errors.ts'
-import { must } from '../../../protocols/outcome.ts'
+import { describeFailure, failureOf } from '../../../protocols/errors.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
 import { zoneNamed } from '../../base/config/wall-time.ts'
 import { nearest, valueAt } from '../../base/config/yaml.ts'
@@ -20,7 +20,16 @@ import { awaitRollout } from '../waits/rollout.ts'
 import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
 import { changesSince, driftOf } from './fleet-differences.ts'
-import { blame, columnsOf, fleetDocument, headOf, render, type Row, rowsOf } from './fleet-document.ts'
+import {
+  blame,
+  columnsOf,
+  fleetDocument,
+  headOf,
+  render,
+  renderHost,
+  type Row,
+  rowsOf,
+} from './fleet-document.ts'
 import { outlookOf } from './fleet-outlook.ts'
 import {
   ANSWER_MS,
@@ -38,8 +47,16 @@ import { signed } from '../credentials/signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
 import { isLasting } from '../../features/fleets/rules/local-changes.ts'
 import { isUnder } from '../../vm/spec-paths.ts'
+import { forFleet, parseConfig } from '../../base/config/config.ts'
+import { isOfHosts, type RenderedHost, UNSIGNED } from '../../features/fleets/rules/host-terms.ts'
 
-type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
+/** It has `rendered` in a fleet of VMs, and `host` in the fleet of hosts. */
+type Site = Row &
+  Pick<SiteRow, 'values'> & {
+    readonly name: string
+    readonly rendered?: Rendered
+    readonly host?: RenderedHost
+  }
 type Written = {
   readonly source: Source
   readonly fleet: string
@@ -51,13 +68,17 @@ export const FLEET: Kind = {
   schema: fleetDocument,
   read(source, io) {
     const { defaults, fleet, project } = headOf(source)
-    const sites = rowsOf(source, io).map((row) => ({
+    const hasHost = valueAt(source.value, ['host']) !== undefined
+    if (hasHost && valueAt(source.value, ['vm']) !== undefined)
+      mistake(source, ['host'], 'a fleet has either vm or host: write two documents')
+    const sites = rowsOf(source, io).map((row): Site => ({
       ...row,
       name: row.cells['name'] ?? '',
       values: withDefaults(defaults, row.cells),
-      rendered: render(source, row),
+      ...(hasHost ? { host: renderHost(source, row) } : { rendered: render(source, row) }),
     }))
-    const wrong = sites[0] && mistakeIn(sites[0].rendered.update, sites)
+    const { update } = sites[0]?.rendered ?? sites[0]?.host ?? {}
+    const wrong = update && mistakeIn(update, sites)
     if (wrong !== undefined) mistake(source, wrong.path, wrong.why)
     return { name: fleet, plan: (world) => plan(world, { source, fleet, project, sites }) }
   },
@@ -72,6 +93,12 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const status = base.newest === 0 ? undefined : await session.get('fleet.status', { name })
   if (all.project !== (status?.project ?? all.project))
     mistake(all.source, ['project'], `is ${status?.project}, and cannot be changed`)
+  if (current && isOfHosts(current) !== (valueAt(all.source.value, ['host']) !== undefined))
+    mistake(
+      all.source,
+      ['fleet'],
+      `${name} is a fleet of ${isOfHosts(current) ? 'hosts' : 'VMs'}: choose another name`,
+    )
   const members = status?.sites ?? []
   const rows = new Set(all.sites.map((site) => site.name))
   const newest = published.files.at(-1)
@@ -142,13 +169,13 @@ async function plan(world: World, all: Written): Promise<Plan> {
     if (!Object.hasOwn(first?.cells ?? {}, column) && columnsOf(all.source).has(column))
       notes.push(`the table has no column ${column}, so all sites have its default`)
   // EST has no summer time, and CST is not China's.
-  for (const zone of new Set(all.sites.map(({ rendered }) => rendered.timeZone ?? '')))
+  for (const zone of new Set(all.sites.map(({ host, rendered }) => (rendered ?? host)?.timeZone ?? '')))
     if (/^[a-z]{3}$/i.test(zone) && zone.toUpperCase() !== 'UTC')
       notes.push(`the zone ${zone} means ${zoneNamed(zone)}`)
-  const prospects = written.sites.flatMap(({ name: site, rendered: { spec } }) => {
+  const prospects = written.sites.flatMap(({ name: site, rendered }) => {
     const member = members.find((each) => each.site === site)
-    return (member?.contact ?? 'reachable') === 'reachable'
-      ? { site, spec, hasVms: member !== undefined }
+    return rendered && (member?.contact ?? 'reachable') === 'reachable'
+      ? { site, spec: rendered.spec, hasVms: member !== undefined }
       : []
   })
   notes.push(...(await outlookOf(session, name, prospects)))
@@ -156,8 +183,8 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const sites = await sealedRows(world, written)
   if (
     current === undefined &&
-    written.sites[0]?.rendered.vm.runtime === undefined &&
-    written.sites[0]?.rendered.vm.disks.every(({ replace }) => replace === undefined)
+    written.sites[0]?.rendered?.vm.runtime === undefined &&
+    written.sites[0]?.rendered?.vm.disks.every(({ replace }) => replace === undefined)
   )
     notes.push('no disk has `replace: true`, so these VMs can never get another image')
   return {
@@ -222,7 +249,12 @@ async function draftOf(
   const images = new Map<string, FleetImage>()
   const earlier = new Map(Object.entries({ ...stable?.images, ...candidate?.images }))
   for (const site of sites) {
-    const { disks, nics } = site.rendered.spec
+    if (site.host !== undefined) await checkConfig(source, site, site.host.config)
+    for (const { name } of site.host?.releases ?? []) {
+      const refuse = (why: string): never => blame(source, site, { path: ['host', 'release'], why })
+      images.set(name, images.get(name) ?? (await findImage(world, name, earlier.get(name), refuse)))
+    }
+    const { disks = [], nics = [] } = site.rendered?.spec ?? {}
     for (const [at, { network }] of nics.entries())
       await needs(world, source, ['vm', 'nics', at, 'network'], 'network', network)
     for (const [at, { image: name, sizeMiB = Infinity }] of disks.entries()) {
@@ -244,13 +276,22 @@ async function draftOf(
     images: Object.fromEntries(images),
     sites: Object.fromEntries(sites.map(({ name, values }) => [name, { values }])),
   }
-  for (const site of sites)
+  for (const site of sites.filter(({ rendered }) => rendered))
     for (const revision of [stable ?? [], candidate ?? []].flat()) {
       const before = termsOf(revision, site.name)
       const harm = before.ok ? harmToDisks(before.value, must(termsOf(draft, site.name))) : undefined
       if (harm !== undefined) blame(source, site, harm)
     }
   return draft
+}
+
+async function checkConfig(source: Source, site: Site, config: string): Promise<void> {
+  const read = forFleet(await parseConfig(Buffer.from(config), ''))
+  if (read.ok) return
+  const { failure } = read
+  if (failure.code !== 'CONFIG_INVALID')
+    blame(source, site, { path: ['host', 'config'], why: describeFailure(failure) })
+  blame(source, site, { path: ['host', 'config', ...failure.key.split('.')], why: failure.why })
 }
 
 /** @param earlier What the name meant in the last revision. The fleet keeps that image, also when its site is cut off or has removed the name. */
@@ -293,29 +334,29 @@ async function undoneRevision(
 
 async function sealedRows({ seal }: World, { project, sites, source }: Written): Promise<Draft['sites']> {
   const rows = new Map<string, SiteRow>()
-  for (const {
-    name,
-    rendered: { escrow, secrets, spec },
-    values,
-  } of sites) {
-    const sealed = await seal({
-      site: name,
-      project,
-      escrow,
-      secrets,
-      folder: source.folder,
-      userData: spec.cloudInit?.userData ?? '',
-    }).catch((error: Error) => {
-      if (failureOf(error).code !== 'USAGE') throw error
-      return mistake(source, ['secrets'], error.message)
-    })
+  for (const { name, rendered, values } of sites) {
+    const sealed =
+      rendered &&
+      (await seal({
+        site: name,
+        project,
+        escrow: rendered.escrow,
+        secrets: rendered.secrets,
+        folder: source.folder,
+        userData: rendered.spec.cloudInit?.userData ?? '',
+      }).catch((error: Error) => {
+        if (failureOf(error).code !== 'USAGE') throw error
+        return mistake(source, ['secrets'], error.message)
+      }))
     rows.set(name, { values, ...(sealed !== undefined && { sealed }) })
   }
   return Object.fromEntries(rows)
 }
 
-async function signatureNotes({ session }: World, { mesh, pruned, sites }: Revision): Promise<string[]> {
+async function signatureNotes({ isApply, session }: World, revision: Revision): Promise<string[]> {
+  const { mesh, pruned, sites } = revision
   if ((await signed(session, 'revision', { mesh })) !== undefined) return []
+  if (isOfHosts(revision)) return isApply ? refuse(UNSIGNED) : ['apply needs --sign-with for it']
   const signers = await session.get('signer.list').catch(() => [])
   const closed = Object.keys({ ...sites, ...pruned }).filter((name) =>
     signers.some(({ site }) => site === name),

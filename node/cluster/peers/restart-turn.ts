@@ -288,7 +288,7 @@ export function sightOf({ status, peers, health, jobs, vms }: Answers): Sight {
   }
 }
 
-function faultOfGroup({ group, halted, stale }: GroupView): string[] {
+export function faultOfGroup({ group, halted, stale }: GroupView): string[] {
   if (halted !== '') return [`${group}: ${halted}`]
   return stale ? [`${group} has no reachable leader`] : []
 }

@@ -2,7 +2,7 @@
 import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import { newestNumber } from '../../state/mesh-fleets.ts'
+import { candidateOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
@@ -22,7 +22,7 @@ export function* deleteFleet(
     ? sites
     : [...heardOf(context, name)].map(([site, heard]) => ({ ...heard, name: site, row: undefined }))
   for (const site of all) {
-    const why = whyInUse(site)
+    const why = fleet.isOfHosts ? whyUpgrading(fleet, site) : whyInUse(site)
     if (why !== undefined) refuse({ code: 'FLEET_IN_USE', fleet: name, site: site.name, why })
   }
   const { sites: _, ...view } = showFleet(context, fleet)
@@ -47,4 +47,16 @@ function whyInUse({
   if (report !== undefined && report.revision + report.running > 0) return 'has VMs of it'
   const isIdle = report?.state === 'left' || report?.state === 'blocked'
   return row === 'listed' && !isIdle ? 'is about to create its VMs' : undefined
+}
+
+/** A host in the middle of an upgrade would hold the feature level back for good. */
+function whyUpgrading(
+  fleet: MeshFleet,
+  { contact, report }: Pick<SurveyedSite, 'contact' | 'report'>,
+): string | undefined {
+  if (contact === 'absent') return undefined
+  if (contact === 'cut-off') return 'is cut off, and may be in the middle of an upgrade'
+  const isBusy =
+    candidateOf(fleet) !== undefined || report?.state === 'updating' || report?.state === 'baking'
+  return isBusy ? 'may be in the middle of an upgrade' : undefined
 }

@@ -1,10 +1,13 @@
 /**
  * A fleet runs the same VMs at many sites, and updates them in waves. publish.ts commits a revision, rollout-leader.ts opens its waves,
  * and site-fleet.ts applies it at each site. Their decisions are the pure functions in rules/.
+ *
+ * The fleet of hosts shares revisions and waves. site-hosts.ts applies it at each site, and own-upgrade.ts on each host.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { FLEET_HOST_WORK } from './host-work.ts'
 import { KEEPERS } from './keepers.ts'
+import { OWN_UPGRADE } from './own-upgrade.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
 import { REVISION_LEASES } from './revisions.ts'
 import { ROLLOUTS } from './rollout-leader.ts'
@@ -20,6 +23,7 @@ export const FEATURE = {
     ...ROLLOUT_HANDLERS,
     ...FLEET_HOST_WORK,
     ...FLEET_ORDERS,
+    ...OWN_UPGRADE,
   },
   loops: [ROLLOUTS, KEEPERS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
 } satisfies Feature<Context>

@@ -5,7 +5,7 @@
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import { FLEETS } from '../../../protocols/features.ts'
+import { FLEETS, UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -28,6 +28,7 @@ import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import { heardOf } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
+import { isOfHosts, UNSIGNED } from './rules/host-terms.ts'
 
 type Kept = Answer<'fleet.keep'>
 
@@ -60,7 +61,8 @@ export const FLEET_PUBLISHING = {
   *'fleet.publish'(context, { params }) {
     const { config } = context
     const { file, name, project } = params
-    const { revision } = yield* revisionsOf(context).load({ file, keepers: [] })
+    const { revision, signature } = yield* revisionsOf(context).load({ file, keepers: [] })
+    if (isOfHosts(revision) && signature === undefined) refuse(UNSIGNED)
     if (revision.fleet !== name || revision.project !== project || revision.mesh !== config.identity.mesh)
       refuse({
         code: 'USAGE',
@@ -118,8 +120,17 @@ function* publish(
     atMs: Math.round(ports.clock.wallMs()),
     ...(restores !== undefined && { restores }),
   }
-  const command: MeshCommand = { kind: 'fleet-publish', name, project, newest, stable, revision: listed }
-  refuseIf(agreement.mesh.lacks(FLEETS))
+  const ofHosts = isOfHosts(revision) && { isOfHosts: true }
+  const command: MeshCommand = {
+    kind: 'fleet-publish',
+    name,
+    project,
+    ...ofHosts,
+    newest,
+    stable,
+    revision: listed,
+  }
+  refuseIf(agreement.mesh.lacks(ofHosts ? UNATTENDED : FLEETS))
   must(applyMesh({ ...state }, command))
 
   const own = yield* keepHere(context, file, revision)

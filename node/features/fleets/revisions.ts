@@ -15,6 +15,8 @@ import { memory } from '../../toolkit/feature.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { readBytes } from '../points/host/attachments.ts'
 import type { Context } from './context.ts'
+import { withInstalledChunks } from './installed-chunks.ts'
+import { isOfHosts } from './rules/host-terms.ts'
 import { readRevision, type RevisionFile } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
 import { refusesUnsigned } from './rules/signed.ts'
@@ -145,9 +147,12 @@ class Revisions {
     const images = [located.file, ...Object.values(revision.images)]
     lease.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
-    yield* waitFor((done) => {
+    const download = waitFor((done) => {
       lease.download = this.#context.pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
     })
+    yield* isOfHosts(revision) && images.length > 1 && !isOwn
+      ? withInstalledChunks(this.#context, download)
+      : download
   }
 
   #trusted({ revision, signature }: RevisionFile): Revision {

@@ -1,27 +1,17 @@
 /** At a site's leader: performs the steps of one fleet (node/features/fleets/rules/site-steps.ts). A new leader rebuilds what this one keeps in memory. */
-import { isDeepStrictEqual } from 'node:util'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
-import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
 import { FLEETS, TRANSITIONS } from '../../../protocols/features.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { SOURCES_MAX } from '../../../protocols/limits.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { wallTimeIn } from '../../base/config/wall-time.ts'
-import { attempt, attemptIsolated, type Routine, sleep, spawn } from '../../base/routine.ts'
-import { backoffMs } from '../../base/tasks.ts'
-import {
-  candidateOf,
-  fleetNamed,
-  type ListedRevision,
-  type MeshFleet,
-  newestNumber,
-} from '../../state/mesh-fleets.ts'
-import { fleetAt, type Head, type SiteFleet } from '../../state/site-fleets.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
+import { type Routine, sleep } from '../../base/routine.ts'
+import { fleetNamed, type ListedRevision, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { catchUp } from '../../toolkit/logs.ts'
 import type { Loop, Rest } from '../../toolkit/loops.ts'
 import { reachedHosts } from '../placement/load.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
@@ -30,7 +20,18 @@ import { revisionsOf } from './revisions.ts'
 import { disksOf, nameOf, type Target, targetOf } from './rules/members.ts'
 import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
 import { commitEntry } from './site-entries.ts'
-import { type Offer, readOffer } from './site-offers.ts'
+import { leadHosts } from './site-hosts.ts'
+import {
+  confirm,
+  followMesh,
+  isConfirmed,
+  isPaused,
+  type Leader,
+  localTime,
+  publishReport,
+  startChore,
+  STEPS_LOOP,
+} from './site-leader.ts'
 import { Trials } from './site-trials.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context } from './context.ts'
@@ -46,41 +47,21 @@ const CHECK_MS: Readonly<Record<string, number>> = {
   baking: 3_000,
   stuck: 30_000,
 }
-/** After failures in a row: room, quota or a link may take days to come. */
-const RETRY_MS = [1_000, 30_000] as const
-/** A site may begin a candidate for this long after the mesh's leader has confirmed it. */
-const CONFIRMED_MS = 10_000
 /** Before a shutdown the mesh hears that the site has begun: the VM may be its router. */
 const ANNOUNCE_MS = 3_000
 /** A recovery point that is older is made again. */
 const POINT_MS = 600_000
-/** Each report goes to every peer, so a state that passes sooner is left out. */
-const REPORT_MS = 300
-
-/** Work that is in progress or pauses, under its name. `failure` is set once it has failed several times in a row. */
-type Chore = { isBusy: boolean; failures: number; failure?: Failure | undefined }
-
-/** What the leader remembers of one fleet. */
-type Memory = {
-  readonly context: Context
-  readonly name: string
+/** What the leader remembers of a fleet of VMs. */
+type Memory = Leader & {
   readonly trials: Trials
-  readonly chores: Map<string, Chore>
-  /** Hosts, each with images that it has. */
-  readonly fetched: Set<string>
-  /** `of`: the state of the mesh and the target from which it follows. */
-  offer?: Offer & { readonly of: string }
-  confirmedMs?: number
   point?: { readonly of: string; readonly disks: DiskState; readonly atMs: number } | undefined
-  report?: { readonly report: FleetReport; readonly sinceMs: number }
-  zone?: { readonly name: string; readonly time: ReturnType<typeof wallTimeIn> }
 }
 
 const memories = memory(() => new Map<string, Memory>())
 
 /** A pass never waits: it spawns the steps, which thus begin in the state from which they follow. */
 export const FLEET_STEPS: Loop<Context> = {
-  name: 'fleet-steps',
+  name: STEPS_LOOP,
   on: 'site-leader',
   level: FLEETS,
   due: (context) => [...new Set([...fleetNames(context), ...memories(context).keys()])],
@@ -90,7 +71,9 @@ export const FLEET_STEPS: Loop<Context> = {
     if (!fleetNames(context).includes(name)) return void all.delete(name)
     if (!all.has(name))
       all.set(name, { context, name, trials: new Trials(context), chores: new Map(), fetched: new Set() })
-    return look(all.get(name) as Memory)
+    const listed = fleetNamed(context.agreement.mesh.state, name)
+    const own = all.get(name) as Memory
+    return listed?.isOfHosts ? leadHosts(own, listed) : look(own)
   },
   end: (context) => memories(context).clear(),
 }
@@ -144,33 +127,6 @@ function* look(own: Memory): Routine<Rest> {
   return { restMs: Math.min(reportInMs, watchesTime ? TIME_MS : Infinity), failure: failure ?? unread }
 }
 
-/** @returns Whether `own.offer` is that of the present state. */
-function* followMesh(own: Memory, listed: MeshFleet, fleet: SiteFleet): Routine<boolean> {
-  const { head } = fleet
-  const of = JSON.stringify([listed, head.target?.file, head.target?.isProven])
-  if (of !== own.offer?.of) {
-    yield* startChore(own, 'offer', loadOffer(own, listed, head, of))
-    return false
-  }
-  const { target } = own.offer
-  if (target !== undefined && !head.isHeld) yield* startChore(own, 'target', commitTarget(own, fleet, target))
-  return true
-}
-
-function* loadOffer(own: Memory, listed: MeshFleet, head: Head, of: string): Routine {
-  own.offer = { ...(yield* readOffer(own.context, listed, head)), of }
-}
-
-function* commitTarget(own: Memory, fleet: SiteFleet, target: NonNullable<Head['target']>): Routine {
-  const { head } = fleet
-  // A site that catches up with the log passes through revisions that are long over.
-  if (target.file !== head.target?.file && !isConfirmed(own)) return yield* confirm(own)
-  own.fetched.clear()
-  for (const chore of own.chores.values()) Object.assign(chore, { failures: 0, failure: undefined })
-  const floor = target.isProven ? target.revision : head.floor
-  yield* commitEntry(own.context, fleet, { head: { ...head, target, floor } })
-}
-
 function factsOf(
   own: Memory,
   { head }: SiteFleet,
@@ -178,17 +134,14 @@ function factsOf(
   listed: MeshFleet | undefined,
 ): Omit<Facts, 'isOutdated'> {
   const { config, ports } = own.context
-  const name = target?.timeZone ?? ''
-  if (name !== own.zone?.name) own.zone = { name, time: wallTimeIn(name) }
-  const { point, zone } = own
+  const { point } = own
   return {
     site: config.identity.site,
     siteName: config.identity.siteName,
-    time: () => (name === '' ? config.limits.wallTime : zone.time)(ports.clock.wallMs()),
+    time: () => localTime(own, target?.timeZone),
     newId: () => newUlid(ports.clock.wallMs(), ports.dice),
     isConfirmed: isConfirmed(own),
-    isPaused:
-      listed === undefined || listed.isPaused || candidateOf(listed)?.file.image !== head.target?.file,
+    isPaused: isPaused(listed, head),
     keepsTrials: own.context.agreement.site.level >= TRANSITIONS,
     loads: own.trials.loads,
     hasImages: (host) => own.fetched.has(holding(host, target?.images ?? [])),
@@ -256,57 +209,6 @@ function* makePoint(own: Memory, vm: SiteVm, spec: string, target: Target): Rout
   if (disks === undefined) return
   yield* sleep(Math.max(0, atMs + ANNOUNCE_MS - clock.nowMs()))
   own.point = { of, disks, atMs }
-}
-
-function isConfirmed(own: Memory): boolean {
-  return own.context.ports.clock.nowMs() - (own.confirmedMs ?? -Infinity) < CONFIRMED_MS
-}
-
-function* confirm(own: Memory): Routine {
-  const read = yield* attempt(catchUp(own.context, 'mesh'))
-  if (!read.ok)
-    refuse({
-      code: 'USAGE',
-      why: 'the site does not reach the mesh, which may have withdrawn the revision',
-    })
-  own.confirmedMs = own.context.ports.clock.nowMs()
-}
-
-/** @returns The time until it has to be called again. */
-function* publishReport(own: Memory, fleet: SiteFleet, { why, ...rest }: FleetReport): Routine<number> {
-  const report = { ...rest, ...(why && { why: why.slice(0, 300) }) }
-  const nowMs = own.context.ports.clock.nowMs()
-  // The same obstacle may have other numbers at each attempt.
-  const gist = (each: FleetReport | undefined): unknown => ({
-    ...each,
-    why: each?.why?.replaceAll(/[\d.]+/g, ''),
-  })
-  if (!isDeepStrictEqual(gist(report), gist(own.report?.report))) own.report = { report, sinceMs: nowMs }
-  if (isDeepStrictEqual(gist(report), gist(fleet.head.report))) return Infinity
-  if (nowMs - (own.report?.sinceMs ?? 0) < REPORT_MS) return REPORT_MS
-  yield* startChore(own, 'report', commitEntry(own.context, fleet, { head: { ...fleet.head, report } }))
-  return Infinity
-}
-
-/** Does nothing while work of that name is in progress or pauses. */
-function* startChore(own: Memory, key: string, work: Routine, pauseMs = 0): Routine {
-  const chore = own.chores.get(key) ?? { isBusy: false, failures: 0 }
-  if (chore.isBusy) return
-  own.chores.set(key, Object.assign(chore, { isBusy: true }))
-  yield* spawn(runChore(own.context, chore, work, pauseMs))
-}
-
-function* runChore({ loops }: Context, chore: Chore, work: Routine, pauseMs: number): Routine {
-  const outcome = yield* attemptIsolated(work)
-  // Another entry was first.
-  const failure = outcome.ok || outcome.failure.code === 'STALE' ? undefined : outcome.failure
-  chore.failures = failure ? chore.failures + 1 : 0
-  // One failure is often only a restart or an election.
-  chore.failure = chore.failures > 2 ? failure : undefined
-  loops.wake(FLEET_STEPS.name)
-  yield* sleep(failure ? backoffMs(...RETRY_MS, chore.failures - 1) : pauseMs)
-  chore.isBusy = false
-  loops.wake(FLEET_STEPS.name)
 }
 
 const holding = (host: PeerId | undefined, images: DiskState): string => `${host} ${imagesOf(images).join()}`

@@ -6,7 +6,7 @@ import { candidateOf, type ListedRevision, type MeshFleet } from '../../state/me
 import type { Head } from '../../state/site-fleets.ts'
 import { revisionsOf } from './revisions.ts'
 import { offered } from './rules/offer.ts'
-import { termsOf } from './rules/render.ts'
+import { anyTermsOf } from './rules/host-terms.ts'
 import type { Terms } from './rules/revision.ts'
 import type { Context } from './context.ts'
 
@@ -42,7 +42,7 @@ function* readTarget(context: Context, listed: ListedRevision, head: Head): Rout
 }
 
 /** A site that is pruned has no terms. */
-type Row = { readonly wave: number | undefined; readonly terms: Outcome<Terms | undefined> }
+type Row = { readonly wave: number | undefined; readonly terms: Outcome<Pick<Terms, 'images'> | undefined> }
 
 /** Fails while the revision cannot be fetched. Undefined if it does not name this site. */
 function* readRow(context: Context, listed: ListedRevision): Routine<Row | undefined> {
@@ -54,5 +54,5 @@ function* readRow(context: Context, listed: ListedRevision): Routine<Row | undef
   const wave = rows[siteName]?.wave
   const trusted = yield* attempt(revisionsOf(context).get(listed))
   if (!trusted.ok) return { wave, terms: trusted }
-  return { wave, terms: isListed ? termsOf(trusted.value, siteName) : ok(undefined) }
+  return { wave, terms: isListed ? anyTermsOf(trusted.value, siteName) : ok(undefined) }
 }

@@ -33,6 +33,8 @@ export const FLEET_ORDERS = {
     const { dryRun, name, order, site = config.identity.siteName } = call.params
     const check = `godwit fleet show ${name} --site ${site}`
     yield* atNamedLeader(context, call, { check, timeoutMs: ORDER_MS })
+    if (fleetNamed(agreement.mesh.state, name)?.isOfHosts && order !== 'hold' && order !== 'resume')
+      refuse({ code: 'USAGE', why: `${name} is a fleet of hosts, which a site can only hold and resume` })
     const now = (): SiteFleet => fleetAt(agreement.site.state, name)
     // A site may hold a fleet whose first wave has not reached it.
     const before = order === 'hold' && fleetNamed(agreement.mesh.state, name) ? now() : find(context, name)

@@ -59,7 +59,14 @@ const disks = z
   .array(z.object({ image: z.string().regex(IMAGE_ID), bytes: z.int().min(0).max(IMAGE_BYTES_MAX) }))
   .max(DISKS_MAX)
 
-/** The first two start work that may take hours. They are asked again until it is done. */
+const hostProgress = z.object({
+  state: z.enum(['blocked', 'fetching', 'ready', 'updating', 'baking', 'passed', 'kept', 'failed']),
+  why: z.string().max(300).optional(),
+  revision: z.number(),
+})
+export type HostProgress = z.infer<typeof hostProgress>
+
+/** The first three start work that may take hours. They are asked again until it is done. */
 export const FLEET_SITE_QUESTIONS = {
   'fleet.fetch': {
     params: named.extend({
@@ -68,6 +75,12 @@ export const FLEET_SITE_QUESTIONS = {
       isNext: z.boolean(),
     }),
     answer: z.object({ isDone: z.boolean() }),
+    askers: 'site',
+  },
+  /** Of the fleet of hosts. Revision 0 is the last stable one that the host had. */
+  'fleet.host': {
+    params: named.extend({ revision: z.int().min(0), order: z.enum(['begin', 'keep']).optional() }),
+    answer: hostProgress,
     askers: 'site',
   },
   'fleet.point': { params: vm, answer: z.object({ disks: disks.optional() }), askers: 'site' },

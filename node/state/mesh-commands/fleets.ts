@@ -16,6 +16,8 @@ import {
   candidateOf,
   fleetNamed,
   fleetsOf,
+  hostFleetOf,
+  isOfHosts,
   newestNumber,
   publishedFields,
   someSites,
@@ -33,6 +35,7 @@ export const FLEET_COMMANDS = {
   'fleet-publish': meshRow({
     name,
     project: name,
+    isOfHosts,
     newest: revisionNumber,
     stable: revisionNumber,
     revision: record(publishedFields),
@@ -45,8 +48,10 @@ export const FLEET_COMMANDS = {
         return failed({ code: 'NOT_FOUND', what: 'project', name: names.project })
       if (old === undefined && fleetsOf(state).length >= FLEETS_MAX)
         return failed({ code: 'FLEETS_FULL', max: FLEETS_MAX })
-      if (old !== undefined && old.project !== names.project)
+      if (old !== undefined && (old.project !== names.project || old.isOfHosts !== names.isOfHosts))
         return failed({ code: 'NAME_TAKEN', what: 'fleet', name: old.name })
+      const ofHosts = names.isOfHosts && hostFleetOf(state)
+      if (ofHosts && ofHosts !== old) return failed({ code: 'HOST_FLEET_EXISTS', fleet: ofHosts.name })
       if (newestNumber(old) !== newest || (kept?.number ?? 0) !== stable || revision.number <= newest)
         return failed({ code: 'FLEET_CHANGED', fleet: names.name })
       const revisions = (old?.revisions ?? []).map((each) =>

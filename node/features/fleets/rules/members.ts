@@ -45,10 +45,11 @@ const FAILED_GRACE_MS = 30_000
 export const graceOf = ({ deadlineMs }: Pick<Terms, 'deadlineMs'>): number =>
   Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, deadlineMs))
 
-export const targetOf = ({ target }: Head): Target | undefined =>
-  target?.terms === undefined
-    ? undefined
-    : { ...(JSON.parse(target.terms) as Terms), revision: target.revision }
+/** Undefined also for the terms of a fleet of hosts, which a site may still have when the mesh has deleted it. */
+export function targetOf({ target }: Head): Target | undefined {
+  const terms = JSON.parse(target?.terms ?? '{}') as Terms | object
+  return target && 'spec' in terms ? { ...terms, revision: target.revision } : undefined
+}
 
 export const nameOf = (fleet: string, index: number): string =>
   index === 0 ? fleet : `${fleet}-${index + 1}`

@@ -116,19 +116,28 @@ export function withDefaults(defaults: unknown, cells: Values): Values {
 }
 
 /** A schema that reads a template for one row. `sites` is not read. */
-export function renderer(cells: Values): z.ZodType<Rendered> {
-  const refuser =
-    (context: z.RefinementCtx): Refuse =>
-    (path, message) =>
-      context.addIssue({ code: 'custom', path: [...path], message })
-  return z
-    .preprocess((template, context) => {
-      if (!isMap(template)) return template
-      const { sites: _, ...keys } = template
-      const values = withDefaults(keys['defaults'], cells)
-      return filled(keys, [], { cells, values, secrets: keys['secrets'], refuse: refuser(context) })
-    }, fleetKeys)
-    .transform((keys, context) => completed(keys, cells, refuser(context)))
+export const renderer = (cells: Values): z.ZodType<Rendered> =>
+  withCells(cells, fleetKeys).transform((keys, context) => completed(keys, cells, refuser(context)))
+
+/** Fills in the placeholders before `keys` checks the template. A cell gets the type that its key has in `types`. */
+export const withCells = <S extends z.ZodType>(cells: Values, keys: S, types: z.ZodType = keys) =>
+  z.preprocess((template, context) => {
+    if (!isMap(template)) return template
+    const { sites: _, ...rest } = template
+    const values = withDefaults(rest['defaults'], cells)
+    return filled(rest, [], { cells, values, types, secrets: rest['secrets'], refuse: refuser(context) })
+  }, keys)
+
+export const refuser =
+  (context: z.RefinementCtx): Refuse =>
+  (path, message) =>
+    context.addIssue({ code: 'custom', path: [...path], message })
+
+export function timeZoneOf(defaults: unknown, cells: Values, refuse: Refuse): string | undefined {
+  const timeZone = withDefaults(defaults, cells)['timezone'] || undefined
+  if (timeZone !== undefined && !isTimeZone(timeZone))
+    refuse(['defaults', 'timezone'], 'must be a time zone: Europe/Berlin')
+  return timeZone
 }
 
 function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
@@ -144,9 +153,7 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
       ['vm', 'runtime'],
       'a rollout goes back by snapshots, which the workloads of a driver program lack',
     )
-  const timeZone = withDefaults(defaults, cells)['timezone'] || undefined
-  if (timeZone !== undefined && !isTimeZone(timeZone))
-    refuse(['defaults', 'timezone'], 'must be a time zone: Europe/Berlin')
+  const timeZone = timeZoneOf(defaults, cells, refuse)
   for (const [at, check] of update.checks.entries()) {
     const why = whyUnreachable(check, vm.nics)
     if (why !== undefined) refuse(['update', 'checks', at], why)
@@ -165,6 +172,7 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
 type Scope = {
   readonly cells: Values
   readonly values: Values
+  readonly types: z.ZodType
   readonly secrets: unknown
   readonly refuse: Refuse
 }
@@ -209,7 +217,7 @@ function filled(value: unknown, path: Path, scope: Scope): unknown {
   if (key.startsWith('vm.cloudInit.')) return filledYaml(value, { fill, refuse })
   if (!hasPlaceholder(value)) return fill(value)
   const fixed = FIXED.find(([keys, text]) => keys.test(key) && text.test(value))
-  return fixed === undefined ? typed(fill(value), path) : refuse(fixed[2])
+  return fixed === undefined ? typed(fill(value), schemaAt(scope.types, path)) : refuse(fixed[2])
 }
 
 const scriptOfContainer = (keys: unknown): unknown =>
@@ -247,8 +255,8 @@ function filledText(
 }
 
 /** A text that is not of the type of its key stays text, and the schema refuses it. */
-function typed(text: string, path: Path): unknown {
-  const type = schemaAt(fleetKeys, path)?._zod.def.type
+function typed(text: string, schema: ReturnType<typeof schemaAt>): unknown {
+  const type = schema?._zod.def.type
   // 1.000 may be a thousand.
   if ((type === 'number' || type === 'literal') && /^-?\d+([.,]\d\d?)?$/.test(text))
     return Number(text.replace(',', '.'))

@@ -44,6 +44,7 @@ const shape: Shape<Revision> = record({
   waves: integer(0, WAVES_MAX),
   maxFailed: optional(text(16)),
   restores: optional(revisionNumber),
+  madeMs: optional(integer(0, 2 ** 48)),
 })
 
 const file = record({ revision: shape, signature: optional(signature) })

@@ -40,6 +40,8 @@ export type Revision = {
   readonly maxFailed?: string
   /** Of a rollback: the revision whose content it has. */
   readonly restores?: number
+  /** Of a fleet of hosts: when it was signed, and later than the revisions before it. */
+  readonly madeMs?: number
 }
 
 export type Terms = {

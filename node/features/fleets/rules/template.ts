@@ -114,6 +114,17 @@ const rollout = z.object({
     ),
 })
 
+const update = {
+  ...rollout.shape,
+  window: hours
+    .optional()
+    .describe(
+      "when updates begin, in the zone of the column `timezone` or else of the site's hosts; at any time when absent",
+    ),
+  deadline: duration('1s', '24h').default('5m').describe('for the checks to pass after a start'),
+}
+const bake = duration('0s', '30d').describe('for how long they then have to hold; 5m for a fleet of hosts')
+
 export const fleetKeys = z.strictObject({
   // Its VMs have a number after it.
   fleet: plainName
@@ -138,12 +149,7 @@ export const fleetKeys = z.strictObject({
     .meta({ title: 'keys of `vm`', description: 'what cannot be changed at a site' }),
   update: z
     .strictObject({
-      ...rollout.shape,
-      window: hours
-        .optional()
-        .describe(
-          "when updates begin, in the zone of the column `timezone` or else of the site's hosts; at any time when absent",
-        ),
+      ...update,
       checks: z
         .array(z.string().max(CHECK_LENGTH_MAX).refine(isCheck, HOW_TO_CHECK))
         .max(CHECKS_MAX)
@@ -151,13 +157,41 @@ export const fleetKeys = z.strictObject({
         .describe(
           "`tcp:PORT`, `http:PORT/PATH`, a command for the guest's shell, or `mesh`: the site reaches the mesh's leader",
         ),
-      deadline: duration('1s', '24h').default('5m').describe('for the checks to pass after a start'),
-      bake: duration('0s', '30d').default('30s').describe('for how long they then have to hold'),
+      bake: bake.default('30s'),
     })
     .prefault({})
     .describe('how a revision reaches the sites'),
 })
 export type FleetKeys = z.output<typeof fleetKeys>
+
+const imageName = z
+  .string()
+  .min(1)
+  .max(2 * NAME_LENGTH_MAX + 1)
+
+export const hostFleetKeys = fleetKeys.pick({ fleet: true, project: true, defaults: true }).extend({
+  host: z
+    .strictObject({
+      release: z
+        .union([imageName, z.strictObject({ amd64: imageName.optional(), arm64: imageName.optional() })])
+        .optional()
+        .meta({
+          title: 'a name, or a map',
+          description: "the image of Godwit's Debian package, or one each for `amd64` and `arm64`",
+        }),
+      config: z.record(z.string(), z.unknown()).optional().meta({
+        title: 'a map',
+        description:
+          "keys of the [configuration](config.md), which count before those of each host's own file",
+      }),
+      os: numberOrText
+        .refine((text) => /^\w[\w.:+-]*$/.test(text), 'must be a word or a date: 2027-01')
+        .optional()
+        .meta({ title: 'a word', description: 'when it changes, `upgrade.osCommand` updates the system' }),
+    })
+    .describe('in place of `vm`: what the hosts of each site run'),
+  update: z.strictObject({ ...update, bake: bake.default('5m') }).prefault({}),
+})
 
 export const rolloutOf = (template: Readonly<Record<string, unknown>>): Outcome<z.output<typeof rollout>> =>
   outcomeOf(checkValue(rollout, template['update'] ?? {}))

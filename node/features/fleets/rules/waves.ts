@@ -3,7 +3,7 @@ import { FLEET_IMAGES_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
 import { amountOf } from '../../../state/fleet-judge.ts'
-import { termsOf } from './render.ts'
+import { anyTermsOf } from './host-terms.ts'
 import type { Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, rolloutOf } from './template.ts'
 
@@ -42,7 +42,7 @@ export function planRevision(
   if (Object.keys(draft.images).length > FLEET_IMAGES_MAX)
     usage(`fleet ${draft.fleet} has more than ${FLEET_IMAGES_MAX} images`)
   const changed = rows.filter(({ name }) => {
-    const [before, after] = [stable && termsOf(stable, name), must(termsOf(draft, name))]
+    const [before, after] = [stable && anyTermsOf(stable, name), must(anyTermsOf(draft, name))]
     return !before?.ok || effectOf(before.value) !== effectOf(after) || base.ahead.includes(name)
   })
   const pruned = [...new Set([...Object.keys({ ...stable?.pruned, ...candidate?.pruned }), ...prune])].filter(
@@ -126,4 +126,5 @@ function selectorOf(rule: string): (row: Pick<SiteRow, 'values'>) => boolean {
 }
 
 /** A window and checks only say how an update is made. */
-const effectOf = ({ count, digest, locked }: Terms): string => JSON.stringify([digest, count, locked])
+const effectOf = ({ count, digest, locked }: Partial<Terms>): string =>
+  JSON.stringify([digest, count, locked])

@@ -1,0 +1,255 @@
+/**
+ * The updater: puts this host on the release, configuration and system that its peer has prepared, and takes it back if that fails.
+ *
+ *   waiting ──its turn──▶ switching ──▶ checking ──▶ baking ──▶ passed; once the revision is stable, the peer orders `keeping`
+ *                             └────────────┴───────────┴──a fault──▶ returning ──▶ returned ──▶ failed
+ *
+ * Invariants: each phase is on disk before it begins, and can be repeated, so a kill or a power cut only delays the trial. The way back
+ * needs neither the peer nor the network.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { describeFailure } from '../../../protocols/errors.ts'
+import { attempt, poll, type Routine, sleep, suspend, waitFor } from '../../base/routine.ts'
+import {
+  type Fault,
+  isInUse,
+  keptSetup,
+  type OsStep,
+  type Setup,
+  type Trial,
+  type UpgradeRecord,
+  type Upgrades,
+} from '../../drivers/upgrades.ts'
+import { Restart, type RestartPorts } from './restart.ts'
+import type { End } from './restart-turn.ts'
+import { contactFault, guestFault, moveAway, moveHome, observe, snapshotOf } from './updater-checks.ts'
+
+export type UpdaterPorts = Omit<RestartPorts, 'run'> & {
+  readonly host: Upgrades
+  /** Id of this boot of the machine. */
+  readonly boot: string
+  /** Whether an earlier restart has left the mark of its `hold` in the log. */
+  isLeft(): boolean
+  /** That mark is no longer there. */
+  released(): void
+}
+
+/** Short, because the rollout may be withdrawn meanwhile. The site's leader orders the trial again. */
+const TURN_MS = 120_000
+const LOOK_MS = 2_000
+/** Before the peer may order again what has just not worked. */
+const RETRY_MS = 60_000
+/** A release may take the whole machine down, so that no deadline ever passes. */
+const STARTS_MAX = 5
+/** While it bakes. systemd starts a peer that has crashed at once, so it may never be away for long. */
+const CRASHES_MAX = 2
+
+const FORWARD: readonly Trial['phase'][] = ['switching', 'checking', 'baking']
+
+export class Updater {
+  readonly #ports: UpdaterPorts
+  #record: UpgradeRecord
+
+  readonly #phases: Record<Trial['phase'], (trial: Trial) => Routine> = {
+    waiting: () => this.#begin(),
+    switching: (trial) => this.#switch(trial),
+    checking: (trial) => this.#check(trial),
+    baking: (trial) => this.#bake(trial),
+    returning: () => this.#activate(keptSetup(this.#ports.host, this.#record), 'returned'),
+    returned: (trial) => this.#settle(trial),
+    keeping: (trial) => this.#keep(trial),
+  }
+
+  constructor(ports: UpdaterPorts) {
+    this.#ports = ports
+    this.#record = ports.host.read()
+  }
+
+  /** Ends when there is no trial any more, or the host reboots. If it fails, it is to be run again. */
+  *run(): Routine {
+    const { phase, starts = 0 } = this.#record.trial ?? {}
+    if (phase !== undefined && FORWARD.includes(phase)) {
+      yield* this.#goOn({ starts: starts + 1 })
+      if (starts >= STARTS_MAX) yield* this.#fail({ why: `the host was interrupted ${starts} times` })
+    }
+    yield* this.#advance()
+  }
+
+  *#advance(until?: Trial['phase']): Routine {
+    for (let { trial } = this.#record; trial && trial.phase !== until; { trial } = this.#record) {
+      if (trial.rebootFrom === this.#ports.boot) return yield* this.#reboot()
+      this.#ports.say(`revision ${trial.revision}: ${trial.phase}`)
+      yield* this.#phases[trial.phase](trial)
+    }
+  }
+
+  *#begin(): Routine {
+    const why = yield* this.#inTurn(this.#tryInTurn())
+    const { os, trial } = this.#record
+    if (trial?.phase !== 'waiting') return
+    // The release that it leaves may be the reason why it gets no turn.
+    if (this.#isKept(trial.to) && trial.to.os === os) yield* this.#goOn({ phase: 'returning' })
+    else yield* this.#end({ note: why })
+  }
+
+  /** The next host of the site may begin while this one bakes. */
+  *#tryInTurn(): Routine {
+    const before = yield* snapshotOf(this.#ports)
+    yield* this.#save({ ...this.#record, trial: { ...this.#trial, phase: 'switching', before } })
+    yield* this.#advance('baking')
+  }
+
+  *#switch({ to }: Trial): Routine {
+    const outcome = yield* attempt(this.#activate(to, 'checking'))
+    if (!outcome.ok) yield* this.#fail({ why: describeFailure(outcome.failure) })
+  }
+
+  *#activate(setup: Setup, phase: 'checking' | 'returned'): Routine {
+    const { boot, host } = this.#ports
+    yield* waitFor<void>((done) => host.use(setup, done))
+    let needsReboot = false
+    if (setup.os !== this.#record.os) {
+      this.#record = { ...this.#record, os: undefined }
+      yield* this.#goOn({})
+      const step = this.#changeOs(setup.os === this.#record.kept.os ? 'back' : 'try', setup.os)
+      // A system that cannot go back must not keep the release from doing so.
+      needsReboot = phase === 'checking' ? yield* step : yield* orFalse(step)
+    }
+    if (needsReboot)
+      yield* moveAway(this.#ports, (vm) => this.#goOn({ moved: [...(this.#trial.moved ?? []), vm] }))
+    else yield* this.#control('restart-peer')
+    this.#record = { ...this.#record, os: setup.os }
+    yield* this.#goOn({ phase, ...(needsReboot && { rebootFrom: boot }) })
+  }
+
+  *#check(trial: Trial): Routine {
+    const fault = yield* this.#awaitHealth(trial)
+    if (fault !== undefined) return yield* this.#fail(fault)
+    if (!isInUse(this.#ports.host, this.#record, trial.to))
+      return yield* this.#fail({ why: 'another release or configuration was installed meanwhile' })
+    const isNewOs = trial.to.os !== this.#record.kept.os
+    const committed = isNewOs && (yield* attempt(this.#changeOs('commit', trial.to.os)))
+    if (committed && !committed.ok) return yield* this.#fail({ why: describeFailure(committed.failure) })
+    yield* this.#goOn({ phase: 'baking' })
+  }
+
+  /** @returns The fault that remains at the deadline. */
+  *#awaitHealth({ before, deadlineMs }: Trial): Routine<Fault | undefined> {
+    const { clock } = this.#ports
+    for (const endMs = clock.nowMs() + deadlineMs; ; yield* sleep(LOOK_MS)) {
+      const seen = yield* observe(this.#ports)
+      const fault = 'why' in seen ? seen : (contactFault(seen, before) ?? guestFault(seen, before))
+      if (fault === undefined || clock.nowMs() >= endMs) return fault
+    }
+  }
+
+  *#bake({ bakeMs, before, deadlineMs, moved, rebootFrom, revision }: Trial): Routine {
+    const { clock } = this.#ports
+    yield* moveHome(this.#ports, moved)
+    const endMs = clock.nowMs() + bakeMs
+    for (let [wellMs, uptimeMs, crashes] = [clock.nowMs(), 0, 0]; ; yield* sleep(LOOK_MS)) {
+      const seen = yield* observe(this.#ports)
+      let fault: Fault | undefined = 'why' in seen ? seen : undefined
+      if ('status' in seen) {
+        if (seen.status.uptimeMs < uptimeMs) crashes++
+        uptimeMs = seen.status.uptimeMs
+        // A link that is cut now is no reason for another reboot.
+        if (rebootFrom === undefined) fault = contactFault(seen, before)
+      }
+      if (crashes > CRASHES_MAX) return yield* this.#fail({ why: `its peer has ended ${crashes} times` })
+      if (fault === undefined) wellMs = clock.nowMs()
+      else if (clock.nowMs() - wellMs >= deadlineMs) return yield* this.#fail(fault)
+      if (wellMs >= endMs) return yield* this.#end({ revision, doubted: undefined })
+    }
+  }
+
+  #fail(fault: Fault): Routine {
+    this.#ports.say(`going back: ${fault.why}`)
+    return this.#goOn({ phase: 'returning', fault })
+  }
+
+  /** A cut link is no fault of the revision. The next trial begins only with contact, so a second loss is. */
+  *#settle(trial: Trial): Routine {
+    const { fault: { isOfContact, why } = { why: '' }, moved, revision, to } = trial
+    if (moved !== undefined && (yield* this.#awaitHealth(trial)) === undefined)
+      yield* moveHome(this.#ports, moved)
+    const back = { revision: this.#record.kept.revision }
+    if (this.#isKept(to)) yield* this.#end(back)
+    else if (isOfContact && this.#record.doubted !== revision)
+      yield* this.#end({ ...back, doubted: revision, note: `${why}; it has gone back, and tries once more` })
+    else yield* this.#end({ ...back, doubted: undefined, failed: { revision, why } })
+  }
+
+  *#keep({ holdsLevel, madeMs, revision, to: { config, os } }: Trial): Routine {
+    const installed = yield* attempt(waitFor<void>((done) => this.#ports.host.keep(done)))
+    if (!installed.ok) {
+      yield* sleep(RETRY_MS)
+      return yield* this.#end({
+        note: `dpkg cannot install the release: ${describeFailure(installed.failure)}`,
+      })
+    }
+    yield* this.#save({ ...this.#record, revision, kept: { revision, madeMs, config, os } })
+    yield* this.#end({ note: holdsLevel ? yield* this.#inTurn(this.#control('restart-peer')) : undefined })
+  }
+
+  /** @returns Why the work has not run, or failed. */
+  *#inTurn(work: Routine): Routine<string | undefined> {
+    const ports = this.#ports
+    const end = yield* suspend<End>((resume, runner) => {
+      const run: RestartPorts['run'] = (done) =>
+        runner.run(work, (outcome) => done(outcome.ok ? '' : describeFailure(outcome.failure)))
+      new Restart({ ...ports, run }, TURN_MS, ports.isLeft(), resume).start()
+    })
+    // Otherwise the peer takes the mark away once this process has ended.
+    if (end.holds === undefined) ports.released()
+    return end.failure && describeFailure(end.failure)
+  }
+
+  /** The process ends with the host. */
+  *#reboot(): Routine {
+    yield* this.#control('reboot')
+    yield* poll(Infinity, () => false, RETRY_MS)
+  }
+
+  *#changeOs(step: OsStep, os: string): Routine<boolean> {
+    const { changeOs } = this.#ports.host
+    return (
+      changeOs !== undefined &&
+      (yield* waitFor<{ needsReboot: boolean }>((done) => changeOs(step, os, done))).needsReboot
+    )
+  }
+
+  #control(action: 'reboot' | 'restart-peer'): Routine {
+    return waitFor((done) => this.#ports.host.control(action, done))
+  }
+
+  #isKept(setup: Setup): boolean {
+    return isDeepStrictEqual(setup, keptSetup(this.#ports.host, this.#record))
+  }
+
+  get #trial(): Trial {
+    return this.#record.trial as Trial
+  }
+
+  /** A full disk must not block the way back. A phase that was not saved is repeated after an interruption. */
+  *#goOn(changes: Partial<Trial>): Routine {
+    this.#record = { ...this.#record, trial: { ...this.#trial, ...changes } }
+    yield* attempt(this.#save(this.#record))
+  }
+
+  /** Waits for room, because a repeated trial would restart the peer again. */
+  *#end(result: Partial<UpgradeRecord>): Routine {
+    const record = { ...this.#record, note: undefined, ...result, trial: undefined }
+    while (!(yield* attempt(this.#save(record))).ok) yield* sleep(RETRY_MS)
+  }
+
+  *#save(record: UpgradeRecord): Routine {
+    yield* waitFor<void>((done) => this.#ports.host.write(record, done))
+    this.#record = record
+  }
+}
+
+function* orFalse(step: Routine<boolean>): Routine<boolean> {
+  const outcome = yield* attempt(step)
+  return outcome.ok && outcome.value
+}

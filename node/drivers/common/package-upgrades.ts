@@ -1,0 +1,123 @@
+/** Adapter: upgrades of a host that has the Debian package, on systemd and node/packaging/debian/versions.sh. */
+import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { mkdir, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { FEATURE_LEVEL } from '../../../protocols/features.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { keyInLine } from '../../../protocols/signatures.ts'
+import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { lastLine } from '../../../storage/files/subprocess.ts'
+import { answer, toPromise } from '../../../storage/images/answer-promise.ts'
+import type { Config } from '../../base/config/config.ts'
+import { runProgram } from '../../base/program.ts'
+import type { ImageFiles, Imported } from '../image-files.ts'
+import { NO_UPGRADES, type UpgradeRecord, type Upgrades } from '../upgrades.ts'
+import { packSteadyParts } from './release-archive.ts'
+
+const VERSIONS = '/usr/lib/godwit-versions'
+/** godwit-upgrade.service names it too. */
+const RECORD = '/var/lib/godwit-upgrade/state.json'
+/** apt may download for hours over a slow link. */
+const RUN_MS = 6 * 3_600_000
+const OUTPUT_BYTES_MAX = 16 * 1024 ** 2
+/** apt needs the host's proxy. */
+const PASSED = /^(https?|no)_proxy$/i
+
+const SYSTEMCTL: Record<Parameters<Upgrades['control']>[0], readonly string[]> = {
+  'start-updater': ['start godwit-upgrade'],
+  'stop-updater': ['stop godwit-upgrade'],
+  // A peer that hangs while it starts would keep `restart` from ending.
+  'restart-peer': ['stop godwit', 'start --no-block godwit'],
+  reboot: ['reboot'],
+}
+
+/** Undefined unless this process is of the Debian package, and of root. The updater has no `images`. */
+export function packageUpgrades(
+  { dataDir, fleetFile, upgrade }: Config,
+  images?: ImageFiles,
+): Upgrades | undefined {
+  if (!process.execPath.startsWith(`${VERSIONS}/`) || process.getuid?.() !== 0) return undefined
+  const archive = join(dataDir, 'scratch', 'release.tar')
+  const versions = (...args: string[]): Promise<string> => run([`${VERSIONS}/proven/versions.sh`, ...args])
+  const releaseOf = (link: string): string => textOf(`${VERSIONS}/${link}/RELEASE`).trim()
+  const { featureLevel } = JSON.parse(textOf(`${VERSIONS}/proven/package.json`)) as { featureLevel: number }
+  const perform = (done: Done<void>, work: () => Promise<unknown>): void =>
+    answer(done, async () => void (await work()))
+  return {
+    signers: upgrade.signers.flatMap((line) => keyInLine(line) ?? []),
+    arch: process.arch === 'x64' ? 'amd64' : process.arch,
+    heldLevel: featureLevel < FEATURE_LEVEL ? featureLevel : undefined,
+    archive,
+    read: () => JSON.parse(textOf(RECORD) || JSON.stringify(NO_UPGRADES)) as UpgradeRecord,
+    write: (record, done) => perform(done, () => writeText(RECORD, JSON.stringify(record), 0o600)),
+    installed: () => ({
+      current: releaseOf('current'),
+      proven: releaseOf('proven'),
+      staged: releaseOf('staged'),
+      config: textOf(fleetFile),
+    }),
+    importInstalled: (done) =>
+      answer(done, async () => {
+        const file = `${archive}.${randomUUID()}`
+        try {
+          await packSteadyParts(`${VERSIONS}/current`, file)
+          return (await toPromise<Imported>((over) => images?.import(file, 'raw', () => {}, over))).manifest
+            .image
+        } finally {
+          await rm(file, { force: true })
+        }
+      }),
+    stage: (release, mayBeOlder, done) =>
+      perform(done, async () => {
+        try {
+          await versions('stage', archive, release, mayBeOlder ? 'any' : 'newer')
+        } finally {
+          await rm(archive, { force: true })
+        }
+      }),
+    use: ({ config, release }, done) =>
+      perform(done, async () => {
+        await versions('use', release)
+        if (config === textOf(fleetFile)) return
+        if (config !== '') return writeText(fleetFile, config, 0o644)
+        await rm(fleetFile)
+        await syncFolder(dirname(fleetFile))
+      }),
+    keep: (done) => perform(done, () => versions('keep')),
+    ...(upgrade.osCommand.length > 0 && {
+      changeOs: (step, os, done) =>
+        answer(done, async () => ({
+          needsReboot: lastLine(await run([...upgrade.osCommand, step, os])) === 'reboot',
+        })),
+    }),
+    control: (action, done) =>
+      perform(done, async () => {
+        for (const words of SYSTEMCTL[action]) await run(['systemctl', ...words.split(' ')])
+      }),
+  }
+}
+
+async function run(argv: readonly string[]): Promise<string> {
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => PASSED.test(name)))
+  const terms = { env, timeoutMs: RUN_MS, outputBytesMax: OUTPUT_BYTES_MAX, quotesErrors: true }
+  return runProgram(argv, terms).catch((error: Error) => {
+    throw new GodwitError({ code: 'USAGE', why: error.message })
+  })
+}
+
+async function writeText(path: string, text: string, mode: number): Promise<void> {
+  await mkdir(dirname(path), { recursive: true })
+  await writeWhole(path, (file) => file.writeFile(text), mode)
+}
+
+/** Empty if the file does not exist. */
+function textOf(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
+    throw error
+  }
+}

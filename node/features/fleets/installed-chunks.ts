@@ -1,0 +1,20 @@
+/** Lets the download of a release of Godwit reuse the files of the one that is installed. */
+import type { ImageId } from '../../../protocols/ids.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Context } from './context.ts'
+
+export function* withInstalledChunks(
+  { ports: { upgrades }, retention }: Context,
+  download: Routine<unknown>,
+): Routine {
+  // Without them only more is downloaded.
+  const imported = upgrades && (yield* attempt(waitFor<ImageId>((done) => upgrades.importInstalled(done))))
+  const images = imported?.ok ? [imported.value] : []
+  const use = retention.use(...images)
+  try {
+    yield* download
+  } finally {
+    use.release()
+    retention.discard(images)
+  }
+}

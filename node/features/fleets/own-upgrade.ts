@@ -1,0 +1,213 @@
+/**
+ * What a host does for the fleet of hosts when its site's leader asks: it checks the revision, prepares it, and hands it to the updater
+ * (node/cluster/peers/updater.ts).
+ *
+ * Invariant: the leader only chooses the moment. The host takes no revision that its own keys have not signed, and none that is older than
+ * the one that it has kept.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { describeFailure } from '../../../protocols/errors.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
+import { whyUnsigned } from '../../../protocols/signatures.ts'
+import { attempt, type Branch, type Routine, spawn, waitFor } from '../../base/routine.ts'
+import { isInUse, keptSetup, type Trial, type UpgradeRecord, type Upgrades } from '../../drivers/upgrades.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { HostProgress } from '../../rpc/operations/fleet-sites.ts'
+import { fleetNamed, type ListedRevision } from '../../state/mesh-fleets.ts'
+import { memory } from '../../toolkit/feature.ts'
+import { readManifest } from '../images/store/stored-chunks.ts'
+import { withInstalledChunks } from './installed-chunks.ts'
+import { revisionsOf } from './revisions.ts'
+import { hostTermsOf } from './rules/host-terms.ts'
+import type { FleetImage } from './rules/revision.ts'
+import type { Context, Handlers } from './context.ts'
+
+/** `listed`: absent for the way back. */
+type Goal = Omit<Trial, 'phase'> & {
+  readonly listed?: ListedRevision
+  readonly image?: FleetImage | undefined
+}
+type Preparation = {
+  readonly of: string
+  branch?: Branch<void>
+  endedMs?: number
+  download?: { cancel(): void }
+  use?: { release(): void }
+}
+
+/** After a preparation has failed: apt may download much at each attempt. */
+const RETRY_MS = 300_000
+/** For the way back, which has no revision. */
+const DEADLINE_MS = 300_000
+
+const WHY_UNSIGNED = {
+  unsigned: 'the revision is not signed',
+  stranger: 'the key that has signed the revision is not in its upgrade.signers',
+  altered: 'the revision was changed after it was signed',
+} as const
+
+const preparing = memory((): { now?: Preparation } => ({}))
+
+const block = (why: string): never => refuse({ code: 'USAGE', why })
+
+export const OWN_UPGRADE = {
+  *'fleet.host'(context, { params }) {
+    const host = context.ports.upgrades
+    if (host === undefined) {
+      const why = 'it has no key in upgrade.signers, or its peer is not of the Debian package'
+      return params.revision === 0 ? { state: 'kept', revision: 0 } : { state: 'blocked', why, revision: 0 }
+    }
+    const outcome = yield* attempt(advance(context, host, params))
+    const progress = outcome.ok
+      ? outcome.value
+      : { state: 'blocked' as const, why: describeFailure(outcome.failure) }
+    const isThere = ['passed', 'kept'].includes(progress.state) && params.revision !== 0
+    const revision = isThere ? params.revision : host.read().revision
+    return { state: progress.state, ...(progress.why && { why: progress.why.slice(0, 300) }), revision }
+  },
+} satisfies Handlers
+
+function* advance(
+  context: Context,
+  host: Upgrades,
+  { name, order, revision }: Params<'fleet.host'>,
+): Routine<Omit<HostProgress, 'revision'>> {
+  const { trial } = host.read()
+  if (trial?.phase === 'baking' && trial.revision !== revision && trial.bakeMs > 0) {
+    yield* control(host, 'stop-updater')
+    if (host.read().trial?.phase === 'baking') yield* write(host, { ...host.read(), trial: undefined })
+    return { state: 'updating' }
+  }
+  if (trial !== undefined) {
+    // It may have been about to end when it was started.
+    yield* control(host, 'start-updater')
+    if (trial.phase === 'keeping' && trial.revision === revision) return { state: 'passed' }
+    return { state: trial.phase === 'baking' ? 'baking' : 'updating', why: host.read().note }
+  }
+  const goal = revision === 0 ? wayBack(host) : yield* readGoal(context, host, name, revision)
+  const record = host.read()
+  if (record.trial !== undefined) return { state: 'updating' }
+  if (record.failed?.revision === revision) return { state: 'failed', why: record.failed.why }
+  // The site's log has the failure, or the site has gone on.
+  if (record.failed !== undefined) yield* write(host, { ...record, failed: undefined })
+  if (isInUse(host, record, goal.to)) {
+    const holdsLevel = host.heldLevel !== undefined
+    const isKept = record.kept.madeMs === goal.madeMs && isDeepStrictEqual(goal.to, keptSetup(host, record))
+    if (revision === 0 || (isKept && !holdsLevel)) return { state: 'kept' }
+    if (order === 'keep' && goal.listed?.end === 'stable')
+      yield* start(host, goal, { phase: 'keeping', holdsLevel })
+    return { state: 'passed', why: record.note }
+  }
+  if (!(yield* isPrepared(context, host, goal))) return { state: 'fetching' }
+  if (order !== 'begin') return { state: 'ready', why: record.note }
+  yield* start(host, goal, { phase: 'waiting' })
+  return { state: 'updating' }
+}
+
+function wayBack(host: Upgrades): Goal {
+  const record = host.read()
+  const { madeMs, revision } = record.kept
+  return { revision, madeMs, to: keptSetup(host, record), deadlineMs: DEADLINE_MS, bakeMs: 0 }
+}
+
+function* readGoal(context: Context, host: Upgrades, name: string, number: number): Routine<Goal> {
+  const { agreement, config } = context
+  const listed =
+    fleetNamed(agreement.mesh.state, name)?.revisions.find((each) => each.number === number) ??
+    block(`its copy of the mesh's log lacks revision ${number}`)
+  const revision = yield* revisionsOf(context).get(listed)
+  const { signature } = yield* revisionsOf(context).load(listed)
+  const unsigned = whyUnsigned(host.signers, 'revision', revision, signature)
+  if (unsigned !== undefined) block(WHY_UNSIGNED[unsigned])
+  const { madeMs = 0 } = revision
+  const kept = host.read().kept
+  if (madeMs < kept.madeMs)
+    block(`revision ${number} was signed before revision ${kept.revision}, which it has`)
+  const {
+    bakeMs,
+    deadlineMs,
+    os = kept.os,
+    releases,
+    ...terms
+  } = must(hostTermsOf(revision, config.identity.siteName))
+  const image = releases[host.arch] ?? releases['any']
+  if (image === undefined && Object.keys(releases).length > 0)
+    block(`the revision has no release for ${host.arch}`)
+  if (os !== kept.os && host.changeOs === undefined) block('its configuration has no upgrade.osCommand')
+  const to = { release: image?.image ?? host.installed().proven, config: terms.config, os }
+  return { revision: number, madeMs, to, deadlineMs, bakeMs, listed, image }
+}
+
+function* start(
+  host: Upgrades,
+  { bakeMs, deadlineMs, madeMs, revision, to }: Goal,
+  how: Pick<Trial, 'holdsLevel' | 'phase'>,
+): Routine {
+  const [record, trial] = [host.read(), { revision, madeMs, to, deadlineMs, bakeMs, ...how }]
+  if (record.trial === undefined) yield* write(host, { ...record, trial })
+  yield* control(host, 'start-updater')
+}
+
+/** Begins the preparation, which outlasts the request. */
+function* isPrepared(context: Context, host: Upgrades, goal: Goal): Routine<boolean> {
+  if (goal.listed === undefined) return true
+  const { clock } = context.ports
+  const [slot, of] = [preparing(context), JSON.stringify(goal.to)]
+  const outcome = slot.now?.branch?.outcome
+  if (slot.now?.of === of && (outcome?.ok !== false || clock.nowMs() < (slot.now.endedMs ?? 0) + RETRY_MS))
+    return outcome !== undefined && must(outcome) === undefined
+  slot.now?.download?.cancel()
+  // Two would write the same archive.
+  if (slot.now !== undefined && outcome === undefined) return false
+  slot.now?.use?.release()
+  const work: Preparation = (slot.now = { of })
+  work.branch = yield* spawn(prepare(context, host, goal, work))
+  return false
+}
+
+function* prepare(
+  context: Context,
+  host: Upgrades,
+  { image, listed, madeMs, to }: Goal,
+  work: Preparation,
+): Routine {
+  try {
+    const { kept, os } = host.read()
+    const { proven, staged } = host.installed()
+    if (image && listed && ![proven, staged].includes(image.image)) {
+      yield* fetchRelease(context, host, image, listed, work)
+      // A host that has kept no revision cannot tell a rollback from a replay.
+      const mayBeOlder = kept.madeMs > 0 && madeMs > kept.madeMs
+      yield* waitFor<void>((done) => host.stage(image.image, mayBeOlder, done))
+    }
+    if (to.os !== os && to.os !== kept.os) yield* waitFor((done) => host.changeOs?.('stage', to.os, done))
+  } finally {
+    work.endedMs = context.ports.clock.nowMs()
+  }
+}
+
+/** The image stays until the next preparation, for the other hosts and sites. */
+function* fetchRelease(
+  context: Context,
+  host: Upgrades,
+  image: FleetImage,
+  listed: ListedRevision,
+  work: Preparation,
+): Routine {
+  const { ports, pull, retention } = context
+  work.use = retention.use(image.image)
+  const wanted = { images: [image], holders: revisionsOf(context).holders(listed) }
+  yield* withInstalledChunks(
+    context,
+    waitFor((done) => (work.download = pull(wanted, () => {}, done))),
+  )
+  const manifest = yield* readManifest(ports.manifests, image.image)
+  yield* waitFor<void>((done) =>
+    ports.images.export(manifest, { path: host.archive, format: 'raw' }, () => {}, done),
+  )
+}
+
+const write = (host: Upgrades, record: UpgradeRecord): Routine => waitFor((done) => host.write(record, done))
+
+const control = (host: Upgrades, action: 'start-updater' | 'stop-updater'): Routine =>
+  waitFor((done) => host.control(action, done))

@@ -1,0 +1,101 @@
+/**
+ * What a site's leader does next for the fleet of hosts, and what it reports. Pure: node/features/fleets/site-hosts.ts asks the hosts.
+ *
+ * Invariants: one host switches at a time, and only after the mesh could hear that the site has begun. After a failure all hosts of the
+ * site go back. None installs a revision for good before all have passed and it is stable.
+ */
+import type { SiteFleetState } from '../../../../protocols/fleets.ts'
+import type { HostProgress } from '../../../rpc/operations/fleet-sites.ts'
+import type { MeshFleet } from '../../../state/mesh-fleets.ts'
+import type { Head } from '../../../state/site-fleets.ts'
+
+/** Without `progress` it has not answered for `silentMs`. */
+export type SeenHost = {
+  readonly name: string
+  readonly progress: HostProgress | undefined
+  readonly silentMs: number
+  readonly isAsleep: boolean
+}
+
+type Facts = {
+  readonly head: Head
+  /** From `wantedRevision`. */
+  readonly wanted: number
+  /** Why no host may begin now; empty for the hours. */
+  readonly whyNotNow: string | undefined
+  readonly deadlineMs: number
+}
+
+export type HostStep = {
+  readonly state: SiteFleetState
+  readonly why?: string
+  readonly order?: { readonly kind: 'begin' | 'keep' | 'wake'; readonly hosts: readonly SeenHost[] }
+  /** To be recorded in the site's log. */
+  readonly failure?: string
+}
+
+/** A host in its trial is silent for two reboots and two deadlines at most. */
+const REBOOTS_MS = 30 * 60_000
+
+/** 0: each host goes back to the last stable revision that it had. */
+export function wantedRevision({ revisions }: MeshFleet, { failed, target }: Head): number {
+  const listed = revisions.find(({ file }) => file.image === target?.file)
+  const isOff = listed?.end === 'withdrawn' || target?.isPruned || failed?.revision === target?.revision
+  return listed === undefined || isOff ? 0 : listed.number
+}
+
+export function hostStepOf(facts: Facts, hosts: readonly SeenHost[]): HostStep {
+  const step = progressOf(facts, hosts)
+  const { failed, isHeld, target } = facts.head
+  if (isHeld) return { state: 'held' }
+  if (facts.wanted !== 0) return step
+  // The hosts go back whatever the site reports.
+  const order = step.order?.kind === 'begin' && { order: step.order }
+  if (failed !== undefined && failed.revision === target?.revision)
+    return { state: 'failed', why: failed.why, ...order }
+  if (step.state !== 'current') return step
+  return target?.isPruned ? { state: 'pruned' } : { state: 'left', why: 'its hosts have gone back' }
+}
+
+function progressOf({ deadlineMs, head, wanted, whyNotNow }: Facts, hosts: readonly SeenHost[]): HostStep {
+  const having = (...states: HostProgress['state'][]): SeenHost[] =>
+    hosts.filter(({ progress }) => progress && states.includes(progress.state))
+  const about = (state: SiteFleetState, [host]: readonly SeenHost[], otherwise = ''): HostStep => {
+    const why = host?.progress?.why || otherwise
+    return { state, why: why && `${host?.name}: ${why}` }
+  }
+  const reported = head.report?.target === head.target?.revision ? head.report?.state : undefined
+  const hasBegun = reported === 'updating' || reported === 'baking'
+  const silent = hosts.filter(({ progress }) => progress === undefined)
+  const asleep = silent.filter(({ isAsleep }) => isAsleep)
+  const lost = silent.filter(
+    ({ isAsleep, silentMs }) => hasBegun && !isAsleep && silentMs > REBOOTS_MS + 2 * deadlineMs,
+  )
+  const failed = [...having('failed'), ...lost]
+  if (failed.length > 0 && wanted !== 0)
+    return { state: 'updating', failure: about('failed', failed, 'it has not come back').why ?? '' }
+  if (having('updating').length > 0) return about('updating', having('updating'))
+  if (having('blocked').length > 0) return about('blocked', having('blocked'))
+  if (having('fetching').length > 0) return { state: 'fetching' }
+
+  const [next] = having('ready')
+  // A host that fails or sleeps after the update is no concern of the fleet.
+  if (silent.length > 0 && (reported !== 'current' || next !== undefined)) {
+    if (asleep.length < silent.length)
+      return about(
+        hasBegun ? 'updating' : 'blocked',
+        silent.filter(({ isAsleep }) => !isAsleep),
+        'it does not answer',
+      )
+    if (whyNotNow === undefined) return { state: 'waiting', order: { kind: 'wake', hosts: asleep } }
+  }
+  if (next !== undefined || (asleep.length > 0 && reported !== 'current')) {
+    if (whyNotNow !== undefined || next === undefined) return { state: 'waiting', why: whyNotNow ?? '' }
+    const order = { kind: 'begin', hosts: [next] } as const
+    return { ...about('updating', [next]), ...((reported === 'updating' || wanted === 0) && { order }) }
+  }
+  if (having('baking').length > 0) return { state: 'baking' }
+  const passed = having('passed')
+  const order = { kind: 'keep', hosts: passed } as const
+  return { ...about('current', passed), ...(head.target?.isProven && passed.length > 0 && { order }) }
+}

@@ -1,0 +1,40 @@
+/** The fleet of hosts in a chain: Godwit is upgraded while all else happens, and afterwards no host may need a visit. */
+import type { SimHost } from '../host.ts'
+import type { Chain } from './chain.ts'
+import { piped } from './script.ts'
+import { OFFICE } from './shops.ts'
+
+export const KEY_FILE = 'office.key'
+/** In seeds. */
+const UPGRADES_EVERY = 3
+/** For the trials that have begun: a turn, two deadlines, and the five minutes that a turn waits for its peer. */
+const TRIALS_MS = 600_000
+
+export async function upgradeHosts(
+  { shops, terminals }: Chain,
+  type: (at: SimHost, line: string) => Promise<void>,
+): Promise<void> {
+  if (shops.world.seed % UPGRADES_EVERY !== 0) return
+  const dice = shops.world.random('upgrades')
+  const office = shops.cluster.host(`${OFFICE}-1`)
+  for (const release of dice.pick([['godwit-2'], ['godwit-exits', 'godwit-2']])) {
+    await type(office, `image import ${release} /${release}`)
+    const host = { release, config: { labels: { shop: '${site.name}' } } }
+    const update = { waves: dice.pick([['100%'], ['1', '100%']]), deadline: '20s', bake: '5s' }
+    // The checkers count on the office's peer.
+    const sites = shops.sites.filter((site) => site !== OFFICE)
+    await type(office, `apply --sign-with ${KEY_FILE} ${piped({ fleet: 'hosts', sites, host, update })}`)
+    await terminals.sleep(20_000 + dice.below(20_000))
+  }
+}
+
+export async function endUpgrades({ flag, shops, terminals }: Chain): Promise<void> {
+  const hosts = shops.cluster.hosts.filter((host) => !shops.dead.has(host))
+  for (const { upgrades } of hosts) if (upgrades) upgrades.isFrozen = true
+  const isInTrial = ({ upgrades }: SimHost): boolean => upgrades?.record.trial !== undefined
+  for (let leftMs = TRIALS_MS; leftMs > 0 && hosts.some(isInTrial); leftMs -= 1_000)
+    await terminals.sleep(1_000)
+  for (const host of hosts)
+    if (isInTrial(host) || host.upgrades?.defect !== undefined)
+      flag('needs a visit', host.terms.name, JSON.stringify(host.upgrades?.record))
+}

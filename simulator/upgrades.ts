@@ -1,0 +1,212 @@
+/** Twin of a host's Debian package, its operating system and its systemd. It runs the product's updater. */
+import { createPrivateKey, createPublicKey } from 'node:crypto'
+import { Runner } from '../node/base/routine.ts'
+import { Updater } from '../node/cluster/peers/updater.ts'
+import { NO_UPGRADES, type OsStep, type UpgradeRecord, type Upgrades } from '../node/drivers/upgrades.ts'
+import type { Clock } from '../protocols/clock.ts'
+import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
+import type { Cluster } from './cluster.ts'
+import type { SimHost } from './host.ts'
+import type { Life } from './peer-process.ts'
+import type { World } from './world.ts'
+
+/** What a broken release or configuration does to the peer. */
+export type Defect = 'exits' | 'hangs' | 'offline'
+
+const KEY = createPrivateKey({
+  key: Buffer.from(`302e020100300506032b657004220420${'07'.repeat(32)}`, 'hex'),
+  format: 'der',
+  type: 'pkcs8',
+})
+/** The file for `--sign-with`, whose key all simulated hosts name. */
+export const SIGNING_KEY = KEY.export({ format: 'pem', type: 'pkcs8' }).toString()
+const SIGNER = Buffer.concat([
+  Buffer.from('\0\0\0\x0bssh-ed25519\0\0\0\x20', 'latin1'),
+  createPublicKey(KEY).export({ format: 'der', type: 'spki' }).subarray(-32),
+]).toString('base64')
+
+const MS = { step: 300, stop: 30_000, reboot: 30_000, restart: 5_000, answer: 15_000, drain: 75_000 }
+const GONE = failed({ code: 'DAEMON_UNREACHABLE', socket: 'of the updater' })
+
+export class SimUpgrades {
+  readonly signers = [SIGNER]
+  readonly installed = { current: '', proven: '', staged: '', config: '' }
+  /** The kernel that runs, the one that boots by default and the one before it, and one for the next boot only. `panics` does that. */
+  readonly kernel = { running: '', usual: '', previous: '', once: '' }
+  record: UpgradeRecord = NO_UPGRADES
+  /** A scenario that goes on to other checks lets no further trial begin. */
+  isFrozen = false
+  readonly #world: World
+  readonly #host: SimHost
+  readonly #cluster: Cluster
+  readonly #defects: ReadonlyMap<string, Defect>
+  /** Of the updater, while it runs. */
+  #updater: { isAlive: boolean } | undefined
+  /** Whose restart holds the host's turn. */
+  #holder: { isAlive: boolean } | undefined
+  #reconnect: (() => void) | undefined
+  #boots = 0
+  #isDown = false
+
+  /** @param defects By the id of a release, or the text of a configuration. */
+  constructor(world: World, cluster: Cluster, host: SimHost, defects: ReadonlyMap<string, Defect>) {
+    this.#world = world
+    this.#cluster = cluster
+    this.#host = host
+    this.#defects = defects
+  }
+
+  get defect(): Defect | undefined {
+    return this.#defects.get(this.installed.current) ?? this.#defects.get(this.installed.config)
+  }
+
+  /** @returns Whether the peer gets as far as to run. */
+  startsPeer(): boolean {
+    if (this.#isDown) {
+      const { once, usual } = this.kernel
+      Object.assign(this.kernel, { running: once === '' || once === 'panics' ? usual : once, once: '' })
+      this.#isDown = false
+      this.#startUpdater()
+    }
+    this.#reconnect?.()
+    this.#reconnect = this.defect === 'offline' ? this.#cluster.cutOff(this.#host) : undefined
+    for (const other of this.#cluster.hosts)
+      if (other.upgrades && other.upgrades.#reconnect) this.#cluster.cutOff(other, [this.#host])
+    this.#endLostTurn()
+    return this.defect !== 'exits'
+  }
+
+  powerCut(): void {
+    this.#stopUpdater()
+    this.#boots++
+    this.#isDown = true
+  }
+
+  killUpdater(): void {
+    const boots = this.#boots
+    this.#stopUpdater()
+    this.#world.after(MS.restart, () => boots === this.#boots && this.#startUpdater())
+  }
+
+  portOf(life: Life): Upgrades {
+    if (this.defect === 'hangs') life.clock.after(1_000, () => life.pause())
+    return this.#port(life.clock)
+  }
+
+  /** A step has its effect, and its process learns of that a moment later. */
+  #port(clock: Clock): Upgrades {
+    const { installed } = this
+    const step = <T>(done: Done<T>, work: () => Outcome<T>): void =>
+      void clock.after(MS.step, () => {
+        const outcome = work()
+        clock.after(MS.step, () => done(outcome))
+      })
+    const writing = (done: Done<void>, work: () => unknown): void =>
+      step(done, () =>
+        this.#host.disks.shelf.isFull ? failed({ code: 'IO', path: '/', why: 'ENOSPC' }) : ok(void work()),
+      )
+    return {
+      signers: this.signers,
+      arch: 'amd64',
+      heldLevel: undefined,
+      archive: `/scratch/${this.#host.terms.name}`,
+      read: () => this.record,
+      write: (record, done) =>
+        writing(done, () => (this.record = JSON.parse(JSON.stringify(record)) as UpgradeRecord)),
+      installed: () => ({ ...installed }),
+      importInstalled: (done) =>
+        done(failed({ code: 'UNSUPPORTED', what: 'an image of a simulated package' })),
+      stage: (release, _, done) => writing(done, () => (installed.staged = release)),
+      use: ({ config, release }, done) =>
+        step(done, () => ok(void Object.assign(installed, { current: release, config }))),
+      keep: (done) => writing(done, () => (installed.proven = installed.current)),
+      changeOs: (verb, os, done) => step(done, () => this.#changeOs(verb, os)),
+      control: (action, done) => this.#control(action, () => void clock.after(0, () => done(ok(undefined)))),
+    }
+  }
+
+  #changeOs(step: OsStep, os: string): Outcome<{ needsReboot: boolean }> {
+    const { kernel } = this
+    if (step === 'commit' && kernel.running !== os)
+      return failed({ code: 'USAGE', why: `kernel ${os} has not booted` })
+    if (step === 'try') Object.assign(kernel, { previous: kernel.usual, once: os })
+    if (step === 'commit') kernel.usual = os
+    if (step === 'back') Object.assign(kernel, { usual: kernel.previous, once: '' })
+    return ok({ needsReboot: kernel.running !== (kernel.once || kernel.usual) })
+  }
+
+  #control(action: Parameters<Upgrades['control']>[0], done: () => void): void {
+    if (action === 'start-updater') this.#startUpdater()
+    if (action === 'stop-updater') this.#stopUpdater()
+    if (action === 'start-updater' || action === 'stop-updater') return done()
+    const [host, boots] = [this.#host, this.#boots]
+    let hasStopped = false
+    const stopped = (): void => {
+      if (hasStopped || boots !== this.#boots) return
+      hasStopped = true
+      host.kill()
+      if (action === 'reboot') host.cutPower()
+      const now = this.#boots
+      this.#world.after(action === 'reboot' ? MS.reboot : MS.step, () => {
+        if (now === this.#boots) host.start()
+        done()
+      })
+    }
+    this.#world.after(MS.stop, stopped)
+    host.stop(stopped)
+  }
+
+  #startUpdater(): void {
+    const { trial } = this.record
+    if (this.#updater !== undefined || trial === undefined) return
+    if (this.isFrozen && trial.phase === 'waiting')
+      return void (this.record = { ...this.record, trial: undefined })
+    const [world, { name }, own] = [this.#world, this.#host.terms, { isAlive: true }]
+    const plain = world.clock()
+    const clock: Clock = { ...plain, after: (ms, run) => plain.after(ms, () => own.isAlive && run()) }
+    this.#updater = own
+    const updater = new Updater({
+      host: this.#port(clock),
+      boot: `${this.#boots}`,
+      clock,
+      dice: world.random(`updater ${name} ${world.nowMs}`),
+      ask: (method, params, done) => {
+        const timer = clock.after(method === 'peer.drain' ? MS.drain : MS.answer, () => end(GONE))
+        let end: typeof done = (outcome) => {
+          end = () => {}
+          timer.cancel()
+          clock.after(0, () => done(outcome))
+        }
+        if (this.#host.node === undefined || !this.#host.isServing) end(GONE)
+        else this.#host.peer?.life.run(() => this.#host.node?.ask(method, params, (outcome) => end(outcome)))
+      },
+      hold: () => void (this.#holder = own),
+      isLeft: () => this.#holder !== undefined,
+      released: () => void (this.#holder = undefined),
+      say: (text) => world.record(`updater ${name}: ${text}`),
+    })
+    new Runner(clock).run(updater.run(), (outcome) => (outcome.ok ? this.#stopUpdater() : this.killUpdater()))
+  }
+
+  #stopUpdater(): void {
+    if (this.#updater !== undefined) this.#updater.isAlive = false
+    this.#updater = undefined
+    this.#endLostTurn()
+  }
+
+  /** As node/endpoints/control/restart-file.ts. */
+  #endLostTurn(): void {
+    const holder = this.#holder
+    if (holder?.isAlive !== false) return
+    this.#world.after(MS.restart, () => {
+      const { node, peer } = this.#host
+      if (this.#holder !== holder || node === undefined) return
+      peer?.life.run(() =>
+        node.ask('peer.drain', { name: 'self', undo: true }, (outcome) => {
+          if (outcome.ok && this.#holder === holder) this.#holder = undefined
+          this.#endLostTurn()
+        }),
+      )
+    })
+  }
+}
