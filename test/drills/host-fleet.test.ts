@@ -42,7 +42,7 @@ drill(
       await lab.shop.do('godwit', 'config', 'show', '--origin'),
       /log.level +warn +file \S+config.fleet.yaml/,
     )
-    t.regex(await lab.office('peer', 'list', '--json'), /"shop": ?"shop"/)
+    t.regex(await lab.shop.do('godwit', 'peer', 'list', '--json'), /"shop": ?"shop"/)
     t.deepEqual(lab.shop.guest().pids, pids)
     await lab.shop.counts()
   },
