@@ -49,6 +49,8 @@ export type UpgradeRecord = {
   readonly kept: Stamp & Omit<Setup, 'release'>
   readonly trial?: Trial | undefined
   readonly failed?: { readonly revision: number; readonly why: string } | undefined
+  /** What is in use has not finished its bake, because another revision came. */
+  readonly isUnbaked?: boolean | undefined
   /** A revision with which the host has lost contact once. */
   readonly doubted?: number | undefined
   /** Why the last attempt has ended without a result. */

@@ -110,6 +110,10 @@ longSerial(
       await fleet.untilAllHave('v2')
       await fleet.apply({ release: 'v3' }, { update: { bake: '1h' } })
       await fleet.until('cove bakes', async () => (await fleet.status()).sites[0]?.state === 'baking')
+      // The same release under another number has to finish its bake.
+      await fleet.apply({ release: 'v3' }, { update: { bake: '2h' } })
+      await fleet.terminals.sleep(300_000)
+      t.like((await fleet.status()).sites[0], { state: 'baking', target: 3 })
       await fleet.type('fleet rollback hosts --yes')
       await fleet.untilAllHave('v2', fleet.hosts, 300_000)
       await fleet.apply({ release: 'v3' })

@@ -159,7 +159,7 @@ export class Updater {
       if (crashes > CRASHES_MAX) return yield* this.#fail({ why: `its peer has ended ${crashes} times` })
       if (fault === undefined) wellMs = clock.nowMs()
       else if (clock.nowMs() - wellMs >= deadlineMs) return yield* this.#fail(fault)
-      if (wellMs >= endMs) return yield* this.#end({ revision, doubted: undefined })
+      if (wellMs >= endMs) return yield* this.#end({ revision, doubted: undefined, isUnbaked: undefined })
     }
   }
 
@@ -173,7 +173,7 @@ export class Updater {
     const { fault: { isOfContact, why } = { why: '' }, moved, revision, to } = trial
     if (moved !== undefined && (yield* this.#awaitHealth(trial)) === undefined)
       yield* moveHome(this.#ports, moved)
-    const back = { revision: this.#record.kept.revision }
+    const back = { revision: this.#record.kept.revision, isUnbaked: undefined }
     if (this.#isKept(to)) yield* this.#end(back)
     else if (isOfContact && this.#record.doubted !== revision)
       yield* this.#end({ ...back, doubted: revision, note: `${why}; it has gone back, and tries once more` })

@@ -75,7 +75,8 @@ function* advance(
   const { trial } = host.read()
   if (trial?.phase === 'baking' && trial.revision !== revision && trial.bakeMs > 0) {
     yield* control(host, 'stop-updater')
-    if (host.read().trial?.phase === 'baking') yield* write(host, { ...host.read(), trial: undefined })
+    if (host.read().trial?.phase === 'baking')
+      yield* write(host, { ...host.read(), trial: undefined, isUnbaked: true })
     return { state: 'updating' }
   }
   if (trial !== undefined) {
@@ -90,7 +91,7 @@ function* advance(
   if (record.failed?.revision === revision) return { state: 'failed', why: record.failed.why }
   // The site's log has the failure, or the site has gone on.
   if (record.failed !== undefined) yield* write(host, { ...record, failed: undefined })
-  if (isInUse(host, record, goal.to)) {
+  if (isInUse(host, record, goal.to) && !record.isUnbaked) {
     const holdsLevel = host.heldLevel !== undefined
     const isKept = record.kept.madeMs === goal.madeMs && isDeepStrictEqual(goal.to, keptSetup(host, record))
     if (revision === 0 || (isKept && !holdsLevel)) return { state: 'kept' }
