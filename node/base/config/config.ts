@@ -37,9 +37,8 @@ type Outer<K> = K extends `${infer Section}.${string}` ? Section : K
 type Section<S extends string> = {
   readonly [K in Key as K extends `${S}.${infer Inner}` ? Inner : never]: Values[K]
 }
-type Nested = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
-/** All values, nested as in the file. `fleetFile`: where a fleet of hosts puts its configuration. */
-export type Config = Nested & { readonly fleetFile: string }
+/** All values, nested as in the file. */
+export type Config = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
 
 /** The origin of each value: `flag --name`, `env GODWIT_NAME`, `file /etc/godwit/config.yaml`, `default`. */
 type Origins = Readonly<Record<Key, string>>
@@ -78,7 +77,7 @@ export async function readConfig(
   const file = configFile(flags, env, machine)
   const written = file === undefined ? ok({}) : await readConfigFile(file)
   if (!written.ok) return written
-  const fleetFile = `${(file ?? defaultConfigFile(env, machine.root)).replace(/\.ya?ml$/, '')}.fleet.yaml`
+  const fleetFile = fleetFileOf(flags, env, machine)
   const hasFleetFile = withFleetFile && existsSync(fleetFile)
   const ofFleet = hasFleetFile ? forFleet(await readConfigFile(fleetFile)) : ok({})
   if (!ofFleet.ok) return ofFleet
@@ -107,7 +106,7 @@ export async function readConfig(
       origins[row.key] = 'default'
     }
   }
-  const config = { ...complete(Object.fromEntries(values), env, machine), fleetFile }
+  const config = complete(Object.fromEntries(values), env, machine)
   const longest =
     Buffer.byteLength(config.socket) < Buffer.byteLength(config.viewerSocket)
       ? config.viewerSocket
@@ -154,6 +153,12 @@ export async function parseConfig(text: Uint8Array, file: string): Promise<Outco
     schema: fileSchema,
     hasDottedKeys: true,
   })
+}
+
+/** Where a fleet of hosts puts its configuration: beside the host's own. */
+export function fleetFileOf(flags: Flags, env: Environment, machine: Machine): string {
+  const own = configFile(flags, env, machine) ?? defaultConfigFile(env, machine.root)
+  return `${own.replace(/\.ya?ml$/, '')}.fleet.yaml`
 }
 
 /** Refuses a configuration with a key that no fleet may set. */
@@ -269,7 +274,7 @@ function split(word: string): [string, unknown] {
 }
 
 /** Adds the defaults. */
-function complete(given: Partial<Values>, env: Environment, machine: Machine): Nested {
+function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
   const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
   // Both families, whatever addresses the host has: they may come after the peer has started.
   const listen = given.listen ?? ['/ip4/0.0.0.0/tcp/4710', ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : [])]
@@ -356,7 +361,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): N
     ...(given.witness === true && { driver: 'none' }),
   }
   const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))
-  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Nested
+  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config
 }
 
 /** Port 0 means any free port. It stays 0, and follows the last port. */

@@ -10,7 +10,7 @@ import { keyInLine } from '../../../protocols/signatures.ts'
 import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import { lastLine } from '../../../storage/files/subprocess.ts'
 import { answer, toPromise } from '../../../storage/images/answer-promise.ts'
-import type { Config } from '../../base/config/config.ts'
+import { type Config, fleetFileOf, thisMachine } from '../../base/config/config.ts'
 import { runProgram } from '../../base/program.ts'
 import type { ImageFiles, Imported } from '../image-files.ts'
 import { NO_UPGRADES, type UpgradeRecord, type Upgrades } from '../upgrades.ts'
@@ -34,11 +34,10 @@ const SYSTEMCTL: Record<Parameters<Upgrades['control']>[0], readonly string[]> =
 }
 
 /** Undefined unless this process is of the Debian package, and of root. The updater has no `images`. */
-export function packageUpgrades(
-  { dataDir, fleetFile, upgrade }: Config,
-  images?: ImageFiles,
-): Upgrades | undefined {
+export function packageUpgrades({ dataDir, upgrade }: Config, images?: ImageFiles): Upgrades | undefined {
   if (!process.execPath.startsWith(`${VERSIONS}/`) || process.getuid?.() !== 0) return undefined
+  // The units of the peer and of the updater pass no flags.
+  const fleetFile = fleetFileOf({}, process.env, thisMachine())
   const archive = join(dataDir, 'scratch', 'release.tar')
   const versions = (...args: string[]): Promise<string> => run([`${VERSIONS}/proven/versions.sh`, ...args])
   const releaseOf = (link: string): string => textOf(`${VERSIONS}/${link}/RELEASE`).trim()

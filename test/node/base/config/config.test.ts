@@ -67,6 +67,7 @@ test('the defaults are valid', async (t) => {
     bridges: [],
     guestAccess: 'mesh',
     signers: [],
+    upgrade: { signers: [], osCommand: [] },
     metered: false,
     monthlyBudget: 'off',
     billingDay: 1,
