@@ -17,7 +17,7 @@ export type Setup = {
 }
 
 /** A signed revision. Hosts order revisions by `madeMs`, because a fleet that is made anew counts from 1 again. */
-export type Stamp = { readonly revision: number; readonly madeMs: number }
+type Stamp = { readonly revision: number; readonly madeMs: number }
 
 export type Trial = Stamp & {
   readonly phase: 'waiting' | 'switching' | 'checking' | 'baking' | 'returning' | 'returned' | 'keeping'
@@ -64,7 +64,7 @@ export const NO_UPGRADES: UpgradeRecord = {
 }
 
 /** The releases are ids as in `Setup`. `current`: the one that a peer starts with. */
-export type Installed = {
+type Installed = {
   readonly current: string
   readonly proven: string
   readonly staged: string
