@@ -9,6 +9,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { describeFailure } from '../../../protocols/errors.ts'
+import { must } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep, suspend, waitFor } from '../../base/routine.ts'
 import {
   type Fault,
@@ -111,9 +112,11 @@ export class Updater {
     if (setup.os !== this.#record.os) {
       this.#record = { ...this.#record, os: undefined }
       yield* this.#goOn({})
-      const step = this.#changeOs(setup.os === this.#record.kept.os ? 'back' : 'try', setup.os)
+      const changed = yield* attempt(
+        this.#changeOs(setup.os === this.#record.kept.os ? 'back' : 'try', setup.os),
+      )
       // A system that cannot go back must not keep the release from doing so.
-      needsReboot = phase === 'checking' ? yield* step : yield* orFalse(step)
+      needsReboot = phase === 'checking' ? must(changed) : changed.ok && changed.value
     }
     if (needsReboot)
       yield* moveAway(this.#ports, (vm) => this.#goOn({ moved: [...(this.#trial.moved ?? []), vm] }))
@@ -247,9 +250,4 @@ export class Updater {
     yield* waitFor<void>((done) => this.#ports.host.write(record, done))
     this.#record = record
   }
-}
-
-function* orFalse(step: Routine<boolean>): Routine<boolean> {
-  const outcome = yield* attempt(step)
-  return outcome.ok && outcome.value
 }

@@ -147,12 +147,13 @@ class Revisions {
     const images = [located.file, ...Object.values(revision.images)]
     lease.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
-    const download = waitFor((done) => {
-      lease.download = this.#context.pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
-    })
-    yield* isOfHosts(revision) && images.length > 1 && !isOwn
-      ? withInstalledChunks(this.#context, download)
-      : download
+    const download = (): Routine<unknown> =>
+      waitFor((done) => {
+        lease.download = this.#context.pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
+      })
+    const isRelease = isOfHosts(revision) && images.length > 1
+    if (isRelease && !isOwn) yield* withInstalledChunks(this.#context, download())
+    else yield* download()
   }
 
   #trusted({ revision, signature }: RevisionFile): Revision {
