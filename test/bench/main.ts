@@ -27,7 +27,7 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     load: async () => (await import('./footprint.ts')).footprint,
   },
   hosts: {
-    what: 'upgrades of Godwit by the fleet of hosts: visits after broken releases and power cuts, bytes; a spare box',
+    what: 'upgrades of Godwit by the fleet of hosts: visits after broken releases and power cuts, and bytes',
     load: async () => (await import('./hosts.ts')).hosts,
   },
   ingest: {
