@@ -10,7 +10,7 @@ import { readHolder, removeHolder, writeHolder } from '../endpoints/control/rest
 import { Client } from './client.ts'
 import { CLOCK } from './waits/clock.ts'
 
-/** A drain takes up to a minute. Other questions are short, so that a peer that hangs is seen to. */
+/** A drain takes up to a minute. Other requests time out sooner, to detect a peer that hangs. */
 const TIMEOUTS: Readonly<Record<string, string>> = { 'peer.drain': '75s', 'vm.move': '75s' }
 
 // The fleet's configuration may be the cause of a failure, or have keys that only the new release knows.

@@ -87,7 +87,7 @@ export class DebianMachine implements SystemdMachine {
     })
   }
 
-  /** Resolves once the machine has shut down by itself. For a reboot, too, it has to be booted again. */
+  /** Resolves once the machine has shut down. A reboot also only shuts it down: call `boot` afterwards. */
   async ended(): Promise<void> {
     const container = this.#container
     if (container?.exitCode === null) await new Promise((resolve) => container.once('close', resolve))

@@ -1,4 +1,4 @@
-/** Simulated sites whose hosts belong to a fleet of hosts, and an operator at the office who types with the real command line. */
+/** A simulated mesh with a fleet of hosts. Tests control it through the real command line, at the office. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -169,7 +169,6 @@ const command = listOf(
     ),
 )
 
-/** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
 const publicKeys = listOf(
   z
     .array(
@@ -180,6 +179,7 @@ const publicKeys = listOf(
     .max(SIGNERS_MAX),
 )
 
+/** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
 export const SCHEMAS = {
   dataDir: path,
   markDir: path,

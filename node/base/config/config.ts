@@ -1,6 +1,6 @@
 /**
- * Reads the configuration of a peer: a flag comes before a GODWIT_* variable, that before the file of the fleet of hosts, that
- * before the host's own file, and that before the default. Each value has its origin. An invalid value or an unknown key is refused.
+ * Reads the configuration of a peer. The order of precedence is: flags, GODWIT_* variables, the file of the fleet of hosts, the host's
+ * own file, defaults. Each value has its origin. An invalid value or an unknown key is refused.
  */
 import { existsSync, readFileSync, statfsSync } from 'node:fs'
 import { availableParallelism, hostname, totalmem } from 'node:os'

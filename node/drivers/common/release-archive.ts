@@ -1,8 +1,8 @@
 /**
  * A release as an image: a tar archive of the Debian package's /usr/lib/godwit, with the rest of the package in `.package`.
  *
- * Node and the npm packages come first, and nothing in the archive depends on when or by whom it was made. So most chunks of a release
- * are those of the one before, which a host makes of its installed files.
+ * The archive begins with Node and the npm packages, and has no timestamps or owners. So two releases share most of their chunks, and a
+ * host can make those chunks from its installed files.
  */
 import { readdir, realpath, rename } from 'node:fs/promises'
 import { join } from 'node:path'

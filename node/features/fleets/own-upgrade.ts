@@ -80,7 +80,7 @@ function* advance(
     return { state: 'updating' }
   }
   if (trial !== undefined) {
-    // It may have been about to end when it was started.
+    // A start has no effect on an updater that is just exiting, so each request repeats it.
     yield* control(host, 'start-updater')
     if (trial.phase === 'keeping' && trial.revision === revision) return { state: 'passed' }
     return { state: trial.phase === 'baking' ? 'baking' : 'updating', why: host.read().note }
@@ -158,7 +158,7 @@ function* isPrepared(context: Context, host: Upgrades, goal: Goal): Routine<bool
   if (slot.now?.of === of && (outcome?.ok !== false || clock.nowMs() < (slot.now.endedMs ?? 0) + RETRY_MS))
     return outcome !== undefined && must(outcome) === undefined
   slot.now?.download?.cancel()
-  // Two would write the same archive.
+  // The earlier preparation has to end first, because both write the same archive.
   if (slot.now !== undefined && outcome === undefined) return false
   slot.now?.use?.release()
   const work: Preparation = (slot.now = { of })
