@@ -1,6 +1,6 @@
 /**
  * The rows that keep "All is well" true: each VM that is not as it is wanted, and each site whose state is unknown, is in one of
- * them, unless a row of problems.ts names the cause.
+ * them, unless another row names the cause.
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { listed } from '../../../base/text.ts'

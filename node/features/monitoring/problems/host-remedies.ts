@@ -1,4 +1,4 @@
-/** The command that puts a host back in service, for a VM that needs it. */
+/** The commands that mend a host, or put it back in service for a VM that needs it. */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { isOut, type Known, placeOf, type Remedy } from './row.ts'
 import type { Place } from '../../../toolkit/lookup.ts'
@@ -89,3 +89,9 @@ export function forGrant(why: string | undefined, { peers, sites }: Known): Reme
     does: `let ${site} command ${other}, unless you name a trusted site in the rule`,
   }
 }
+
+export const PRUNE = {
+  next: () => ['godwit', 'image', 'prune'],
+  does: () => 'delete images that nothing needs',
+}
+export const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }

@@ -136,3 +136,24 @@ export const vmCommand = (verb: string, vms: readonly VmView[], ...flags: string
   ...vms.slice(0, VMS_TYPED_MAX).map(placeOf),
   ...flags,
 ]
+
+/** More problems of one kind fill a screen. */
+export const APART_MAX = 5
+
+export const timeOf = (iso: string | null | undefined): number | undefined =>
+  iso === null || iso === undefined ? undefined : Date.parse(iso)
+export const copySince = ({ copy }: VmView): number | undefined => timeOf(copy?.since)
+export const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site, name: status.peer })
+export const isReachable = ({ sites }: Known, name: string): boolean =>
+  sites.some((site) => site.name === name && site.peersAlive > 0)
+
+/** With a capital and a full stop. The name of a program stays as it is (`qemu-img: …`), and so does one that an operator gave. */
+export function sentence(text: string, { jobs, peers, sites, vms }: Known): string {
+  const names = [
+    ...[...vms, ...peers, ...sites].map(({ name }) => name),
+    ...jobs.map(({ subject }) => subject),
+  ]
+  const [word] = /^[a-z]+(?=\s|$)/.exec(text) ?? []
+  const isWord = word !== undefined && !names.includes(word)
+  return `${isWord ? text.charAt(0).toUpperCase() : text.charAt(0)}${text.slice(1)}${/[.!?…]$/.test(text) ? '' : '.'}`
+}

@@ -3,7 +3,7 @@ import { majorityOf, type SitePeer } from '../../../cluster/agreement/site-major
 import { listed } from '../../../base/text.ts'
 import type { SurvivalView, VmView } from '../../../rpc/views.ts'
 import { ADD_WITNESS } from '../../../vm/copy-advice.ts'
-import type { Known } from './problems.ts'
+import type { Known } from './row.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 
 type Member = SitePeer & { readonly name: string }

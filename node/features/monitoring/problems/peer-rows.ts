@@ -1,0 +1,85 @@
+/** Problems of the peer that is asked: its place in the mesh, its logs and its signers. */
+import { listed } from '../../../base/text.ts'
+import type { GroupView, PeerView } from '../../../rpc/views.ts'
+import type { Place } from '../../../toolkit/lookup.ts'
+import { PRUNE } from './host-remedies.ts'
+import { type Known, namesOf, placeOf, row, sentence, thisPeer } from './row.ts'
+
+export const PEER_ROWS = {
+  'removed-peer': row<string>({
+    level: 'act',
+    of: ({ status }) => [status.removed].filter(Boolean),
+    title: (_, { status }) => `${status.peer} was removed from the mesh`,
+    text: ([why], known) => sentence(why, known),
+    on: thisPeer,
+    next: () => ['systemctl', 'stop', 'godwit'],
+    does: () => 'stop it; after that it can join again with a new token',
+  }),
+  'unconfirmed-recovery': row<NonNullable<Known['status']['unconfirmedRecovery']>>({
+    level: 'act',
+    of: ({ status }) => (status.unconfirmedRecovery ? [status.unconfirmedRecovery] : []),
+    title: ([{ by }]) => `${by} has a recovered log of the mesh, which this peer does not follow`,
+    text: ([{ by }]) =>
+      `Whoever has recovered it would decide who may do what. If that was not you, remove the peer: godwit peer remove ${by} --stolen.`,
+    on: thisPeer,
+    next: ([{ generation }]) => ['godwit', 'raft', 'confirm', generation],
+    does: () => 'follow it, only if you have made this recovery',
+  }),
+  'signers-differ': row<Place>({
+    level: 'act',
+    of: ({ signers = [] }) =>
+      signers.flatMap(({ missingOn, site }) => missingOn.map((name) => ({ site, name }))),
+    title: (hosts) => `The hosts of ${listed([...new Set(hosts.map(({ site }) => site))])} differ in signers`,
+    text: (hosts) =>
+      `A key is missing on ${listed([...new Set(hosts.map(placeOf))])}. Whatever one host lets in reaches its whole site, and a host without signers lets in everything.`,
+    next: () => ['godwit', 'signer', 'list'],
+    does: () => 'see the keys; name the same ones on each host, and restart its peer',
+  }),
+  'signers-unpublished': row<string>({
+    level: 'act',
+    of: ({ hasUnpublishedSigners, status }) => (hasUnpublishedSigners ? [status.site] : []),
+    title: ([site]) => `Signers protect ${site} only in part`,
+    text: () =>
+      'While a peer runs an older godwit, other sites can drain and remove its hosts and recover its VMs, and an older host of its own lets in everything.',
+    next: () => ['godwit', 'peer', 'list', '-o', 'wide'],
+    does: () => 'find the older peers, and upgrade them',
+  }),
+  'unaccepted-peer': row<PeerView>({
+    level: 'act',
+    of: ({ peers, status }) => peers.filter(({ site, unaccepted }) => unaccepted && site === status.site),
+    title: (peers) => `No host of this site has admitted ${namesOf(peers)}`,
+    text: () =>
+      'The site names signers, so such a peer gets no vote, VM or secret. A host of your own has to join again, with a token that was made at this site.',
+    on: thisPeer,
+    next: ([peer]) => ['godwit', 'peer', 'remove', placeOf(peer), '--force'],
+    does: () => 'remove it from the mesh',
+  }),
+  'old-data-folder': row<string>({
+    level: 'act',
+    of: ({ status: { folder } }) => (folder.state === 'mismatch' ? [folder.why] : []),
+    title: (_, { status }) => `The data folder of ${status.peer} may be an old copy`,
+    text: ([why], known) =>
+      `${sentence(why, known)} Until it is replaced, this peer does not vote and starts no VM.`,
+    on: thisPeer,
+    next: () => ['godwit', 'peer', 'replace', '--dry-run'],
+    does: () => 'see what a replacement changes, once the peer is stopped',
+  }),
+  'unwritable-log': row<GroupView>({
+    level: 'act',
+    of: ({ status }) => status.groups.filter(({ unwritable }) => unwritable !== ''),
+    title: (_, { status }) => `${status.peer} cannot write to its disk`,
+    text: ([{ unwritable }], known) =>
+      `${sentence(unwritable, known)} VMs that run go on; this peer accepts no changes.`,
+    on: thisPeer,
+    ...PRUNE,
+  }),
+  'old-version': row<GroupView>({
+    level: 'act',
+    of: ({ status }) => status.groups.filter(({ halted }) => halted !== ''),
+    title: (_, { status }) => `${status.peer} needs a newer godwit`,
+    text: ([{ halted }], known) => sentence(halted, known),
+    on: thisPeer,
+    next: () => ['godwit', 'version'],
+    does: () => 'see which one it has',
+  }),
+}

@@ -1,0 +1,120 @@
+/** Problems with what protects VMs: standby copies, recovery points, replicas and backups. */
+import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
+import { listed } from '../../../base/text.ts'
+import type { JobView, VmView } from '../../../rpc/views.ts'
+import { adviceFor, copyFaultOf } from '../../../vm/copy-advice.ts'
+import type { CopyMark } from '../../../vm/vm-marks.ts'
+import { lostDiskOf } from './lost-data.ts'
+import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
+import { forBackup, forNoPoints, forTaken, remedy } from './remedies.ts'
+import {
+  copySince,
+  isFenced,
+  isLost,
+  type Known,
+  placesOf,
+  type Row,
+  row,
+  sentence,
+  timeOf,
+  vmCommand,
+  vmsThat,
+} from './row.ts'
+import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+
+const unprotected =
+  (kind: 'late' | 'paused') =>
+  ({ vms }: Known): VmView[] =>
+    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm) && !isFenced(vm) && !vm.lacksDisks)
+
+const copyFault =
+  (state: CopyMark['state']) =>
+  ({ vms }: Known): VmView[] =>
+    vms.filter((vm) => copyFaultOf(vm) === state && !isLost(vm))
+const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
+  level: 'act',
+  of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm) && !vm.lacksDisks),
+  title,
+  text: ([vm], known) => sentence(vm.backupFault?.why ?? '', known),
+  ...remedy(forBackup),
+})
+
+export const PROTECTION_ROWS = {
+  'unsynced-copy': row<VmView>({
+    level: 'act',
+    of: copyFault('out-of-sync'),
+    title: vmsThat('has no copy in sync', 'have no copy in sync'),
+    text: ([{ copy }], known) =>
+      `${sentence(copy?.why ?? '', known)} New writes are on one host only, and no other host takes over by itself. The copy catches up once a host can hold it.`,
+    since: copySince,
+    ...remedy(forUnsynced),
+  }),
+  'paused-protection': row<VmView>({
+    level: 'act',
+    of: unprotected('paused'),
+    title: (vms) =>
+      `No recovery points are made of ${vms.length === 1 ? `${vms[0].name} at ${vms[0].site}` : `${vms.length} VMs: ${placesOf(vms)}`}`,
+    text: ([vm], known) =>
+      `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
+    ...remedy(forNoPoints),
+  }),
+  'late-replica': row<VmView>({
+    level: 'act',
+    of: unprotected('late'),
+    title: (vms) =>
+      vms.length === 1
+        ? `A replica of ${vms[0].name} at ${vms[0].site} is late`
+        : `Replicas of ${vms.length} VMs are late: ${placesOf(vms)}`,
+    text: ([vm], known) =>
+      `${sentence(vm.unprotected?.why ?? '', known)} More than the rule allows would be lost with the host.`,
+    since: ({ safeAt }) => timeOf(safeAt),
+    ...remedy(forLateReplica),
+  }),
+  'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
+  'silent-place': row<JobView>({
+    level: 'act',
+    of: ({ jobs, vms }) =>
+      jobs.filter(
+        ({ phase, subject }) =>
+          phase === SILENT_PHASE &&
+          !vms.some((vm) => vm.name === subject && vm.backupFault?.kind === 'backup'),
+      ),
+    title: (jobs) =>
+      `A place of backups does not answer: ${listed(jobs.map(({ kind, subject }) => `${kind} ${subject}`))}`,
+    text: () => 'Its disk or server hangs. The work goes on when it answers, and fails after ten minutes.',
+    next: ([{ id }]) => ['godwit', 'job', 'cancel', id],
+    does: () => 'give it up now',
+  }),
+  'failed-drill': backupFault(
+    'drill',
+    vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),
+  ),
+  'taken-over': row<TakenVm>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter(isTaken),
+    title: vmsThat('was taken over from a lost host', 'were taken over from lost hosts'),
+    text: (vms, { peers }) => takeoverText(vms, peers),
+    since: ({ takeover }) => timeOf(takeover.at),
+    ...remedy(forTaken),
+    isApart: false,
+  }),
+  'unarmed-vm': row<VmView>({
+    level: 'watch',
+    of: (known) => copyFault('in-sync')(known).filter((vm) => !lostDiskOf(vm, known)),
+    title: vmsThat('is not armed', 'are not armed'),
+    text: ([{ copy }], known) =>
+      `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && adviceFor(copy)}`,
+    since: copySince,
+    ...remedy(forUnarmed),
+  }),
+  'lagging-copy': row<VmView>({
+    level: 'watch',
+    of: copyFault('catching-up'),
+    title: vmsThat('has a copy that is catching up', 'have copies that are catching up'),
+    text: () =>
+      'Until the copy is in sync, new writes are on one host only, and there is no automatic failover.',
+    since: copySince,
+    next: (vms) => vmCommand('show', vms),
+    does: () => 'see its standby',
+  }),
+}

@@ -1,0 +1,193 @@
+/** Problems of whole sites: those that are cut off, and groups that decide nothing. */
+import { listed, shownWithSites } from '../../../base/text.ts'
+import type { FleetStatus } from '../../../rpc/operations/rollouts.ts'
+import type { GroupView, SiteView, VmView } from '../../../rpc/views.ts'
+import { RESULTS } from '../../../state/fleet-judge.ts'
+import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
+import { hasLostGroup, isUndecided } from './absences.ts'
+import { RECOVERED_MS, recoveredText, recoveredTitle } from './recovered-sites.ts'
+import {
+  type Cases,
+  isOut,
+  isReachable,
+  type Known,
+  namesOf,
+  othersOf,
+  placeOf,
+  row,
+  runningTwinOf,
+  timeOf,
+} from './row.ts'
+
+/** An election takes a few seconds, and is no problem. */
+const LEADERLESS_MS = 15_000
+/** An update that cuts its site off has been taken back by then, with the usual deadline and two reboots. */
+const UPDATE_MS = 30 * 60_000
+
+export const SITE_ROWS = {
+  'own-line': row<SiteView>({
+    level: 'act',
+    of: (known) => (isAlone(known) ? othersOf(known) : []),
+    title: (_, { status }) => `Site ${status.site} is cut off from all others`,
+    text: (others, { status }) =>
+      `None of the ${others.length} other sites answers: most likely the line of ${status.site}. Its VMs run on, and other sites run theirs.`,
+    since: ({ outOfSightSince }) => timeOf(outOfSightSince),
+    next: () => ['godwit', 'peer', 'list', '-o', 'wide'],
+    does: () => 'see the addresses to try',
+  }),
+  'cut-off-site': row<SiteView>({
+    level: 'act',
+    of: (known) => (isAlone(known) ? [] : othersOf(known).filter(isOut)),
+    title: (sites) =>
+      sites.length === 1
+        ? `Site ${sites[0].name} is cut off`
+        : `${sites.length} sites are cut off: ${namesOf(sites)}`,
+    text(sites, known) {
+      const fleet = updateOf(known, sites)
+      if (fleet === undefined) return cutOffText(sites) + waysBack(known, sites)
+      // No way back is named: the guests still run there, and would run twice.
+      return `That began during an update of fleet ${fleet}, which may be the cause. Wait for its deadline: an update that fails is taken back.`
+    },
+    since: ({ outOfSightSince }) => timeOf(outOfSightSince),
+    next: (sites) =>
+      sites.length === 1
+        ? ['godwit', 'peer', 'list', '--filter', `site=${sites[0].name}`, '-o', 'wide']
+        : ['godwit', 'site', 'list'],
+    does: (sites) => (sites.length === 1 ? 'see the addresses to try' : 'see when each was last heard'),
+  }),
+  'undecided-site': row<{
+    readonly name: string
+    readonly missing: readonly string[]
+    readonly ageMs: number
+  }>({
+    level: 'act',
+    of: (known) =>
+      [
+        ...ownGroup(known, false).map(({ ageMs, missing }) => ({ name: known.status.site, missing, ageMs })),
+        ...othersOf(known)
+          .filter(isUndecided)
+          .map(({ ageMs, missingVoters: missing, name }) => ({
+            name,
+            missing,
+            ageMs: missingMs(known, name, missing) ?? ageMs,
+          })),
+      ].filter(({ name }) => !hasLostGroup(known, name)),
+    title: (sites) =>
+      sites.length === 1
+        ? `Site ${sites[0].name} cannot change its VMs`
+        : `${sites.length} sites cannot change their VMs: ${namesOf(sites)}`,
+    text: (sites) =>
+      `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on, and each host starts and stops its own; none can be created, changed or moved. If its voters are lost for good, type godwit raft recover --group site/${sites[0].name} on one stopped peer that has its log.`,
+    since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
+    on: ([{ name }], { peers, status }) =>
+      name === status.site ? undefined : peers.find((peer) => peer.site === name && !isOut(peer)),
+    next: ([{ name }]) => ['godwit', 'raft', 'health', '--group', `site/${name}`],
+    does: () => 'see which host is missing, and which peers have the log',
+  }),
+  'undecided-mesh': row<GroupView>({
+    level: 'watch',
+    of: (known) => (isAlone(known) ? [] : ownGroup(known, true)),
+    title: () => 'No VM can move between sites, and no host can join',
+    text: ([group]) => `${without(shownWithSites(group).missing, 'the mesh')} Each site goes on by itself.`,
+    since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
+    next: () => ['godwit', 'raft', 'health'],
+    does: () => 'see which host is missing',
+  }),
+  'recovered-site': row<RecoveredVm>({
+    level: 'watch',
+    of: ({ nowMs, recovered = [] }) => recovered.filter(({ atMs }) => nowMs - atMs < RECOVERED_MS),
+    title: recoveredTitle,
+    text: (vms, known) =>
+      recoveredText(
+        vms,
+        vms.every(({ from }) => isReachable(known, from)),
+      ),
+    since: ({ atMs }) => atMs,
+    next: ([{ name, to }]) => ['godwit', 'vm', 'points', `${to}/${name}`],
+    does: () => 'see its points, also those that the old site has kept',
+  }),
+}
+
+/** With a single other site, either of the two may be the one that is cut off. */
+const isAlone = (known: Known): boolean =>
+  othersOf(known).length > 1 && othersOf(known).every(isOut) && updateOf(known, othersOf(known)) === undefined
+
+/** The name of the fleet that was updating all these sites when they stopped answering. Undefined after UPDATE_MS of silence. */
+function updateOf({ fleets = [], nowMs }: Known, out: readonly SiteView[]): string | undefined {
+  const isIn = (fleet: FleetStatus, { name, outOfSightSince }: SiteView): boolean =>
+    nowMs - (timeOf(outOfSightSince) ?? nowMs) < UPDATE_MS &&
+    fleet.sites.some(
+      ({ site, state }) =>
+        site === name && state !== 'pending' && state !== 'removed' && RESULTS[state] === 'begun',
+    )
+  return fleets.find((fleet) => out.every((site) => isIn(fleet, site)))?.name
+}
+
+const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
+  known.status.groups.filter(
+    ({ ageMs, group, missing, stale }) =>
+      (group === 'mesh') === isMesh && (missing.length > 0 || (stale && ageMs > LEADERLESS_MS)),
+  )
+
+/** For how long a site has missed the last of these voters; undefined if this peer has not. */
+function missingMs({ nowMs, peers }: Known, site: string, names: readonly string[]): number | undefined {
+  const since = peers
+    .filter((peer) => peer.site === site && names.includes(peer.name))
+    .flatMap(({ outOfSightSince }) => timeOf(outOfSightSince) ?? [])
+  return since.length === 0 ? undefined : nowMs - Math.max(...since)
+}
+
+/** Why a group decides nothing. */
+const without = (missing: readonly string[], whose: string): string =>
+  missing.length === 0
+    ? `${whose} has no leader.`
+    : `${listed(missing)} cannot be reached, and without ${missing.length === 1 ? 'it' : 'them'} ${whose} has no majority.`
+
+function cutOffText(sites: Cases<SiteView>): string {
+  const [{ peers }] = sites
+  const running = sites.reduce((sum, site) => sum + site.vmsRunning, 0)
+  const hosts =
+    sites.length > 1
+      ? 'None of their hosts answers.'
+      : peers === 1
+        ? 'Its host does not answer: it is off, or its line is down.'
+        : `${peers === 2 ? 'Neither' : 'None'} of its ${peers} hosts answers: most likely its line.`
+  if (running === 0) return hosts
+  const whose = sites.length > 1 ? 'Their' : 'Its'
+  const whom = running === 1 ? `${whose} VM` : `${whose} ${running} VMs`
+  return `${hosts} ${whom} ran when last seen, and ${running === 1 ? 'runs' : 'run'} on without us.`
+}
+
+/** The commands that bring the VMs of lost sites back. */
+function waysBack(known: Known, sites: readonly SiteView[]): string {
+  const isThere = (vm: VmView): boolean => sites.some(({ name }) => name === vm.site)
+  const what = sites.length === 1 ? 'the site' : 'a site'
+  return (recoveryOf(known, sites) ?? failoverOf(known, what, isThere)) + spareFor(known, sites)
+}
+
+/** Names the command for the first of the VMs that are lost with a host or a site: one that has a replica, if any has. */
+export function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
+  const lost = vms.filter(isThere)
+  const isDown = (each: VmView): boolean => runningTwinOf(each, vms) === undefined
+  const vm = lost.find((each) => each.safeAt !== undefined && isDown(each)) ?? lost.find(isDown)
+  if (vm === undefined) return ''
+  const isCopied = vm.copy?.at && sites.some((site) => site.name === vm.site && !isOut(site))
+  const source = isCopied ? `its copy on ${vm.copy?.at}` : 'a recovery point'
+  return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from ${source}.`
+}
+
+/** Undefined unless one of these sites has a VM with replicas. */
+function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string | undefined {
+  const vm = vms.find(({ safeAt, site }) => safeAt !== undefined && sites.some(({ name }) => name === site))
+  return (
+    vm &&
+    ` If ${vm.site} is lost, godwit site recover ${vm.site} --to ${status.site} starts its protected VMs from their replicas.`
+  )
+}
+
+/** Empty unless one site is cut off, and that has a single host with VMs. */
+function spareFor({ peers }: Known, sites: readonly SiteView[]): string {
+  const [host, other] = peers.filter(({ site }) => sites.some(({ name }) => name === site))
+  if (host === undefined || other !== undefined || host.vms === 0) return ''
+  return ` For a spare box, type godwit token create --replaces ${placeOf(host)}.`
+}

@@ -1,0 +1,178 @@
+/** Problems of single VMs whose hosts answer: they have failed, are paused or unhealthy, or lack something. */
+import { PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
+import type { VmView } from '../../../rpc/views.ts'
+import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { machineOf } from '../../../vm/twins.ts'
+import { DOCTOR } from './host-remedies.ts'
+import { lostDiskOf } from './lost-data.ts'
+import { forFailed, forMissingDisks, forSlow, remedy } from './remedies.ts'
+import {
+  type Cases,
+  copySince,
+  hasFailed,
+  hostOf,
+  isFenced,
+  isLost,
+  isPaused,
+  type Known,
+  placeOf,
+  placesOf,
+  reasonsOf,
+  row,
+  sentence,
+  vmCommand,
+  vmsThat,
+} from './row.ts'
+
+/** States of a VM that last as long as a step of its host. */
+const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
+
+const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
+
+export const VM_ROWS = {
+  'waiting-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => (copyFaultOf(vm) === 'disarming' || isFenced(vm)) && !isLost(vm)),
+    title: vmsThat('waits for a majority', 'wait for a majority'),
+    text: ([{ copy, name }]) =>
+      copy?.at === ''
+        ? `${name} stays frozen or off, because ${copy.why}.`
+        : `${name} is armed, and its host reaches neither ${copy?.at} nor a majority of its site. Its guest stays frozen or off, because ${copy?.at} may have taken it over. It goes on by itself once they answer.`,
+    since: copySince,
+    on: hostOf,
+    next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
+    does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at || 'its standby'} is off`,
+  }),
+  'missing-disks': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.lacksDisks !== undefined && !isLost(vm)),
+    title: vmsThat('lacks its disks', 'lack their disks'),
+    text: ([vm]) =>
+      `${vm.site}/${vm.host} does not find the disks of ${vm.name}, and makes no new ones. If they are on a disk that is not mounted, mount it and restart that peer. From a backup, godwit backup restore brings them back.`,
+    ...remedy(forMissingDisks),
+  }),
+  'failed-vm': row<VmView>({
+    level: 'act',
+    // A removed peer refuses `vm start`, so the advice would be of no use there.
+    of: (known) =>
+      (known.status.removed === '' ? known.vms : []).filter(
+        (vm) => hasFailed(vm) && !lostDiskOf(vm, known) && !vm.lacksDisks && !isLost(vm),
+      ),
+    title: vmsThat('does not run', 'do not run'),
+    text: (vms, known) =>
+      vms.length === 1
+        ? vms[0].why === ''
+          ? `Its host, ${vms[0].site}/${vms[0].host}, has the reason.`
+          : sentence(vms[0].why, known)
+        : reasonsOf(vms),
+    ...remedy(forFailed),
+  }),
+  'given-up-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.health?.state === 'given-up' && !isLost(vm)),
+    title: vmsThat(
+      'stays unhealthy, and is no longer restarted',
+      'stay unhealthy, and are no longer restarted',
+    ),
+    text: (vms) =>
+      `${illnessOf(vms)} The guest runs on; godwit vm logs ${placeOf(vms[0])} shows what it wrote last.`,
+    next: (vms) => vmCommand('restart', vms, '--kill'),
+    does: () => 'start anew with all restarts, once the cause is repaired',
+  }),
+  'unhealthy-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.health?.state === 'unhealthy' && !isLost(vm)),
+    title: vmsThat('is unhealthy', 'are unhealthy'),
+    text: illnessOf,
+    next: ([vm]) => ['godwit', 'vm', 'logs', placeOf(vm)],
+    does: () => 'see what it wrote last',
+  }),
+  'slow-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.slow === true && !hasFailed(vm) && !isLost(vm)),
+    title: (vms) =>
+      vms.length > 1
+        ? `${vms.length} VMs are held up by their hosts: ${placesOf(vms)}`
+        : `${vms[0].name} at ${vms[0].site} ${PASSING.has(vms[0].state) ? `stays ${vms[0].state}` : 'is held up by its host'}`,
+    text: (vms, known) =>
+      vms.length > 1
+        ? reasonsOf(vms)
+        : sentence(
+            vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`,
+            known,
+          ),
+    ...remedy(forSlow),
+  }),
+  'stuck-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) =>
+      vms.filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
+    title: vmsThat('is paused', 'are paused'),
+    text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
+    next: resume,
+    does: () => 'let it go on, once that is repaired',
+  }),
+  'running-twins': row<readonly [VmView, VmView]>({
+    level: 'act',
+    of: runningTwins,
+    title: ([twins]) => `${placesOf(twins)} are one machine, and both run`,
+    text: ([[older, newer], ...others]) =>
+      `${placeOf(newer)} was made by a failover or from a backup to replace ${placeOf(older)}. They have the same MAC addresses, and each has data that the other lacks.${others.length === 0 ? '' : ` Other twins run too: ${placesOf(others.flat())}.`}`,
+    next: ([[older]]) => ['godwit', 'vm', 'stop', placeOf(older)],
+    does: () => 'stop the older one, which keeps its disks; or stop the other',
+  }),
+  'paused-vm': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) =>
+      vms.filter((vm) => isPaused(vm) && !isLost(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
+    title: vmsThat('is paused', 'are paused'),
+    text: ([{ why }], known) =>
+      why === '' ? 'It keeps its memory, and does nothing.' : sentence(why, known),
+    next: resume,
+    does: (vms) => (vms.length === 1 ? 'let it go on' : 'let them go on'),
+  }),
+  'sleeping-vm': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) =>
+      vms.filter((vm) => vm.state === 'asleep' && vm.wanted === 'running' && vm.job === '' && !isLost(vm)),
+    title: vmsThat('is asleep', 'are asleep'),
+    text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
+    next: resume,
+    does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
+  }),
+  'missing-device': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.deviceFault !== undefined && !isLost(vm)),
+    title: vmsThat('runs without a device', 'run without a device'),
+    text: ([vm]) =>
+      `${placeOf(vm)} lacks ${vm.deviceFault?.device}: ${vm.deviceFault?.why}. The guest gets it as soon as that is mended.`,
+    on: hostOf,
+    ...DOCTOR,
+  }),
+  'root-qemu': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.asRoot === true && !isLost(vm)),
+    title: (vms) =>
+      vms.length === 1
+        ? `The QEMU of ${vms[0].name} at ${vms[0].site} runs as root`
+        : `The QEMUs of ${vms.length} VMs run as root: ${placesOf(vms)}`,
+    text: () => 'A guest that breaks out of such a QEMU can read and change all files of its host.',
+    on: hostOf,
+    ...DOCTOR,
+  }),
+}
+
+function illnessOf([vm]: Cases<VmView>): string {
+  const { restarts = 0, why = '' } = vm.health ?? {}
+  const often = restarts === 1 ? 'once' : `${restarts} times`
+  return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
+}
+
+/** The older first. An id that tells no machine has no twin. */
+function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
+  const running = vms.filter((vm) => vm.state === 'running' && vm.hostState === 'alive')
+  return [...Map.groupBy(running, ({ id }) => machineOf(id) || id).values()].flatMap((twins) => {
+    const [older, newer] = twins.toSorted((a, b) => Date.parse(a.createdAt) - Date.parse(b.createdAt))
+    return older && newer ? [[older, newer] as const] : []
+  })
+}
