@@ -23,6 +23,8 @@ export type Facts = {
   readonly dataDir: string
   /** `new`: it belongs to no mesh yet. */
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
+  /** A box that tries to join by itself has a store, and does not answer yet. */
+  readonly mayBeJoining?: boolean
   /** The names of the sites with peers that are admins of the mesh. */
   readonly trustedSites?: readonly string[] | undefined
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
@@ -145,8 +147,15 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'peer',
     looksAt: 'whether the peer of this host runs, and is ready',
-    judge({ dataDir, peer }) {
+    judge({ dataDir, mayBeJoining, peer }) {
       if (peer === 'new') return [skipped(`${dataDir} belongs to no mesh yet`)]
+      if (peer === 'stopped' && mayBeJoining)
+        return [
+          problem(
+            'this host has a join token, and its peer waits to be admitted or does not run',
+            'journalctl -u godwit says why; systemctl start godwit if it has ended',
+          ),
+        ]
       if (peer === 'stopped')
         return [
           problem(

@@ -29,6 +29,7 @@ import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
 import { lastLine, outputOf } from '../../../storage/files/subprocess.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
+import { mayHaveJoinFiles } from '../boxes/join-files.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -60,6 +61,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   return {
     dataDir,
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
+    mayBeJoining: await mayHaveJoinFiles(config.joinDir),
     trustedSites: known?.sites.flatMap(({ limited, name, peers }) => (limited || peers === 0 ? [] : name)),
     missingTools: missing,
     missingForCopies: missingTools(COPY_TOOLS),

@@ -56,6 +56,7 @@ const networks = { isUsed: true, lacks: [], overlaps: [], firewalls: [] }
 
 const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, next?: RegExp][] = [
   ['peer', 'problem', /does not run/, { peer: 'stopped' }, /systemctl start godwit/],
+  ['peer', 'problem', /waits to be admitted/, { peer: 'stopped', mayBeJoining: true }, /^journalctl/],
   ['peer', 'warning', /not ready/, { peer: { ...running, status: { ...status, ready: false } } }],
   ['peer', 'problem', /was removed/, { peer: { ...running, status: { ...status, removed: 'by quay' } } }],
   [
