@@ -8,6 +8,7 @@
  *   the logs: it is undecided           goes on when its source is back                AWAY_MS
  *   no peer has it, and its own is away may go on there, if that peer is only cut off  AWAY_MS
  *   no peer has it, and its own is back has ended: an older peer keeps no jobs       FORGOTTEN_MS
+ *   nothing, in time                    is unknown                                     until --timeout
  *   not the peer of this command        goes on, or has failed with that peer          AWAY_MS
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -20,6 +21,8 @@ import type { Session } from '../session.ts'
 export const ANSWER_MS = 5_000
 /** A peer restarts within seconds, and most hosts reboot within this. */
 export const AWAY_MS = 90_000
+/** One late answer is usual on a busy link. After this many in a row, the operator is told. */
+const LATE_ANSWERS_MAX = 3
 /** A peer that has restarted reads its logs, connects to the others, and resumes its moves. */
 const FORGOTTEN_MS = 10_000
 
@@ -42,6 +45,7 @@ export class JobPoller {
   readonly #terms: PollTerms
   readonly #say: (text: string) => void
   #last: JobView | undefined
+  #lateAnswers = 0
   #absent: { readonly note: string; readonly sinceMs: number } | undefined
 
   constructor(session: Session, id: string, terms: PollTerms, say: (text: string) => void) {
@@ -60,6 +64,7 @@ export class JobPoller {
       if (this.#absent !== undefined && seen.recorded !== true)
         this.#say(`Job ${this.#id} is reported again.`)
       this.#absent = undefined
+      this.#lateAnswers = 0
       return seen
     }
     if (this.#absent?.note !== seen.note) {
@@ -77,7 +82,8 @@ export class JobPoller {
       job = await this.#session.get('job.show', { name: this.#id }, ANSWER_MS)
     } catch (error) {
       const failure = failureOf(error)
-      if (failure.code === 'TIMEOUT' || failure.code === 'PEER_BUSY') return undefined
+      if (failure.code === 'PEER_BUSY') return undefined
+      if (failure.code === 'TIMEOUT') return this.#late(failure)
       if (isPeerAway(failure)) return this.#withoutOwnPeer(failure)
       if (!['NOT_FOUND', 'JOB_UNWATCHED'].includes(failure.code) || this.#kind === undefined) throw error
       return this.#withoutJob()
@@ -93,6 +99,17 @@ export class JobPoller {
 
   get #watch(): string {
     return `godwit job watch ${this.#id}`
+  }
+
+  /** An absence with a known cause keeps its note and its limit. */
+  #late(failure: Failure): Absence | undefined {
+    this.#lateAnswers++
+    if (this.#lateAnswers < LATE_ANSWERS_MAX || this.#absent !== undefined) return undefined
+    return {
+      note: `No answer about job ${this.#id}: a link is slow or down. Waiting for it.`,
+      limitMs: Number.POSITIVE_INFINITY,
+      failure,
+    }
   }
 
   #withoutOwnPeer(failure: Failure): Absence {

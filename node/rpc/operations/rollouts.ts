@@ -31,7 +31,7 @@ const fleetView = z.object({
   waves: number.nullable(),
   total: number.describe('sites'),
   updated: number.describe('sites that run the candidate, or without one the stable revision'),
-  failed: number,
+  failed: number.describe('sites that are failed or stuck now; `why` names those of a withdrawn revision'),
   away: number.describe('sites whose contact is not `reachable`'),
   ageMs: z.number(),
   stale: z.boolean().describe("this peer has no contact with the mesh's leader"),

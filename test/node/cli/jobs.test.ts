@@ -334,6 +334,7 @@ const looks = (...all: (JobView | typeof noJob)[]): Replies => ({
   },
 })
 const importing: JobView = { ...jobView, kind: 'image-import', site: 'harbour' }
+const late = refusing({ code: 'TIMEOUT', what: 'job.show', afterMs: 5_000 })
 const stopping = refusing({ code: 'STOPPING', peer: 'crane' })
 
 const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said: RegExp][] = [
@@ -343,6 +344,13 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     looks(jobView, noJob, interrupted, jobView, done),
     0,
     /goes on when it is back[^]*is reported again[^]*moved web in/,
+  ],
+  [
+    'a move whose answers are late',
+    MOVE,
+    looks(jobView, late, late, late, late, done),
+    0,
+    /No answer about job[^]*is reported again[^]*moved web in/,
   ],
   [
     'a move whose source does not answer for a while',
