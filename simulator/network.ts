@@ -6,7 +6,7 @@ import type { PeerId } from '../protocols/ids.ts'
 import { DIAL_MS_MAX } from '../protocols/limits.ts'
 import type { Meter, Purpose } from '../protocols/traffic.ts'
 import { SimBroadcast, Topics } from './broadcast.ts'
-import { Connection, HANDSHAKE_ROUND_TRIPS, type Wire } from './connection.ts'
+import { Connection, type End, HANDSHAKE_ROUND_TRIPS, type Wire } from './connection.ts'
 import { Records, SimDirectory } from './directory.ts'
 import { SimJoinListener } from './join-listener.ts'
 import { type ClockFaults, Life } from './peer-process.ts'
@@ -136,7 +136,7 @@ export class SimNetwork {
     this.world.record(`net cut ${a} ${b}`)
     this.links.cutOneWay(a, b)
     this.links.cutOneWay(b, a)
-    this.#look()
+    this.#lookBetween(a, b)
   }
 
   cutOneWay(from: PeerId, to: PeerId): void {
@@ -148,7 +148,7 @@ export class SimNetwork {
   healPair(a: PeerId, b: PeerId): void {
     this.world.record(`net heal ${a} ${b}`)
     this.links.healPair(a, b)
-    this.#look()
+    this.#lookBetween(a, b)
   }
 
   /** Ends all cuts, or those of one site. */
@@ -218,6 +218,13 @@ export class SimNetwork {
 
   #look(): void {
     for (const connection of this.#connections) connection.checkPath()
+  }
+
+  /** To cut all hosts off takes a call for each pair, which must not check every path of the mesh. */
+  #lookBetween(a: PeerId, b: PeerId): void {
+    const isEnd = ({ port }: End): boolean => port.peer === a || port.peer === b
+    for (const connection of this.#connections)
+      if (isEnd(connection.dialler) && isEnd(connection.listener)) connection.checkPath()
   }
 
   #arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void {
