@@ -404,10 +404,10 @@ export class Guests {
     return Object.values(vms).filter(({ host }) => host === this.#identity.peer)
   }
 
-  /** Whether a VM that another one depends on is not seen running. */
+  /** Whether a VM that another one depends on is not seen running. One that is barred will not start, so nothing waits for it. */
   #isUnmet(name: string): boolean {
     const vm = Object.values(this.#deps.agreement.site.state.vms).find((each) => each.name === name)
-    if (vm === undefined) return false
+    if (vm === undefined || specOf(vm).barred !== undefined) return false
     if (vm.host === this.#identity.peer) return !this.vms.runs(vm.id)
     const sample = this.#deps.observation().sample(vm.host)?.sample
     return sample?.vms.find(({ id }) => id === vm.id)?.state !== 'running'

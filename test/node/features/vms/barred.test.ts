@@ -37,3 +37,16 @@ test('a bar holds through a restore, a move and a power cut, and a copy does not
     await run('vm copy till copy', 'vm set till --no-barred', 'vm start till')
     t.is(guests(), 2)
   }))
+
+test('a VM does not wait for one that is barred', (t) =>
+  simulated(async (stage) => {
+    const app = JSON.stringify({ name: 'app', disks: [{ image: 'guest' }], dependsOn: ['db'] })
+    for (const line of [
+      'vm create db --image guest --no-start',
+      'vm set db --barred sold',
+      'vm create -f - --timeout 30s',
+    ]) {
+      const { code, err } = await stage.type({ peer: 'harbour-1' }, line.split(' '), app)
+      t.is(code, 0, `${line}\n${err}`)
+    }
+  }))
