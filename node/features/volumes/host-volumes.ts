@@ -199,7 +199,7 @@ export class HostVolumes {
     const { agreement, self } = this.#ports
     const { content, host, lostWith, name } = record
     if (lostWith !== undefined) {
-      const point = this.#keptPoint(lostWith)
+      const point = this.#keptPoint(lostWith, name)
       // The VM's host may have written more than its standby has.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
       const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
@@ -263,14 +263,19 @@ export class HostVolumes {
 
   /**
    * Finds the recovery point of the VM's last disks on this host. A restore raises the epoch in the log first. If the host went down
-   * before it replaced the disks, their point has the previous epoch.
+   * before it replaced the disks, their point has the previous epoch. It has a later one if the log was recovered from a copy that
+   * lacks a restore.
    */
-  #keptPoint({ epoch, vm }: Holder): Point | undefined {
+  #keptPoint({ epoch, vm }: Holder, volume: string): Point | undefined {
     const { holdings, vms } = this.#ports
     const { disks } = this.#ports.drivers
     const kept = holdings.of(vm).filter(({ role }) => role === 'kept')
-    const exact = kept.findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)
-    if (exact !== undefined) return exact.point
+    const newest = kept
+      .map(({ point }) => point)
+      .filter((point) => compareHomes(point.epoch, epoch) === 0 && volumeIn(point, volume))
+      .sort((a, b) => compareEpochs(a.epoch, b.epoch))
+      .at(-1)
+    if (newest !== undefined && compareEpochs(newest.epoch, epoch) >= 0) return newest
     const isUnstored = disks
       .keptCopies()
       .some((each) => each.vm === vm && kept.every(({ copy }) => copy !== each.name))
