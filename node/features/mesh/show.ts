@@ -204,7 +204,7 @@ export function showSites(context: Context): SiteView[] {
         outOfSightSince: isoOf(isOut ? Math.max(...silent) : undefined),
         missingVoters: self
           ? agreement.site.contact.missing().map((peer) => nameOfPeer(context, peer))
-          : missingOf(context, copies.get(`site/${name}`), observation.digest(id)?.digest.missing),
+          : missingOf(context, own, copies.get(`site/${name}`), observation.digest(id)?.digest.missing),
       }
       if (self) {
         const { memoryCommittedMiB, memoryMiB } = totalsOf(agreement.site.state)
@@ -278,18 +278,14 @@ export function showGroups(context: Context): GroupView[] {
 /** Of another site, as it reports itself, or from the copy of its log that this peer may keep. */
 function missingOf(
   context: Context,
+  peers: readonly { readonly id: PeerId; readonly name: string }[],
   copy: GroupView | undefined,
   reported: readonly PeerId[] | undefined,
 ): string[] {
-  const { agreement, observation } = context
   if (reported !== undefined && reported.length > 0) return reported.map((peer) => nameOfPeer(context, peer))
   const voters = copy?.voters ?? []
-  const { sites } = agreement.mesh.state
-  const silent = Object.values(agreement.mesh.state.peers).filter(
-    ({ id, name, site }) =>
-      `site/${sites[site]?.name}` === copy?.group &&
-      voters.includes(name) &&
-      observation.liveness.silent.get(id) !== undefined,
+  const silent = peers.filter(
+    ({ id, name }) => voters.includes(name) && context.observation.liveness.silent.get(id) !== undefined,
   )
   return 2 * silent.length >= voters.length ? silent.map(({ name }) => name) : []
 }
