@@ -179,3 +179,8 @@ export type KeptCopy = KeptCopyDetails & {
   /** As `neededImages` of a VM. */
   readonly neededImages: readonly ImageId[]
 }
+
+/** Whether a folder with disks is not mounted. What this host does not find may then be there. */
+export const hasUnmountedDisks = (disks: Pick<Disks, 'pools' | 'unknownFolder'>): boolean =>
+  disks.unknownFolder?.() !== undefined ||
+  disks.pools?.().some(({ away, hasDisks }) => away && hasDisks) === true

@@ -45,6 +45,7 @@ import type { Copy } from '../../drivers/pairing.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
+import { hasUnmountedDisks } from '../../drivers/disks.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -287,6 +288,7 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
         .toSorted(compareEpochs)
         .at(-1),
     hasGrant: (vm) => vms.grantOf(vm) !== undefined,
+    hasUnmountedDisks: () => hasUnmountedDisks(ports.drivers.disks),
     isGone(vm) {
       const record = agreement.site.state.vms[vm]
       const ended = deps.endedUnder(vm)

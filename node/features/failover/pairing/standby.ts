@@ -227,7 +227,10 @@ export class Standby {
     })
     // Until the log has its take, a VM that others depend on counts as running on the lost host.
     if (due.length > 0) this.#work.run('takes', (end) => this.#runner.run(this.#takeDue(due), end))
-    for (const { vm } of this.#notes.all()) if (copies.of(vm) === undefined) this.#forget(vm)
+    const orphans = this.#notes.all().filter(({ vm }) => copies.of(vm) === undefined)
+    // A copy that was taken cannot become the VM's disks without the bar in its note.
+    if (orphans.length > 0 && !this.#ports.hasUnmountedDisks?.())
+      for (const { vm } of orphans) this.#forget(vm)
   }
 
   *#takeDue(due: readonly SiteVm[]): Routine {

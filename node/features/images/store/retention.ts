@@ -15,7 +15,7 @@ import type { Store } from '../../../../storage/store.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
-import type { Disks } from '../../../drivers/disks.ts'
+import { type Disks, hasUnmountedDisks } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
@@ -236,12 +236,7 @@ export class Retention {
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
     const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
     if (open !== undefined) return `a ${describeOwner(open)} may need it`
-    const { disks } = this.#ports
-    if (
-      disks.unknownFolder?.() !== undefined ||
-      disks.pools?.().some(({ away, hasDisks }) => away && hasDisks)
-    )
-      return 'a disk that is not mounted may need it'
+    if (hasUnmountedDisks(this.#ports.disks)) return 'a disk that is not mounted may need it'
     const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }
