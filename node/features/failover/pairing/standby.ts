@@ -39,6 +39,7 @@ import {
 import { brokenAtHost } from '../../../state/ties.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 import { findTakenSpec } from './taken-spec.ts'
+import { COPY_LOST } from '../../../vm/disk-state.ts'
 
 /** Adds to the time of a failover. */
 const LOOK_MS = 250
@@ -194,7 +195,7 @@ export class Standby {
     const { name, vm } = grant
     const copy = copies.of(vm)
     if (copy === undefined || this.#notes.of(vm)?.bar?.takes !== copy.id || !this.hasTaken(grant)) {
-      const why = `the synchronous copy from which ${name} was to go on is not on this host`
+      const why = `the synchronous copy from which ${name} ${COPY_LOST}`
       return done(failed({ code: 'USAGE', why, next: `godwit vm restore ${name}` }))
     }
     this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
-import { DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
+import { COPY_LOST, DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
 import { hostPort } from '../../../vm/forwards.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import {
@@ -130,6 +130,11 @@ export function forFailed(vm: VmView, known: Known): Remedy {
   const host = known.peers.find(({ id }) => id === vm.hostId)
   if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
   if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
+  if (vm.why.endsWith(COPY_LOST))
+    return {
+      next: vmCommand('restore', [vm], '--at', '1s'),
+      does: 'go back to its newest point, best once the host that had it is back',
+    }
   const verdicts = known.details?.get(vm.id)?.verdicts
   const canMove =
     verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??

@@ -3,7 +3,7 @@ import test from 'ava'
 import { type Known, problemsOf } from '../../../../node/features/monitoring/problems/problems.ts'
 import { type Detail, placeOf } from '../../../../node/features/monitoring/problems/row.ts'
 import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
-import { PASSED_ON } from '../../../../node/vm/disk-state.ts'
+import { COPY_LOST, PASSED_ON } from '../../../../node/vm/disk-state.ts'
 import { ABILITIES, simulated } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { known } from './examples.ts'
@@ -71,6 +71,7 @@ test('nothing is given up that may still come back', (t) => {
   t.is(advised(lost, { protect: { backups: two }, hasBackups: [undefined, true] }), 'backup restore /nas VM')
   t.is(advised(lost), 'vm show VM -o yaml')
   t.is(advised({ hostState: 'removed' }), 'vm failover VM --force')
+  t.is(advised({ state: 'failed', why: `till ${COPY_LOST}` }), 'vm restore VM --at 1s')
   const abandonedSites = ['ghent']
   t.is(advised({}, {}, { abandonedSites }), 'site recover ghent --to head-office --force')
   t.is(
