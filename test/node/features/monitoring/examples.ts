@@ -76,109 +76,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'undecided-site': status({
     groups: [{ ...group, leader: '', missing: ['crane'], stale: true, ageMs: 60_000 }],
   }),
-  'lost-group': known({}, { lostGroups: [{ name: 'arlon', holder: { site: 'aalst', name: 'aalst-1' } }] }),
-  'abandoned-site': known({}, { abandonedSites: ['ghent'] }),
-  'stranded-vm': known(vmWith({ hostState: 'removed' })),
-  'stopped-vm': known(vmWith({ state: 'stopped', why: 'autostart is off' })),
-  'unknown-site': known(
-    {},
-    {
-      sites: known().sites.map((site) =>
-        site.name === 'arlon' ? { ...site, reported: false, stale: true } : site,
-      ),
-    },
-  ),
-  'starting-vm': known(vmWith({ state: 'fetching' })),
-  'moving-vm': known(vmWith({ state: 'moving', job: jobView.id, why: 'it moves to heron' })),
-  'stopping-vm': known(vmWith({ state: 'stopping', wanted: 'stopped' })),
-  'restarting-vm': known(vmWith({ state: 'stopping' })),
-  'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
-  'silent-host': silentPeer(),
-  'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
-  'unknown-disks-folder': peer({ unknownDisksFolder: '/var/lib/godwit/disks' }),
-  'missing-pool': peer({
-    poolFault: {
-      pool: 'bulk',
-      path: '/tank/godwit',
-      why: 'is missing',
-      stops: 'archive',
-      link: '/var/lib/godwit/pools/bulk',
-    },
-  }),
-  'full-pool': peer({
-    poolFault: { pool: 'bulk', path: '/tank/godwit', why: 'is nearly full', stops: 'archive', link: '' },
-  }),
-  'critical-host': peer({ failedChecks: [{ name: 'raid', state: 'critical', why: 'md0 is degraded' }] }),
-  'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
-  'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
-  'given-up-vm': known(
-    vmWith({ health: { state: 'given-up', why: 'command 1: exit status 1', restarts: 3 } }),
-  ),
-  'unhealthy-vm': known(
-    vmWith({ health: { state: 'unhealthy', why: 'command 1: exit status 1', restarts: 1 } }),
-  ),
-  'slow-vm': known(
-    vmWith({ state: 'starting', slow: true, why: 'the start of its guest has taken more than 30 s' }),
-  ),
-  'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
-  'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
-  'failed-router': peer({ routerFault: { network: 'shop', why: 'dnsmasq is not installed' } }),
-  'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
-  'running-twins': known(
-    {},
-    {
-      vms: known().vms.map((vm, at) =>
-        at < 2 ? { ...vm, id: `k3v9x2ab-01MCC5SBNWBBWSW86229KZ0ES${at}` } : vm,
-      ),
-    },
-  ),
-  'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
-  'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
-  'lost-disk-data': lostDisk(),
-  'lost-volume': {
-    ...known({}),
-    lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed', isFinal: true }],
-  },
-  'broken-rule': {
-    ...known({}),
-    breaches: [{ name: 'web', why: 'quay does not meet "disk = ssd": it has disk=hdd' }],
-  },
-  'stopped-rollout': fleet({
-    state: 'failed',
-    why: 'revision 4 has failed at arlon',
-    since: '2026-11-21T11:00:00.000Z',
-  }),
-  'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
-  'unproven-vm': fleet({}, { state: 'held', why: 'till has not passed its checks with revision 7' }),
-  'vm-outside-fleet': fleet({}, { state: 'left', why: 'use `godwit fleet adopt till`' }),
-  'outdated-site': fleet(
-    {},
-    { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },
-  ),
-  'spent-budget': withBudget('spent'),
-  'late-replica': known(
-    vmWith({
-      safeAt: '2026-11-21T11:00:00.000Z',
-      unprotected: { kind: 'late', why: 'the transfer to hill takes too long' },
-    }),
-  ),
-  'failed-backup': known(
-    vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
-  ),
-  'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
-  'failed-drill': known(
-    vmWith({
-      backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
-    }),
-  ),
-  'peer-bug': peer({ bug: { kind: 'crash', why: 'TypeError: done is not a function', atMs: NOW } }),
-  'taken-over': known(
-    vmWith({
-      takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },
-    }),
-  ),
-  'unarmed-vm': copy('in-sync', 'its site has no witness'),
-  'lagging-copy': copy('catching-up', 'its copy is catching up'),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),
@@ -198,24 +95,126 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
-  'paused-rollout': fleet({ state: 'paused' }),
-  'fleet-conflict': fleet({}, { conflicts: 1 }),
-  'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
-  'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
+  'lost-group': known({}, { lostGroups: [{ name: 'arlon', holder: { site: 'aalst', name: 'aalst-1' } }] }),
+  'abandoned-site': known({}, { abandonedSites: ['ghent'] }),
+  'stranded-vm': known(vmWith({ hostState: 'removed' })),
+  'stopped-vm': known(vmWith({ state: 'stopped', why: 'autostart is off' })),
+  'unknown-site': known(
+    {},
+    {
+      sites: known().sites.map((site) =>
+        site.name === 'arlon' ? { ...site, reported: false, stale: true } : site,
+      ),
+    },
+  ),
+  'starting-vm': known(vmWith({ state: 'fetching' })),
+  'moving-vm': known(vmWith({ state: 'moving', job: jobView.id, why: 'it moves to heron' })),
+  'stopping-vm': known(vmWith({ state: 'stopping', wanted: 'stopped' })),
+  'restarting-vm': known(vmWith({ state: 'stopping' })),
+  'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
+  'silent-host': silentPeer(),
+  'unknown-disks-folder': peer({ unknownDisksFolder: '/var/lib/godwit/disks' }),
+  'missing-pool': peer({
+    poolFault: {
+      pool: 'bulk',
+      path: '/tank/godwit',
+      why: 'is missing',
+      stops: 'archive',
+      link: '/var/lib/godwit/pools/bulk',
+    },
+  }),
+  'full-pool': peer({
+    poolFault: { pool: 'bulk', path: '/tank/godwit', why: 'is nearly full', stops: 'archive', link: '' },
+  }),
+  'critical-host': peer({ failedChecks: [{ name: 'raid', state: 'critical', why: 'md0 is degraded' }] }),
+  'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
+  'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
+  'failed-router': peer({ routerFault: { network: 'shop', why: 'dnsmasq is not installed' } }),
+  'peer-bug': peer({ bug: { kind: 'crash', why: 'TypeError: done is not a function', atMs: NOW } }),
   'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
-  'missing-device': known(
-    vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
-  ),
-  'root-qemu': known(vmWith({ asRoot: true })),
   'filling-disk': peer({
     diskBytes: 893 * GIB,
     diskFreeBytes: 80 * GIB,
     diskGrowthBytes: 13 * GIB,
     diskFullAt: '2026-11-27T12:00:00.000Z',
   }),
+  'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
+  'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
+  'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
+  'given-up-vm': known(
+    vmWith({ health: { state: 'given-up', why: 'command 1: exit status 1', restarts: 3 } }),
+  ),
+  'unhealthy-vm': known(
+    vmWith({ health: { state: 'unhealthy', why: 'command 1: exit status 1', restarts: 1 } }),
+  ),
+  'slow-vm': known(
+    vmWith({ state: 'starting', slow: true, why: 'the start of its guest has taken more than 30 s' }),
+  ),
+  'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'running-twins': known(
+    {},
+    {
+      vms: known().vms.map((vm, at) =>
+        at < 2 ? { ...vm, id: `k3v9x2ab-01MCC5SBNWBBWSW86229KZ0ES${at}` } : vm,
+      ),
+    },
+  ),
+  'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
+  'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
+  'missing-device': known(
+    vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
+  ),
+  'root-qemu': known(vmWith({ asRoot: true })),
+  'lost-disk-data': lostDisk(),
+  'lost-volume': {
+    ...known({}),
+    lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed', isFinal: true }],
+  },
+  'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
+  'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'late-replica': known(
+    vmWith({
+      safeAt: '2026-11-21T11:00:00.000Z',
+      unprotected: { kind: 'late', why: 'the transfer to hill takes too long' },
+    }),
+  ),
+  'failed-backup': known(
+    vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
+  ),
+  'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
+  'failed-drill': known(
+    vmWith({
+      backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
+    }),
+  ),
+  'taken-over': known(
+    vmWith({
+      takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },
+    }),
+  ),
+  'unarmed-vm': copy('in-sync', 'its site has no witness'),
+  'lagging-copy': copy('catching-up', 'its copy is catching up'),
+  'stopped-rollout': fleet({
+    state: 'failed',
+    why: 'revision 4 has failed at arlon',
+    since: '2026-11-21T11:00:00.000Z',
+  }),
+  'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
+  'unproven-vm': fleet({}, { state: 'held', why: 'till has not passed its checks with revision 7' }),
+  'vm-outside-fleet': fleet({}, { state: 'left', why: 'use `godwit fleet adopt till`' }),
+  'outdated-site': fleet(
+    {},
+    { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },
+  ),
+  'paused-rollout': fleet({ state: 'paused' }),
+  'fleet-conflict': fleet({}, { conflicts: 1 }),
+  'spent-budget': withBudget('spent'),
   'low-budget': withBudget('low'),
-  'full-quota': status({ room: { ...known().status.room, usedBytes: 97, quotaBytes: 100 } }),
+  'broken-rule': {
+    ...known({}),
+    breaches: [{ name: 'web', why: 'quay does not meet "disk = ssd": it has disk=hdd' }],
+  },
   'failed-move': known({
     jobs: [
       {
@@ -233,6 +232,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     {},
     { advice: { notices: [], fault: 'placement.command of quay has failed: its output is not JSON' } },
   ),
+  'full-quota': status({ room: { ...known().status.room, usedBytes: 97, quotaBytes: 100 } }),
   'bad-certificate': status({ httpProblem: 'the certificate expired yesterday' }),
   'open-endpoint': known(
     {},

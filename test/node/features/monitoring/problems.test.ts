@@ -34,7 +34,7 @@ test('several sites are joined, and all of them mean the own line', (t) => {
 })
 
 test('each kind has a cause, and a command that exists', (t) => {
-  t.deepEqual(Object.keys(EXAMPLES).toSorted(), Object.keys(PROBLEMS).toSorted())
+  t.deepEqual(Object.keys(EXAMPLES), Object.keys(PROBLEMS))
   for (const [kind, of] of Object.entries(EXAMPLES)) {
     t.deepEqual(kinds(of), [kind])
     const { does, next, text, title } = first(of) ?? { does: '', next: [], text: '', title: '' }
