@@ -220,7 +220,7 @@ export class SimNetwork {
     for (const connection of this.#connections) connection.checkPath()
   }
 
-  /** To cut all hosts off takes a call for each pair, which must not check every path of the mesh. */
+  /** Checks only the connections between two hosts. Cutting 200 hosts off calls this 20,000 times, too often for `#look`. */
   #lookBetween(a: PeerId, b: PeerId): void {
     const isEnd = ({ port }: End): boolean => port.peer === a || port.peer === b
     for (const connection of this.#connections)

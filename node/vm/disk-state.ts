@@ -31,7 +31,7 @@ export const areDisksOf = (
 export const DELETION_LOST = 'no host has it: a recovery of the log has lost its deletion'
 export const PASSED_ON =
   'this host has passed it on, and the host that has it has not reported since a recovery'
-/** Ends the reason of a VM that a standby has taken over. */
+/** The last words of a VM's `why`, if a standby has taken the VM over and cannot find its copy. */
 export const COPY_LOST = 'was to go on is not on this host'
 export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
 

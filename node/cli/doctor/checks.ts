@@ -23,7 +23,7 @@ export type Facts = {
   readonly dataDir: string
   /** `new`: it belongs to no mesh yet. */
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
-  /** A box that tries to join by itself has a store, and does not answer yet. */
+  /** This host may have a join token. Until it is admitted, its peer opens no control socket, so it looks stopped. */
   readonly mayBeJoining?: boolean
   /** The names of the sites with peers that are admins of the mesh. */
   readonly trustedSites?: readonly string[] | undefined

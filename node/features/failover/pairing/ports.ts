@@ -79,7 +79,7 @@ export type StandbyPorts = Shared & {
   /** The highest epoch of the VM in this host's log, grant and promise. */
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
-  /** Then `copies` may lack some that come back. */
+  /** Whether a folder with disks is not mounted. `copies` does not list the copies in that folder, although they still exist. */
   hasUnmountedDisks?(): boolean
   /** The VM was deleted, or has left the site; or it is on this host, and has its disks. */
   isGone(vm: VmId): boolean

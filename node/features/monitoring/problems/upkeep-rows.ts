@@ -1,4 +1,4 @@
-/** What the peer that is asked can live with for a while: its quota, status page, clock and rival logs. */
+/** Problems of this peer that are not urgent: its quota, its status page, its clock, and groups that were recovered twice. */
 import { describeClock } from '../../../base/clock-difference.ts'
 import type { GroupView } from '../../../rpc/views.ts'
 import { PRUNE } from './host-remedies.ts'
