@@ -63,6 +63,7 @@ const TOOLS = [
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
         ['mmdebstrap', 'mmdebstrap'],
+        ['systemd-nspawn', 'systemd-container'],
         ['upsd', 'nut-server'],
         ['/usr/lib/nagios/plugins/check_ups', 'monitoring-plugins-basic'],
         ['qemu-system-aarch64', 'qemu-system-arm'],

@@ -5,6 +5,10 @@
 set -eu
 package=${1:-ovmf}
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/godwit-$package
+# Tests that begin at the same time wait for one download.
+mkdir -p "${folder%/*}"
+exec 9>"$folder.lock"
+flock 9
 if [ ! -d "$folder" ]; then
   work=$folder.part
   rm -rf "$work"

@@ -8,6 +8,10 @@ set -eu
 system=qemu-system-${2:-x86_64}
 case ${2:-} in aarch64) emulator=qemu-system-arm ;; *) emulator=qemu-system-x86 ;; esac
 folder=$(realpath -m "${1:-${XDG_CACHE_HOME:-$HOME/.cache}/godwit-qemu-10${2:+-$2}}")
+# Tests that begin at the same time wait for one download.
+mkdir -p "${folder%/*}"
+exec 9>"$folder.lock"
+flock 9
 [ -e "$folder/bin/qemu-storage-daemon" ] && echo "$folder/bin" && exit
 
 work=$folder.part
