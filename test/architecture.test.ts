@@ -82,6 +82,7 @@ const ADAPTERS =
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
   'protocols/engine-flags.ts': 'sets flags of V8, for adapters',
+  'protocols/exit.ts': 'ends the process, for entry points',
   'storage/images/answer-promise.ts': 'lets an adapter await a port',
   'storage/images/chunk-content.ts': 'zstd runs in the thread pool, for adapters',
   'migration/live/migration-stream.ts': 'a port whose calls are slowed down by their promises',
@@ -330,3 +331,11 @@ test('every shell in the list is there, and does what no core may', (t) => {
 /** Whether it imports an adapter, as composition roots do. */
 const reachesAdapter = (file: string, text: string): boolean =>
   importsOf(text).some((from) => from.startsWith('.') && ADAPTERS.test(join(dirname(file), from)))
+
+test('processes end through protocols/exit.ts, because process.exit can hang', (t) => {
+  const callers = sources.filter(
+    (file) => !file.startsWith('test/') && /process\.exit\(/.test(readFileSync(join(root, file), 'utf8')),
+  )
+  // In a thread it ends only that thread.
+  t.deepEqual(callers.toSorted(), ['protocols/exit.ts', 'storage/files/thread.ts'])
+})

@@ -2,12 +2,13 @@
  * Ends the process after its output is written. A pipe buffers 64 KiB; process.exit would discard the rest. A closed pipe
  * (`| head`) is not a failure; a full disk is.
  */
+import { exit } from '../../protocols/exit.ts'
 
 /** Must be called before anything is written. */
 export function watchStreams(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'EPIPE') process.exit(0)
-    process.stderr.write(`godwit: standard output: ${error.message}\n`, () => process.exit(1))
+    if (error.code === 'EPIPE') exit(0)
+    process.stderr.write(`godwit: standard output: ${error.message}\n`, () => exit(1))
   })
   // The failure cannot be reported, and the command can still finish its work.
   process.stderr.on('error', () => {})
@@ -16,7 +17,7 @@ export function watchStreams(): void {
 /** Not process.exitCode: a library that keeps a handle open must not keep a command from ending. */
 export async function exitWith(code: number): Promise<never> {
   await Promise.all([process.stdout, process.stderr].map(written))
-  process.exit(code)
+  exit(code)
 }
 
 const written = (stream: NodeJS.WriteStream): Promise<void> =>

@@ -1,6 +1,7 @@
 /** The entry point of godwit-upgrade.service, which runs the updater (node/cluster/peers/updater.ts) from the proven release. */
 import { readFileSync } from 'node:fs'
 import { describeFailure } from '../../protocols/errors.ts'
+import { exit } from '../../protocols/exit.ts'
 import { failed, must, ok } from '../../protocols/outcome.ts'
 import { readConfig, thisMachine } from '../base/config/config.ts'
 import { Runner } from '../base/routine.ts'
@@ -48,5 +49,5 @@ const updater = new Updater({
 
 new Runner(CLOCK).run(updater.run(), (outcome) => {
   if (!outcome.ok) process.stderr.write(`${describeFailure(outcome.failure)}\n`)
-  process.exit(outcome.ok ? 0 : 1)
+  exit(outcome.ok ? 0 : 1)
 })

@@ -5,6 +5,7 @@
  */
 import { mkdirSync, statSync } from 'node:fs'
 import { join, relative } from 'node:path'
+import { exit } from '../../protocols/exit.ts'
 import { makeApplication } from './application.ts'
 import { DEBIAN_ARCH, makeDebianPackage } from './debian.ts'
 import { addDeclarations } from './declarations.ts'
@@ -28,7 +29,7 @@ const packing = given.length > wanted.length ? ['-Zzstd', '-z3'] : ['-Zxz']
 const unknown = wanted.find((each) => each !== '--prepare' && KINDS[each] === undefined)
 if (unknown !== undefined) {
   process.stderr.write(`package: no kind ${unknown}; there are ${Object.keys(KINDS).join(', ')}\n`)
-  process.exit(2)
+  exit(2)
 }
 mkdirSync(into, { recursive: true })
 if (wanted.includes('--prepare')) application(ARCHS.filter((arch) => arch === process.arch))

@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { Command, InvalidArgumentError } from 'commander'
+import { exit } from '../../protocols/exit.ts'
 import { commit } from '../../node/base/commit.ts'
 import { Thread } from '../batch.ts'
 import { type Fault, shrunk, walk } from './night.ts'
@@ -32,7 +33,7 @@ const { minutes, seed, folder } = new Command('npm run nightly --')
   )
   .option('--seed <S>', 'first seed (default: one that no other day uses)', number)
   .option('--folder <DIR>', 'where summary.md and faults.json are kept', '.cache/nightly')
-  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
+  .exitOverride(({ exitCode }) => exit(exitCode === 0 ? 0 : 2))
   .parse()
   .opts<{ minutes: number; seed?: number; folder: string }>()
 

@@ -3,6 +3,7 @@
  * nothing in node/ may import the simulator.
  */
 import { availableParallelism } from 'node:os'
+import { exit } from '../../protocols/exit.ts'
 import type { SimAnswer, SimOrder } from '../../node/cli/commands/sim.ts'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { must } from '../../protocols/outcome.ts'
@@ -126,7 +127,7 @@ const usage = (why: string, next?: string): GodwitError =>
 
 // Ctrl-C reaches this process as well. The command decides what it means, and sends it.
 process.on('SIGINT', () => {})
-process.once('disconnect', () => process.exit())
+process.once('disconnect', () => exit(0))
 const stopped = new AbortController()
 process.on('message', (message: SimOrder | 'stop') => {
   if (message === 'stop') return stopped.abort()

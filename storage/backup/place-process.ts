@@ -1,6 +1,7 @@
 /** The process that does all work on one place of backups (peer-backups.ts). Its argument is its terms, as JSON. */
 import { constants, getPriority, setPriority } from 'node:os'
 import { GodwitError } from '../../protocols/errors.ts'
+import { exit } from '../../protocols/exit.ts'
 import { serveParent } from '../files/child.ts'
 import { rateLimiters } from '../files/outside-rate.ts'
 import type { Task } from './backups.ts'
@@ -24,7 +25,7 @@ const calls = serveParent('godwit-backup', {
   async exit() {
     closing.abort()
     await Promise.allSettled(running.values().map(({ result }) => result))
-    return process.exit()
+    return exit(0)
   },
 })
 const tell = (method: string, params: unknown): void => void calls.call(method, params).catch(() => {})

@@ -10,6 +10,7 @@
 import { open, rename } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { failureOf } from '../../protocols/errors.ts'
+import { exit } from '../../protocols/exit.ts'
 import { answerReads } from './base-connection.ts'
 import { type BaseOrder, BaseWriter } from './base-writer.ts'
 
@@ -25,7 +26,7 @@ let usedAtMs = performance.now()
 /** The whole process ends, so that guests connect to the next one. */
 function fail(error: unknown): never {
   process.stderr.write(`${JSON.stringify(failureOf(error))}\n`)
-  process.exit(1)
+  exit(1)
 }
 
 async function* input(): AsyncGenerator<Buffer> {
@@ -76,7 +77,7 @@ async function main(): Promise<void> {
   setInterval(() => {
     const isUnused = writer.isWhole && sockets.size === 0 && performance.now() > usedAtMs + LINGER_MS
     void writer.isDeleted().then((isDeleted) => {
-      if (isUnused || isDeleted) process.exit(0)
+      if (isUnused || isDeleted) exit(0)
     }, fail)
   }, CHECK_MS)
   writer.learn(startingWith(rest, records)).catch(fail)

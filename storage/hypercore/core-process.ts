@@ -2,6 +2,7 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import Core, { type HypercoreOptions } from 'hypercore'
+import { exit } from '../../protocols/exit.ts'
 import { serveParent } from '../files/child.ts'
 
 export type Method = Exclude<keyof Core, 'key' | 'length'>
@@ -23,7 +24,7 @@ serveParent('godwit-journal', {
   core: async (call: CoreCall) => ({ value: await answer(call) }),
   key: (publicKey: Uint8Array) => ({ value: Core.key(publicKey) }),
   close: async (id: number) => ({ value: await close(id) }),
-  exit: () => Promise.allSettled([...cores.keys()].map(close)).then(() => process.exit()),
+  exit: () => Promise.allSettled([...cores.keys()].map(close)).then(() => exit(0)),
 })
 
 async function answer({ args, id, method, options, path }: CoreCall): Promise<CoreAnswer> {

@@ -3,6 +3,7 @@
  * its input.
  */
 import { createInterface } from 'node:readline'
+import { exit } from '../../protocols/exit.ts'
 import { newPrivateKey } from '../../protocols/libp2p/identity.ts'
 import { openNetwork } from '../../protocols/libp2p/node.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
@@ -88,4 +89,4 @@ for await (const line of createInterface({ input: process.stdin })) {
   process.stdout.write(`${JSON.stringify(answer ?? null)}\n`)
 }
 await network.close()
-process.exit()
+exit(0)

@@ -6,6 +6,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
+import { exit } from '../../protocols/exit.ts'
 
 const [ECHO, SINK, GROUP_PORT] = [4000, 4001, 4002]
 const GROUP = '239.1.2.3'
@@ -68,4 +69,4 @@ for await (const line of createInterface({ input: process.stdin })) {
   const answer = await VERBS[verb]?.(...args)
   process.stdout.write(`${JSON.stringify(answer ?? null)}\n`)
 }
-process.exit()
+exit(0)

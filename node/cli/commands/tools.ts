@@ -8,6 +8,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import type { Log } from '../../base/log.ts'
 import { scriptOf, SHELLS } from '../completion/shells.ts'
+import { exit } from '../../../protocols/exit.ts'
 import { must } from '../../../protocols/outcome.ts'
 
 export const UP: Command = {
@@ -148,7 +149,7 @@ function logBugs(log: Log, noteCrash: (error: unknown) => void): void {
   process.on('uncaughtException', (error) => {
     log.error({ error: stack(error) }, 'a bug: this peer exits, its guests keep running')
     noteCrash(error)
-    process.exit(1)
+    exit(1)
   })
 }
 

@@ -5,6 +5,7 @@
  */
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { exit } from '../../../protocols/exit.ts'
 import { estimateCost } from '../../../migration/availability/cost-estimate.ts'
 import { openSwarm } from '../../../migration/swarm/swarm.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
@@ -67,7 +68,7 @@ lines.on('close', () => {
   void network
     .close()
     .then(() => chunks.close())
-    .finally(() => process.exit())
+    .finally(() => exit(0))
 })
 
 function fetch(wanted: string, sources: readonly string[]): void {

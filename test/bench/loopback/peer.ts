@@ -1,5 +1,6 @@
 /** One end of transfer-loopback: the swarm on the real network and disk. */
 import { join } from 'node:path'
+import { exit } from '../../../protocols/exit.ts'
 import { openSwarm } from '../../../migration/swarm/swarm.ts'
 import { openNetwork } from '../../../protocols/libp2p/node.ts'
 import { openChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -43,7 +44,7 @@ async function seed(file: string, folder: string, key: string, leecher: string):
   print({ cpu: cpu() })
   swarm.stop()
   await peer.close()
-  process.exit()
+  exit(0)
 }
 
 async function leech(folder: string, hello: string, key: string, seeder: string): Promise<void> {
@@ -70,7 +71,7 @@ async function leech(folder: string, hello: string, key: string, seeder: string)
         duplicates: report.duplicateBytes,
       })
       swarm.stop()
-      void peer.close().finally(() => process.exit())
+      void peer.close().finally(() => exit(0))
     },
   })
 }

@@ -2,6 +2,7 @@
 import { open, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import WebTorrent from 'webtorrent'
+import { exit } from '../../../protocols/exit.ts'
 import { cpuMeter, print, inputEnd } from '../child.ts'
 
 const PIECE_BYTES = 256 * 1024
@@ -49,7 +50,7 @@ async function seed(file: string): Promise<void> {
   print({ port: client.torrentPort, torrent: path })
   await inputEnd()
   print({ cpu: cpu() })
-  client.destroy(() => process.exit())
+  client.destroy(() => exit(0))
 }
 
 async function leech(folder: string, hello: string, strategy: string): Promise<void> {
@@ -66,7 +67,7 @@ async function leech(folder: string, hello: string, strategy: string): Promise<v
   await copied.sync()
   await copied.close()
   print({ ms: performance.now() - startedMs, cpu: cpu(), bytes: torrent.length, wire: torrent.received })
-  client.destroy(() => process.exit())
+  client.destroy(() => exit(0))
 }
 
 const [role, first = '', second = '', , , strategy = ''] = process.argv.slice(2)

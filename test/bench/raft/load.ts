@@ -6,6 +6,7 @@
  */
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2'
 import { connect as connectTcp, type Socket } from 'node:net'
+import { exit } from '../../../protocols/exit.ts'
 import { print } from '../child.ts'
 
 const VALUE_BYTES = 256
@@ -124,4 +125,4 @@ print({
   p99: quantile(0.99),
   failed: failures,
 })
-process.exit()
+exit(0)

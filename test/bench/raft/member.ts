@@ -7,6 +7,7 @@
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { exit } from '../../../protocols/exit.ts'
 import { foundingOps } from '../../../node/state/genesis.ts'
 import { Group } from '../../../node/cluster/raft/group.ts'
 import { ClientSession } from '../../../node/cluster/raft/client-session.ts'
@@ -64,7 +65,7 @@ print({ peer: transport.self, addresses: transport.addresses() })
 
 const input = createInterface(process.stdin)
 const line = await new Promise<string>((resolve) => input.once('line', resolve))
-input.on('close', () => process.exit())
+input.on('close', () => exit(0))
 const { peers } = JSON.parse(line) as { peers: Record<string, string[]> }
 const others = Object.entries(peers).filter(([peer]) => peer !== transport.self)
 transport.allow(new Map(others))

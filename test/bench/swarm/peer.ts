@@ -5,6 +5,7 @@
  */
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { exit } from '../../../protocols/exit.ts'
 import { openSwarm } from '../../../migration/swarm/swarm.ts'
 import { delayAsk, PROTOCOL } from '../../../protocols/rate/messages.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
@@ -117,5 +118,5 @@ lines.on('close', () => {
   void network
     .close()
     .then(() => chunks.close())
-    .finally(() => process.exit())
+    .finally(() => exit(0))
 })

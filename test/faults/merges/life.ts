@@ -7,6 +7,7 @@ import { closeSync, fsyncSync, openSync, readdirSync, rmSync, statfsSync, writeS
 import promises from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
+import { exit } from '../../../protocols/exit.ts'
 import { random } from '../../../simulator/random.ts'
 import { SHUT_DOWN } from '../../lab/volatile-disk.ts'
 import { HeldHost, KIB, MIB, type Write } from '../../node/drivers/qemu/held-host.ts'
@@ -133,4 +134,4 @@ isCounting = false
 tell({ steps })
 await writing
 await host.close()
-process.exit(0)
+exit(0)
