@@ -20,7 +20,9 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { Mesh } from '../e2e/support.ts'
 import { buildGuestImage, heartbeats } from '../guest/guest.ts'
+import { commandsOf } from '../lab/boxes.ts'
 import { DebianMachine, missingForDebian, writeNextPackage } from '../lab/debian-machine.ts'
 import { Host, until } from '../lab/systemd-host.ts'
 
@@ -134,6 +136,10 @@ const INSTALL = ['apt-get', 'install', '-y', '--no-install-recommends']
 const PACKAGE = '/root/godwit.deb'
 const NEXT = '/root/next.deb'
 const VERSIONS = 'usr/lib/godwit-versions'
+const WITHOUT_RECOMMENDED = "echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/lean"
+
+const logs = (host: Host, text: string): Promise<unknown> =>
+  until(`the peer to log: ${text}`, async () => (await host.do('journalctl', '-u', 'godwit')).includes(text))
 
 for (const suite of ['bookworm', 'trixie'])
   inDebian(`the Debian package on a fresh ${suite}${needs}`, async (t) => {
@@ -207,6 +213,67 @@ for (const suite of ['bookworm', 'trixie'])
     await host.do('apt-get', 'purge', '-y', 'godwit')
     t.false(data(), 'one that was told to does')
   })
+
+inDebian(
+  `the example for cloud-init sets up a box, which waits for its office and joins${needs}`,
+  async (t) => {
+    t.timeout(TIMEOUT_MS)
+    const [machine, mesh] = [new DebianMachine('trixie'), new Mesh()]
+    t.teardown(() => machine.close())
+    t.teardown(() => mesh.close())
+    const { shows, type } = commandsOf(mesh)
+    const prefix: string[] = []
+    const office = await mesh.peer('office', 'office', { prefix })
+    await mesh.form(office)
+    const token = await type(office, 'token create --site aalst -q')
+    await mesh.kill(office)
+
+    cpSync(newest('godwit_*_amd64.deb'), join(machine.root, PACKAGE))
+    const seed = '/var/lib/cloud/seed/nocloud'
+    machine.prepare(`apt-get update; ${INSTALL.join(' ')} cloud-init dbus openssh-client sudo
+    ${WITHOUT_RECOMMENDED}
+    ${INSTALL.join(' ')} --download-only curl smartmontools ${PACKAGE}
+    printf '%s\\n' 'datasource_list: [NoCloud]' 'network: {config: disabled}' 'apt: {preserve_sources_list: true}' >/etc/cloud/cloud.cfg.d/99_lab.cfg
+    mkdir -p ${seed}; echo '{instance-id: one, local-hostname: till}' >${seed}/meta-data`)
+    const userData = readFileSync(join(PROJECT, 'docs/examples/boxes/cloud-config.yaml'), 'utf8')
+      .replace('TOKEN', token.trim())
+      .replace('https://packages.example.org', 'http://127.0.0.1:8000')
+    writeFileSync(join(machine.root, seed, 'user-data'), userData)
+    await machine.boot({ waitsForUnits: false })
+    void machine.run('python3 -m http.server --bind 127.0.0.1 --directory /root 8000'.split(' '))
+    const { out } = await machine.run('cloud-init status --wait --long'.split(' '))
+    t.regex(out, /status: done/)
+    const host = new Host(machine)
+    await logs(host, 'has not joined yet')
+    t.regex((await machine.run(['godwit', 'doctor'])).out, /waits\s+to\s+be\s+admitted/)
+
+    prefix.push(...machine.inItsNetwork())
+    await mesh.up(office)
+    await shows(office, 'peer list', /till +aalst +alive/)
+    await host.ready()
+    t.regex(await host.do('godwit', 'config', 'show'), /checks\/smart/)
+  },
+)
+
+inDebian(
+  `the last command of the answers for Debian's installer leaves a box that waits for a token${needs}`,
+  async (t) => {
+    t.timeout(TIMEOUT_MS)
+    const machine = new DebianMachine('bookworm')
+    t.teardown(() => machine.close())
+    const answers = join(PROJECT, 'docs/examples/boxes/preseed.cfg')
+    t.like(spawnSync('debconf-set-selections', ['--checkonly', answers], { encoding: 'utf8' }), {
+      status: 0,
+      stderr: '',
+    })
+    cpSync(newest('godwit_*_amd64.deb'), join(machine.root, 'cdrom/godwit.deb'))
+    // As in the installer, no systemd runs yet.
+    machine.prepare(`apt-get update; ${WITHOUT_RECOMMENDED}; ln -s / /target; ln -s env /usr/bin/in-target
+    ${/late_command string (.*)/.exec(readFileSync(answers, 'utf8'))?.[1]}`)
+    await machine.boot({ waitsForUnits: false })
+    await logs(new Host(machine), 'does not belong to a mesh')
+  },
+)
 
 long('two builds of one commit give the same package', (t) => {
   t.timeout(TIMEOUT_MS)

@@ -87,6 +87,11 @@ export class DebianMachine implements SystemdMachine {
     })
   }
 
+  /** What to put before a command of this host, so that it shares the loopback of the booted machine. */
+  inItsNetwork(): string[] {
+    return ['nsenter', '--target', String(this.#init), '--net']
+  }
+
   /** Resolves once the machine has shut down. A reboot also only shuts it down: call `boot` afterwards. */
   async ended(): Promise<void> {
     const container = this.#container

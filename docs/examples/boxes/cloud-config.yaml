@@ -4,6 +4,7 @@ write_files:
   - path: /etc/godwit/join/token
     permissions: '0600'
     content: TOKEN
+  # Leave this file out at a cloud provider, whose disks have no SMART.
   - path: /etc/godwit/join/config.yaml
     content: |
       hostChecks:
@@ -12,6 +13,7 @@ package_update: true
 packages: [curl, smartmontools]
 runcmd:
   - [curl, --fail, --retry, '100', --retry-all-errors, --output, /tmp/godwit.deb, 'https://packages.example.org/godwit.deb']
-  - [apt-get, install, -y, /tmp/godwit.deb]
+  # These commands run only once, and unattended upgrades may hold the lock.
+  - [apt-get, install, -y, -o, 'DPkg::Lock::Timeout=3600', /tmp/godwit.deb]
   # The start ends only when the box has joined.
   - [systemctl, enable, --now, --no-block, godwit]
