@@ -46,7 +46,9 @@ export class Network {
       site: agreement().site,
       siteOf: (group) => deps.groups().siteOf(group),
       tryToCatchUp: (group) => tryToCatchUp(deps.context(), group),
-      vmName: (vm) => agreement().site.state.vms[vm]?.name,
+      // Other sites go on asking for the points of a VM that has left.
+      vmName: (vm) =>
+        agreement().site.state.vms[vm]?.name ?? deps.context().points.holdings.of(vm).at(-1)?.point.name,
       border: this.border,
       context: deps.context,
     }))

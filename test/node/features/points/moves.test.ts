@@ -1,5 +1,6 @@
 /** Points beside moves, and the room that they take. */
 import test from 'ava'
+import { must } from '../../../../protocols/outcome.ts'
 import { PointMesh } from './support.ts'
 
 test('snapshots follow a VM with their tree, and its kept copies become points that share their data', (t) => {
@@ -28,6 +29,12 @@ test('snapshots follow a VM with their tree, and its kept copies become points t
       ['two', 'one', ['bb-1'], false],
     ],
   )
+  const asked = new Set<string>()
+  mesh.host('aa-1').journal.tail(500, (events) => {
+    for (const { text } of must(events)) if (text.startsWith('point.read')) asked.add(text)
+  })
+  mesh.run(100)
+  t.deepEqual([...asked], ['point.read web by bb/bb-1'])
   const moves = (): string[][] =>
     mesh.points('aa-2', 'web').flatMap((each) => (each.cause === 'move' ? [[each.id, ...each.holders]] : []))
   const [[point, holder] = []] = moves()
