@@ -48,14 +48,14 @@ export async function forecast(
 function forecastLine(name: string, expected: MoveForecast): string {
   const { downtimeSeconds, host, mode, ranges, rounds = 0, seconds, whyCold, wireBytes } = expected
   const span = (value: number): string => humanSeconds(value * 1_000)
-  const sent = `sends ${humanRange(ranges?.wireBytes, wireBytes, humanBytes, 'about ')} to ${host}`
+  const sent = `the move to ${host} sends ${humanRange(ranges?.wireBytes, wireBytes, humanBytes, 'about ')}`
   if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known`
   const state = mode === 'live' || mode === 'warm' ? 'paused' : 'off'
   const why = whyCold ? ` (${whyCold})` : ''
-  const inRounds = rounds === 0 ? '' : ` and ${many(rounds, 'round')}`
+  const inRounds = rounds === 0 ? '' : ` in ${many(rounds, 'round')}`
   const off =
     downtimeSeconds === 0
       ? ''
-      : `, with ${name} ${state} for ${humanRange(ranges?.downtimeSeconds, downtimeSeconds, span, 'about ')}${why}`
-  return `${sent} in ${humanRange(ranges?.seconds, seconds, span)}${inRounds}${off}`
+      : `; ${name} is ${state} for ${humanRange(ranges?.downtimeSeconds, downtimeSeconds, span, 'about ')}${why}`
+  return `${sent}${inRounds}, and takes ${humanRange(ranges?.seconds, seconds, span)}${off}`
 }

@@ -91,8 +91,12 @@ test('a second site joins', async (t) => {
   const mast = await mesh.peer('mast', 'hill', { driver: 'tcg', memoryMiB: 2_048 })
   await godwit('join', (await godwit('token create --site hill')).out, mast)
   await mesh.up(mast)
-  await until('both to be alive', async () => (await godwit('status')).out.includes('2 of 2 peers alive'))
-  t.regex((await godwit('status')).out, /^All is well/)
+  // The first report of the new site follows a moment after its peer is seen.
+  await t.notThrowsAsync(
+    until('both to be well', async () =>
+      /^All is well[^]*2 of 2 peers alive/.test((await godwit('status')).out),
+    ),
+  )
 })
 
 test('the browser takes a snapshot', async (t) => {
@@ -127,9 +131,11 @@ test('the browser moves it live, and the console stays open', async (t) => {
   await ui.picture('forecast')
   await ui.press('#form', 'Move')
   await ui.shows('#commands', /\[2\/4\]: sending/)
+  await ui.shows('#moves-title', /^Moves/)
   await ui.picture('move')
   const said = await ui.ended()
   t.regex(said, /moved web in[^]*mode +live[^]*Done/)
+  t.regex(said, /the move to mast sends .*, and takes .*; harbour\/web is paused for /)
   t.log(said)
   await ui.shows(CONSOLE, /moved here from harbour\/quay/)
   await inShell('echo kept-$KEPT', /kept-memory/)
