@@ -7,6 +7,7 @@ import { contentOf, type Point } from '../../../protocols/points.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { catchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isContainer } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -17,6 +18,8 @@ import type { Order } from './host/capturer.ts'
 import { imagesIn } from './host/holdings.ts'
 import type { Context } from './context.ts'
 
+/** Between two questions whether the site's log has a leader again. */
+const UNDECIDED_MS = 60_000
 /** Without progress of the work that has the disks. A start, a shutdown or the hand-over of a move takes less. */
 const BUSY_MS = 30 * 60_000
 const AGAIN_MS = 250
@@ -88,11 +91,22 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
   )
 }
 
-/** Protects the images of a point from deletion until the job ends. */
-export function usePoint({ retention }: Context, job: Job, point: Point): void {
-  const use = retention.use(...imagesIn(point))
-  job.atEnd(() => use.release())
+/**
+ * Protects the images of a point from deletion until the job ends. If the job leaves an entry that may still be committed, they stay until
+ * the site's log has decided: a VM would otherwise be restored from a snapshot that was deleted meanwhile.
+ */
+export function usePoint(context: Context, job: Job, point: Point): void {
+  const use = context.retention.use(...imagesIn(point))
+  job.atEnd(function* (outcome) {
+    using _use = use
+    if (outcome.ok || !mayBeCommitted(outcome.failure)) return
+    do yield* sleep(UNDECIDED_MS)
+    while (!(yield* attempt(catchUp(context, 'site'))).ok)
+  })
 }
+
+const mayBeCommitted = (failure: Failure): boolean =>
+  failure.code === 'OUTCOME_UNKNOWN' || ('pending' in failure && failure.pending === true)
 
 /** Runs a step of a job for which something outside the job waits. `listener` gets its outcome, also after a bug. */
 export function* reportingTo<T>(listener: Done<T>, step: Routine<T>): Routine<T> {

@@ -1,6 +1,6 @@
 /** Runs a routine as a job: the runner owns its id, its record, its cancellation and its clean-up. Moves keep their state machines. */
 import { newUlid } from '../../../protocols/ids.ts'
-import { refuse } from '../../../protocols/outcome.ts'
+import { type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { type Routine, routineOf, Runner, suspend } from '../../base/routine.ts'
 import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -9,6 +9,9 @@ import { endOf, type Figures, type Interrupted } from './jobs.ts'
 
 export type JobResult = JobView['result']
 
+/** It may return a routine, which goes on after the job has ended. */
+type Release = (outcome: Outcome<JobResult>) => unknown
+
 export type Job = {
   readonly id: string
   /** Aborted by `job cancel`. It takes effect at `cancellable` and at `endIfCancelled`. */
@@ -16,7 +19,7 @@ export type Job = {
   /** @param what As in "the restore of web was cancelled". */
   readonly endIfCancelled: (what: string) => void
   /** For what one step takes and later steps need, such as the use of an image. `release` is called however the job ends. */
-  readonly atEnd: (release: () => void) => void
+  readonly atEnd: (release: Release) => void
   readonly phase: (phase: string) => void
   readonly progress: (figures: Figures) => void
   /** Gets the name of the site whose budget the job waits for, and an empty text when it continues. */
@@ -54,7 +57,7 @@ export function endInterrupted({ jobs }: Peer, { view: { id, kind, peer, subject
 
 function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms): (work: Work) => void {
   const cancellation = new AbortController()
-  const releases: (() => void)[] = []
+  const releases: Release[] = []
   const job: Job = {
     id,
     signal: cancellation.signal,
@@ -78,6 +81,6 @@ function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
       else jobs.end(id, outcome.failure)
       // A bug in one release must neither end the peer nor skip the others.
-      for (const release of releases) runner.run(routineOf(release))
+      for (const release of releases) runner.run(routineOf(release, outcome))
     })
 }
