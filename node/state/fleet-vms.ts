@@ -1,4 +1,4 @@
-/** Reads from a site's log which VMs a fleet has, and which revision their disks are of. */
+/** Which VMs a fleet has in a site's log, and which revision their disks are of. */
 import { fleetOfVm, type Member, type SiteFleet } from './site-fleets.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import type { DiskRevision } from '../../protocols/fleets.ts'
@@ -14,6 +14,18 @@ export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet
   })
 
 export const UNKNOWN_REVISION: DiskRevision = { number: 0, userDataDigest: '' }
+
+/**
+ * A recovered log may lack the rollback of an update, and the earlier disks would then pass the checks in place of the revision. So the
+ * disks of each VM on trial count as unknown. A renewal that the log still has is repeated by its host.
+ */
+export function voidTrials(site: SiteState): void {
+  for (const { member, vm } of Object.values(site.fleets ?? {}).flatMap((fleet) => placedIn(site, fleet))) {
+    const isOnTrial = member.phase === 'checking' || member.phase === 'baking'
+    if (isOnTrial && member.before !== undefined && vm.renewal === undefined)
+      member.replaced ??= { isRestore: false, was: vm.spec, revision: UNKNOWN_REVISION }
+  }
+}
 
 /** For a recovery point of the VM. @param renewed The last renewal that its disks have got. */
 export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): DiskRevision | undefined {

@@ -14,6 +14,7 @@
 import type { Dice } from '../../../protocols/clock.ts'
 import { nextGeneration, printGeneration } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { TRANSITIONS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Envelope, envelopeCodec } from '../../../protocols/raft/envelope.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -36,6 +37,7 @@ import {
 import { type Identity, replacedIn } from '../../../storage/records.ts'
 import type { SnapshotFile } from '../../../storage/snapshot-file.ts'
 import type { Op } from '../../../storage/store.ts'
+import { voidTrials } from '../../state/fleet-vms.ts'
 import { MESH } from '../../state/mesh-machine.ts'
 import { SITE } from '../../state/site-machine.ts'
 import { type MeshState, peersOfSite, revokeOpenTokens, siteOfGroup } from '../../state/mesh.ts'
@@ -213,9 +215,11 @@ function firstLogAfter(
     over: registered,
     from,
   })
-  if ('tokens' in state) revokeOpenTokens(state)
-  // A site that takes the mesh over has to vote.
-  if ('tokens' in state) setLimits(state, site, undefined)
+  if ('tokens' in state) {
+    revokeOpenTokens(state)
+    // A site that takes the mesh over has to vote.
+    setLimits(state, site, undefined)
+  } else if (envelope.level >= TRANSITIONS) voidTrials(state)
   const owner = { member, generation }
   return { owner, first: firstLogOf(owner, log.term + 1, machineOf(group), envelope) }
 }

@@ -9,6 +9,8 @@
  *   a later or unknown   a failover, during a rollout     goes back too
  *   another one          a failover                       updates the VM again
  *
+ * A recovery of the site's log during the checks counts as a failover to unknown disks (`voidTrials`).
+ *
  * Invariant: only disks of a revision pass its checks.
  */
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
