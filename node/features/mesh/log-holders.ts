@@ -4,8 +4,10 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { compare } from '../../base/collections.ts'
-import type { Routine } from '../../base/routine.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { peersOfSite, siteOfGroup } from '../../state/mesh.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { askPeers } from '../../toolkit/ask-peers.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -30,9 +32,19 @@ export function* findHolders(
   context: Context,
   group: string,
 ): Routine<{ holders: LogHolder[]; silent: PeerId[] }> {
-  const { answers } = yield* askPeers(context, 'raft.kept', { group })
+  const answers = new Map((yield* askPeers(context, 'raft.kept', { group })).answers)
+  yield* parallel(sleepersOf(context, group), function* (peer) {
+    const answer = yield* attempt(ask(context, peer, 'raft.kept', { group }))
+    if (answer.ok) answers.set(peer, answer.value)
+  })
   const holders = [...answers].flatMap(([peer, { log }]) => (log ? { ...log, peer } : []))
   holders.sort((a, b) => b.generation - a.generation || b.index - a.index || compare(a.peer, b.peer))
   const silent = Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer))
   return { holders, silent }
+}
+
+/** These hosts may be awake: a site without a leader cannot tell the mesh that they are back. */
+function sleepersOf({ agreement: { mesh }, observation }: Context, group: string): PeerId[] {
+  const hosts = peersOfSite(mesh.state, siteOfGroup(mesh.state, group) ?? '')
+  return hosts.filter((peer) => observation.liveness.isAsleep(peer))
 }
