@@ -3,7 +3,9 @@ import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
+import { whyBarred } from '../vm/barred.ts'
 import { DELETION_LOST, PASSED_ON, DISKS_LOST } from '../vm/disk-state.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
 import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } from './local-vm.ts'
@@ -39,7 +41,8 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
     return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
-  const why = deps.blocked() ?? steps.workOf(vm) ?? (sources.plan(local).why || pauseOf(local))
+  const why =
+    deps.blocked() ?? steps.workOf(vm) ?? (sources.plan(local).why || pauseOf(local) || barOf(local))
   // A VM that is being deleted can neither be restored nor fail over, so its points and its copy are no way out.
   if (why === DISKS_LOST && local.grant?.deleting === true)
     return { state, why, epoch, lacksDisks: { hasPoint: false } }
@@ -72,6 +75,8 @@ function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies):
   const why = isPassedOn ? PASSED_ON : deps.unproven('site', record.epoch)
   return why ? { state: 'stopped', why, epoch: undefined } : undefined
 }
+
+const barOf = ({ grant }: LocalVm): string => (grant && whyBarred(specOf(grant))) ?? ''
 
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }

@@ -53,7 +53,10 @@ export async function createFromCatalog(
       return create(blank)
     }
     const exit = await download(session, listed, (source) => importAs(session, listed.image, source))
-    if (exit !== 0) return exit
+    if (exit !== 0) {
+      session.note(`${given.name} was not created: repeat the command.`)
+      return exit
+    }
   }
   const imageMiB = Math.ceil(((await present())?.bytes ?? 0) / 1024 ** 2)
   const size = boot?.size ?? `${Math.max(DISK_MIB, imageMiB)}MiB`

@@ -127,7 +127,7 @@ export function* createNew(
   const required = host === undefined ? undefined : hostOfSite(context, host)
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
-  if (spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
+  if (dryRun || spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
   refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
   refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
   refuseIf(whyNotAutomatic(state, spec))

@@ -49,4 +49,8 @@ test('a VM does not wait for one that is barred', (t) =>
       const { code, err } = await stage.type({ peer: 'harbour-1' }, line.split(' '), app)
       t.is(code, 0, `${line}\n${err}`)
     }
+    t.regex(
+      (await stage.type({ peer: 'harbour-1' }, ['vm', 'list'])).out,
+      /^db .* it is barred from starting: sold/m,
+    )
   }))

@@ -44,3 +44,11 @@ test('a pending size, a QEMU of root, and the image of a VM that has moved', (t)
     t.deepEqual(mesh.value(at, 'problems', {}), [])
   }
 })
+
+test('a dry run refuses a name that is taken', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  mesh.running('web', 'aa-1')
+  const { spec } = mesh.value<{ spec: object }>('aa-1', 'vm.show', { name: 'web' })
+  const order = { spec, dryRun: true }
+  t.like(mesh.answer('aa-1', 'vm.create', order), { failure: { code: 'NAME_TAKEN' } })
+})
