@@ -140,6 +140,7 @@ test('the browser moves it live, and the console stays open', async (t) => {
   await ui.shows(CONSOLE, /moved here from harbour\/quay/)
   await inShell('echo kept-$KEPT', /kept-memory/)
   await ui.shows('#chosen', /hill\/web\s+running on mast/)
+  await ui.shows('#viewer .command', /godwit vm console hill\/web/)
 })
 
 test('the browser restores it, after a question', async (t) => {

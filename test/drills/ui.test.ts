@@ -138,6 +138,14 @@ test('a rollout is paused, promoted and rolled back', async (t) => {
   await ui.picture('fleet')
 })
 
+test('the snapshots come back by themselves after a restart of the peer', async (t) => {
+  await mesh.kill(quay)
+  await ui.press('#vm-table', 'web')
+  await ui.shows('#snapshots', /They are unknown/)
+  await mesh.up(quay)
+  await t.notThrowsAsync(ui.shows('#snapshots', /third/))
+})
+
 test('a viewer sees the mesh, and neither changes it nor enters a guest', async (t) => {
   const token = await godwit('token create --role operator')
   await until(

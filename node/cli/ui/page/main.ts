@@ -6,7 +6,7 @@ import { type ActionName, actionOf, type Order } from './actions.ts'
 import { perform } from './commands.ts'
 import { closeForm, openForm } from './forms.ts'
 import { snapshotTree } from './snapshots.ts'
-import { closeViewer, openViewer } from './viewers.ts'
+import { closeViewer, drawViewerLine, openViewer } from './viewers.ts'
 
 /** A VM by its id, which outlasts a move. `last`: as it was seen last, because it is in no list for a moment of a move. */
 type Chosen =
@@ -20,6 +20,10 @@ const BUTTONS: Readonly<Record<'running' | 'off' | 'fleet', readonly ActionName[
   fleet: ['pause', 'resume', 'promote', 'rollback'],
 }
 
+/** After a list of snapshots for which a peer has not answered. */
+const SNAPSHOTS_AGAIN_MS = 10_000
+
+let snapshotsAgain: ReturnType<typeof setTimeout> | undefined
 let data: PageData | undefined
 let chosen: Chosen | undefined
 /** A VM that was just created. Its panel opens when the page has it. */
@@ -85,14 +89,17 @@ async function drawSnapshots(): Promise<void> {
   const shown = chosen
   if (shown?.kind !== 'vm') return
   const tree = await snapshotTree(subject())
-  if (shown === chosen)
-    fill(
-      byId('snapshots'),
-      put(
-        html`<h3>Snapshots</h3>
-          ${tree}`,
-      ),
-    )
+  if (shown !== chosen) return
+  fill(
+    byId('snapshots'),
+    put(
+      html`<h3>Snapshots</h3>
+        ${tree}`,
+    ),
+  )
+  clearTimeout(snapshotsAgain)
+  const isIncomplete = byId('snapshots').querySelector('.bad, .warn') !== null
+  if (isIncomplete) snapshotsAgain = setTimeout(() => void drawSnapshots(), SNAPSHOTS_AGAIN_MS)
 }
 
 /** @param snapshot The one whose button was pressed. */
@@ -118,7 +125,9 @@ watchers.push((now) => {
   if (made !== undefined) return choose({ kind: 'vm', id: made.id, last: made })
   const before = subject()
   drawHead()
-  if (subject() !== before) void drawSnapshots()
+  if (subject() === before) return
+  drawViewerLine(subject())
+  void drawSnapshots()
 })
 
 document.addEventListener('click', ({ target }) => {

@@ -43,6 +43,7 @@ export function openViewer(action: string, guest: Guest): void {
           <input aria-label="Text to type on the screen" placeholder="Text to type, then Enter" />`
       : html`<button type="button" data-action="take">Take the keyboard</button>`
   const viewer = byId('viewer')
+  viewer.dataset['viewer'] = action
   fill(
     viewer,
     put(
@@ -54,6 +55,14 @@ export function openViewer(action: string, guest: Guest): void {
   const glass = viewer.querySelector('.glass') as HTMLElement
   if (action === 'screen') void showScreen(glass, orderOf, guest, closing.signal)
   else void showConsole(glass, orderOf, closing.signal)
+}
+
+/** A VM has another name after a move between sites. */
+export function drawViewerLine(subject: string): void {
+  const viewer = byId('viewer')
+  const line = viewer.querySelector('.command')
+  const markup = put(lineOf({ action: viewer.dataset['viewer'] ?? '', subject }))
+  line?.replaceWith(document.createRange().createContextualFragment(markup))
 }
 
 async function showConsole(glass: HTMLElement, orderOf: () => Order, signal: AbortSignal): Promise<void> {
