@@ -26,7 +26,7 @@ ip link add br0 type bridge
 ip link add br1 type bridge
 mount -t tmpfs tmpfs /sys/devices/virtual/net/br0/bridge
 echo 1 | tee /sys/class/net/br0/bridge/default_pvid >/sys/class/net/br0/bridge/vlan_filtering
-printf '#!/bin/sh\necho "$@" >>%s/asked\n' "$PWD" >bridge
+printf '#!/bin/sh\ncat >>%s/asked\n' "$PWD" >bridge
 chmod +x bridge
 PATH=$PWD:$PATH
 `
@@ -65,13 +65,13 @@ asRoot('a guest on bridges inherits its devices, and QEMU has no rights', async 
   t.regex(facts['line'] ?? '', SANDBOX)
   t.is(
     readFileSync(join(folder, 'asked'), 'utf8'),
-    'vlan del dev tap1 vid 1\nvlan add dev tap1 vid 10 pvid untagged\n',
+    'vlan del vid 1 dev tap1\nvlan add vid 10 pvid untagged dev tap1\n',
   )
 })
 
-asRoot("a bridge that the helper refuses fails the start with the helper's words", async (t) => {
+asRoot('a bridge that bridge.conf denies fails the start, which says so', async (t) => {
   const { facts } = await launch(t, { spec: { nics: [{ ...bridged, bridge: 'br1' }] } })
-  t.regex(facts['error'] ?? '', /access denied/)
+  t.regex(facts['error'] ?? '', /may not join bridge br1: \/etc\/qemu\/bridge.conf denies it/)
 })
 
 asRoot('a guest that forwards a port below 1024 may bind it, and nothing else', async (t) => {
@@ -98,7 +98,8 @@ for (const [what, owner, mode] of [
   ['a group', '0:12345', '660'],
 ])
   asRoot(`QEMU can open a /dev/kvm that belongs to ${what}`, async (t) => {
-    // The stand-ins are the null device. The wrapper opens them as QEMU would, and runs it without them.
+    // The stand-ins are the null device. The wrapper opens them as QEMU would, and runs it without them. That of Perl
+    // answers the question for the features of vhost-net.
     const setUp = `
       mkdir dev && mount -t tmpfs -o mode=755 tmpfs dev && cp -a /dev/null /dev/urandom /dev/net dev
       for name in kvm vhost-net; do cp -a /dev/null dev/$name && chown ${owner} dev/$name && chmod ${mode} dev/$name; done
@@ -109,7 +110,11 @@ for (const [what, owner, mode] of [
 for word; do shift; set -- "\\$@" "\\$(echo "\\$word" | sed 's/accel=kvm/accel=tcg/; s/vhost=on/vhost=off/')"; done
 exec $(PATH=\${PATH#*:} command -v qemu-system-x86_64) "\\$@"
 END
-      chmod 755 qemu-system-x86_64`
+      cat >perl <<END
+#!/bin/sh
+case \\$2 in *vhost-net*ioctl*) printf %064d 0 ;; *) exec /usr/bin/perl "\\$@" ;; esac
+END
+      chmod 755 qemu-system-x86_64 perl`
     const { facts } = await launch(t, { spec: { machine: 3, nics: [bridged] }, setUp, driver: 'kvm' })
     t.like(facts, { error: undefined, CapEff: NONE })
     t.not(facts['Uid'], '0')
