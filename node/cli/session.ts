@@ -119,6 +119,12 @@ export class Session implements Typed {
     return this.#peer
   }
 
+  /** How a suggested command begins, so that it goes to the mesh of this session. */
+  get program(): string {
+    const login = this.io.env['GODWIT_MESH']
+    return login ? `godwit --mesh ${login}` : 'godwit'
+  }
+
   /** The answer to a question, which is asked once for all names. */
   once(question: string, ask: () => Promise<boolean>): Promise<boolean> {
     const { answers } = this.#shared

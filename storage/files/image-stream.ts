@@ -3,7 +3,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { ChunkStore } from '../images/chunk-store.ts'
 import type { ExportFormat } from '../images/image-reader.ts'
-import { chunkAt, chunkCount, type Manifest, nextContent } from '../images/manifest.ts'
+import { chunkAt, chunkCount, dataBytesOf, type Manifest, nextContent } from '../images/manifest.ts'
 import { qcow2Tables } from '../images/qcow2-layout.ts'
 import type { Parts } from './byte-stream.ts'
 import { fileFailure, writeWhole } from './durable.ts'
@@ -52,15 +52,22 @@ async function* rawParts(manifest: Manifest, chunks: ChunkStore, options: Export
     yield* zeros(index * manifest.chunkBytes - at)
     yield content
     at = index * manifest.chunkBytes + content.length
+    options.onProgress?.(at, manifest.bytes)
   }
   yield* zeros(manifest.bytes - at)
+  options.onProgress?.(manifest.bytes, manifest.bytes)
 }
 
+/** Its progress counts only data, because the holes of a disk take no time here. */
 async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: ExportOptions): Parts {
+  const totalBytes = dataBytesOf(manifest)
+  let doneBytes = 0
   yield* qcow2Tables(manifest)
   for await (const { content } of contents(manifest, chunks, options)) {
     yield content
     yield* zeros(manifest.chunkBytes - content.length)
+    doneBytes += content.length
+    options.onProgress?.(doneBytes, totalBytes)
   }
 }
 
@@ -74,9 +81,8 @@ type Content = { readonly index: number; readonly content: Uint8Array }
 async function* contents(
   manifest: Manifest,
   chunks: ChunkStore,
-  { onProgress, signal }: ExportOptions,
+  { signal }: ExportOptions,
 ): AsyncGenerator<Content> {
-  const { bytes, chunkBytes } = manifest
   const count = chunkCount(manifest)
   const reading: Promise<Content>[] = []
   let next = nextContent(manifest, 0)
@@ -98,7 +104,5 @@ async function* contents(
     const content = await first
     start()
     yield content
-    onProgress?.(Math.min(bytes, (content.index + 1) * chunkBytes), bytes)
   }
-  onProgress?.(bytes, bytes)
 }

@@ -1,5 +1,5 @@
 /** The package for laptops, installed by npm, with logins to two meshes of real peers. */
-import { execFileSync } from 'node:child_process'
+import { type ChildProcess, execFileSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'
@@ -27,9 +27,11 @@ const laptop = (line: string, options: RunOptions = {}): Promise<Ran> =>
     },
   )
 
-async function logIn(name: string, peer: Peer): Promise<void> {
+/** @returns The token, which is used up. */
+async function logIn(name: string, peer: Peer): Promise<string> {
   const { out: input } = must(await at(peer, 'token create --role operator'))
   await until('the login', async () => (await laptop(`login ${name}`, { input })).code === 0)
+  return input
 }
 
 const untilBarred = (name: string) =>
@@ -64,7 +66,8 @@ test('it has no native parts and no peer, and says so', async (t) => {
 })
 
 test('the only login needs no name, and one of several does', async (t) => {
-  await logIn('shops', quay as Peer)
+  const input = await logIn('shops', quay as Peer)
+  t.regex((await laptop('login again', { input })).err, /try: godwit token create --role operator/)
   t.regex(must(await laptop('status')).out, /harbour\/quay sees/)
   await logIn('lab', attic as Peer)
   t.regex((await laptop('status')).err, /several logins \(lab, shops\)/)
@@ -126,6 +129,38 @@ test('a stopped VM goes to another mesh, and its source stays barred with its di
   for (const line of ['vm set web --no-barred', 'vm start web']) must(await at(source, line))
   await counted(source, id, last + 1)
   t.is((await vmNamed(mesh, source, 'web'))?.state, 'running')
+})
+
+test('a transfer that ends midway says why, and in which mesh to look', async (t) => {
+  type Job = { id: string; kind: string; state: string; totalBytes: number }
+  async function running(peer: Peer | undefined, kind: string): Promise<Job> {
+    let found: Job | undefined
+    await until(kind, async () => {
+      const jobs = await mesh.ask<Job[]>(peer as Peer, 'job.list', {})
+      found = jobs.find((job) => job.kind === kind && job.state === 'running')
+      return found !== undefined
+    })
+    return found as Job
+  }
+  /** The laptop is stopped during `strike`, so that the disk cannot arrive first. */
+  async function struck(strike: (job: Job, command: ChildProcess) => unknown): Promise<Ran> {
+    const started = Promise.withResolvers<ChildProcess>()
+    const ended = laptop('--mesh shops vm transfer web --to lab', { onStart: started.resolve })
+    const [command, job] = [await started.promise, await running(attic, 'image-import')]
+    command.kill('SIGSTOP')
+    await strike(job, command)
+    command.kill('SIGCONT')
+    return ended
+  }
+  must(await at(quay, 'vm stop web'))
+  const interrupted = await struck(async (_, command) => {
+    t.true((await running(quay, 'export')).totalBytes < 50 * 1024 ** 2, 'holes do not count')
+    command.kill('SIGINT')
+  })
+  t.is(interrupted.code, 130, interrupted.err)
+  const cancelled = await struck(({ id }) => at(attic, `job cancel ${id}`))
+  t.regex(cancelled.err, /try: godwit --mesh lab job show/)
+  must(await at(quay, 'vm set web --no-barred'))
 })
 
 test('a bar that is lifted midway ends the transfer, and two transfers at once make one VM', async (t) => {

@@ -2,7 +2,7 @@
 import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { envelopeOf, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
@@ -49,7 +49,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
       const file = loginFile(env, login)
       await session.showItem(
         'operator-login',
-        await logIn(session.io, await operatorToken(session), name, login),
+        await logIn(session.io, await operatorToken(session), name, login).catch(withOperatorAdvice),
       )
       const next = login === UNNAMED ? '--peer HOST' : `--mesh ${login}`
       session.note(`the key of this machine is in ${file}; next: godwit ${next} status`)
@@ -159,4 +159,11 @@ async function operatorToken(session: Session): Promise<string> {
     '',
   )
   return token.startsWith('gwop1.') ? token : usage('this is not a token for an operator', next)
+}
+
+/** The usual advice after a refused token would make one for a peer. */
+function withOperatorAdvice(error: unknown): never {
+  const envelope = envelopeOf(error, '')
+  if (envelope.code !== 'TOKEN_REFUSED') throw error
+  throw new Refused({ ...envelope, next: 'godwit token create --role operator, on a peer of the mesh' })
 }

@@ -33,6 +33,7 @@ import { Wait } from '../waits/wait.ts'
 /** The host of a VM follows its site's log within seconds. */
 const BAR_MS = 60_000
 const UNFINISHED = 'it is being transferred to'
+const CLOSED_STREAM = /it ended early|Premature close|EPIPE|ECONNRESET/
 
 type Ends = { readonly here: Session; readonly there: Session }
 type Source = { readonly id: string; readonly barred: string }
@@ -55,8 +56,7 @@ async function between(ends: Ends, login: string): Promise<number> {
   const { spec: shown, vm } = await here.get('vm.show', { name: here.word('vm') }, START_MS)
   const [from, to] = [await here.get('status', {}, START_MS), await there.get('status', {}, START_MS)]
   const name = `${vm.site}/${vm.name}`
-  if (from.mesh === to.mesh)
-    usage(`${login} is the mesh of ${name}`, `godwit vm move ${name} --to ${to.site}`)
+  if (from.mesh === to.mesh) usage(`${login} is the mesh of ${name}`, `godwit vm move ${name} --to SITE`)
   if (isOfProgram(shown)) usage(`${name} is run by a driver program, which keeps its data`)
   if (vm.state !== 'stopped' || vm.wanted !== 'stopped')
     usage(`${name} is ${vm.state}, and only a stopped VM is transferred`, `godwit vm stop ${name}`)
@@ -71,8 +71,8 @@ async function between(ends: Ends, login: string): Promise<number> {
 
   const { cloudInit: _, ...withoutUserData } = shown
   const planned = await specThere(ends, vm.id, withoutUserData)
-  if (shown.barred !== undefined) await atDestination(login, checkNotArrived(there, vm.name))
-  await atDestination(login, checkImport(there, planned.spec, here.has('start')))
+  if (shown.barred !== undefined) await atDestination(there, checkNotArrived(there, vm.name))
+  await atDestination(there, checkImport(there, planned.spec, here.has('start')))
   here.warn(planned.dropped.map((what) => `at ${login} it lacks ${what}`))
   if (here.has('dryRun')) {
     here.note(`${name} would be barred here, and created at ${to.site} of ${login}`)
@@ -83,11 +83,9 @@ async function between(ends: Ends, login: string): Promise<number> {
 
   // Of two transfers at once, one finds the spec changed.
   await bar({ barred }, false, digestOf(shown))
-  // The other mesh may have a site of the same name.
-  const godwit = here.io.env['GODWIT_MESH'] ? `godwit --mesh ${here.io.env['GODWIT_MESH']}` : 'godwit'
   let exit = 1
   try {
-    exit = await send(ends, login, { id: vm.id, barred })
+    exit = await send(ends, { id: vm.id, barred })
     if (exit === 0)
       await bar({ barred: `it was transferred to ${target}` }, false).catch((error: unknown) =>
         here.warn([`the bar still says that ${UNFINISHED} ${login}: ${envelopeOf(error, '').message}`]),
@@ -96,17 +94,17 @@ async function between(ends: Ends, login: string): Promise<number> {
   } finally {
     here.note(
       exit === 0
-        ? `${name} stays barred here, with its disks. To free them: ${godwit} vm delete ${vm.id}`
-        : `${name} did not finish its transfer. Repeat the command, or if ${login} has no such VM: ${godwit} vm set ${vm.id} --no-barred`,
+        ? `${name} stays barred here, with its disks. To free them: ${here.program} vm delete ${vm.id}`
+        : `${name} did not finish its transfer. Repeat the command, or if ${login} has no such VM: ${here.program} vm set ${vm.id} --no-barred`,
     )
   }
 }
 
 /** The next step after a refusal of the other mesh is to be typed there. */
-const atDestination = <T>(login: string, step: Promise<T>): Promise<T> =>
+const atDestination = <T>(there: Session, step: Promise<T>): Promise<T> =>
   step.catch((error: unknown) => {
     const envelope = envelopeOf(error, '')
-    throw new Refused({ ...envelope, next: envelope.next.replace(/^godwit (?!--)/, `$&--mesh ${login} `) })
+    throw new Refused({ ...envelope, next: envelope.next.replace(/^godwit (?!--)/, `${there.program} `) })
   })
 
 /** An earlier attempt may have created it through a peer of another site. */
@@ -115,7 +113,7 @@ async function checkNotArrived(there: Session, name: string): Promise<void> {
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name })
 }
 
-async function send(ends: Ends, login: string, source: Source): Promise<number> {
+async function send(ends: Ends, source: Source): Promise<number> {
   const { here, there } = ends
   const made = await pointUnderBar(here, source)
   if (made === undefined) return INTERRUPTED
@@ -129,10 +127,10 @@ async function send(ends: Ends, login: string, source: Source): Promise<number> 
   // The disks may have taken hours.
   await checkStillBarred(here, source)
   const order = { spec: { ...spec, ...imported }, start: here.has('start'), variables: made.variables }
-  const answered = await atDestination(login, there.ask('vm.import', order, START_MS))
+  const answered = await atDestination(there, there.ask('vm.import', order, START_MS))
   if (splitSealed(spec.cloudInit?.userData ?? '').envelopes.length > 0)
-    here.warn([`its secrets are sealed for the old mesh: godwit --mesh ${login} vm seal ${spec.name}`])
-  if (order.start) await atDestination(login, untilRunning(there, answered.value.id, spec.name))
+    here.warn([`its secrets are sealed for the old mesh: ${there.program} vm seal ${spec.name}`])
+  if (order.start) await atDestination(there, untilRunning(there, answered.value.id, spec.name))
   await here.show('vm-placement', answered)
   return 0
 }
@@ -216,13 +214,13 @@ async function sendDisk(
   const [departure] = await Promise.allSettled([
     withSocket(here, relay, (path) => runStep(here, 'point.export', { ...exported, path }).then(exitOf)),
   ])
-  const [arrived] = await Promise.allSettled([arrival])
-  // The end that fails first has the cause, and the other one sees only a closed stream.
-  const causes = [arrived, departure].flatMap((each) =>
-    each.status === 'rejected' ? [each.reason as Error] : [],
-  )
-  if (causes.length > 0)
-    throw causes.find(({ message }) => !/stopped|ended|EPIPE|ECONNRESET/.test(message)) ?? causes[0]
-  const exit = departure.status === 'fulfilled' ? departure.value : 1
-  return exit === 0 ? end : { exit }
+  const ends = [...(await Promise.allSettled([atDestination(there, arrival)])), departure]
+  if (ends.some((each) => each.status === 'fulfilled' && each.value === INTERRUPTED))
+    return { exit: INTERRUPTED }
+  const failures = ends.flatMap((each) => (each.status === 'rejected' ? [each.reason as Error] : []))
+  if (failures.length === 0) return end
+  // The end that fails first has the cause, and the other one sees only a closed stream. After a cut link both do.
+  const cause = failures.find(({ message }) => !CLOSED_STREAM.test(message))
+  const why = `its connection to ${here.peer} or ${there.peer} broke off`
+  throw cause ?? new GodwitError({ code: 'IO', path: `the transfer of ${vm.name}`, why })
 }

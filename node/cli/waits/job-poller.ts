@@ -98,7 +98,7 @@ export class JobPoller {
   }
 
   get #watch(): string {
-    return `godwit job watch ${this.#id}`
+    return `${this.#session.program} job watch ${this.#id}`
   }
 
   /** An absence with a known cause keeps its note and its limit. */
@@ -106,7 +106,7 @@ export class JobPoller {
     this.#lateAnswers++
     if (this.#lateAnswers < LATE_ANSWERS_MAX || this.#absent !== undefined) return undefined
     return {
-      note: `No answer about job ${this.#id}: a link is slow or down. Waiting for it.`,
+      note: `No answer about job ${this.#id} from ${this.#session.peer}: a link is slow or down. Waiting for it.`,
       limitMs: Number.POSITIVE_INFINITY,
       failure,
     }
@@ -123,7 +123,7 @@ export class JobPoller {
           : `job ${this.#id} has ended if this peer was running it`
     const socket = failure.code === 'DAEMON_UNREACHABLE' ? failure.socket : this.#session.peer
     return {
-      note: `The peer does not answer; ${meanwhile}. Waiting for it. To follow the job from any peer: ${this.#watch}`,
+      note: `${this.#session.peer || 'The peer'} does not answer; ${meanwhile}. Waiting for it. To follow the job from any peer: ${this.#watch}`,
       limitMs: AWAY_MS,
       failure: { code: 'DAEMON_UNREACHABLE', socket, meanwhile, check: this.#watch },
     }

@@ -96,12 +96,12 @@ export async function follow(
         })
       }
       if (!cancelling && io.nowMs() >= detachMs) {
-        session.note(resume(id))
+        session.note(resume(session, id))
         return { exit: INTERRUPTED }
       }
     } while (await wait.again())
     drawing.end()
-    if (!isCancelled) session.note(resume(id))
+    if (!isCancelled) session.note(resume(session, id))
     const what = isCancelled ? `the cancel of job ${id}, which goes on,` : `job ${id}`
     throw wait.timeout(what, `godwit job watch ${id}`)
   } finally {
@@ -110,8 +110,8 @@ export async function follow(
   }
 }
 
-const resume = (id: string): string =>
-  `Job ${id} continues. To follow it: godwit job watch ${id}. To cancel it: godwit job cancel ${id}.`
+const resume = ({ program }: Session, id: string): string =>
+  `Job ${id} continues. To follow it: ${program} job watch ${id}. To cancel it: ${program} job cancel ${id}.`
 
 /** Printed when a job is done. */
 export function summary(job: JobView): string {
