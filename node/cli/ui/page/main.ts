@@ -119,6 +119,8 @@ function act(action: string, snapshot = ''): void {
 
 watchers.push((now) => {
   data = now
+  // Its form needs the data, which arrives after the page.
+  byId('new').hidden = false
   const made = now.vms.find(
     (vm) => vm.name === awaited?.['name'] && vm.site === (awaited['site'] || now.site),
   )
