@@ -226,13 +226,11 @@ const BAD: readonly (readonly [string, RegExp, true?])[] = [
     true,
   ],
   [`ln x y; tar -Pcf bad.tar --transform 's,^x,../x,R' etc x y`, /"y" is a link to "..\/x"/, true],
-  ['mknod disk b 240 0; tar -cf bad.tar etc disk', /is a device/, true],
   ['truncate -s 65G x; tar -Scf bad.tar etc x', /more than 64 GiB/, true],
   ['tar -c etc x | head -c 1024 >bad.tar', /cut short/],
   ['head -c 500000 ../app.tar >bad.tar', /cut short/],
   ['gzip <../root.tar | head -c -4 >bad.tar', /cut short/],
   ['head -c 500000 ../root.squashfs >bad.tar', /sqfs2tar/],
-  ['mknod a b 240 0; truncate -s 200k x; tar -c a x | tar2sqfs -q bad.tar', /is a device/],
   ['tar --format=posix --pax-option=path=../x -cf bad.tar x', /two names/],
   ['ln -s $PWD rootfs; tar -cf bad.tar rootfs', /neither the image/],
   [
@@ -254,6 +252,18 @@ test.serial('damaged and hostile archives are refused, and leave nothing', async
     }
     t.deepEqual(names(at('bad/out')), [])
   }
+})
+
+test.serial('a block device is left out of a root file system, and refused in a layer', async (t) => {
+  sh(`cp -a rootfs with-disk; mknod with-disk/disk b 240 0; tar -C with-disk -cf disk.tar .; tar2sqfs -q disk.squashfs <disk.tar
+    umoci init --layout disk-oci; umoci new --image disk-oci; umoci raw add-layer --image disk-oci disk.tar; tar -C disk-oci -cf layer.tar .`)
+  for (const file of ['disk.tar', 'disk.squashfs'])
+    t.is(
+      await inImage(await imported(`rootfs:%/${file}`), 'find . -type b -o -type c -o -path ./su'),
+      './su\n',
+      file,
+    )
+  t.regex(await refused('%/layer.tar'), /is a device/)
 })
 
 test.serial('a cancel and kill -9 leave neither a program nor a file', async (t) => {

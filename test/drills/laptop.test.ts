@@ -132,7 +132,7 @@ test('a stopped VM goes to another mesh, and its source stays barred with its di
 })
 
 test('a transfer that ends midway says why, and in which mesh to look', async (t) => {
-  type Job = { id: string; kind: string; state: string; totalBytes: number }
+  type Job = { id: string; kind: string; state: string; step: { totalBytes: number } }
   async function running(peer: Peer | undefined, kind: string): Promise<Job> {
     let found: Job | undefined
     await until(kind, async () => {
@@ -154,7 +154,7 @@ test('a transfer that ends midway says why, and in which mesh to look', async (t
   }
   must(await at(quay, 'vm stop web'))
   const interrupted = await struck(async (_, command) => {
-    t.true((await running(quay, 'export')).totalBytes < 50 * 1024 ** 2, 'holes do not count')
+    t.true((await running(quay, 'export')).step.totalBytes < 50 * 1024 ** 2, 'holes do not count')
     command.kill('SIGINT')
   })
   t.is(interrupted.code, 130, interrupted.err)
