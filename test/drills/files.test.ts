@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { GroupView } from '../../node/rpc/views.ts'
-import { FLEETS } from '../../protocols/features.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { commandsOf, withoutComment } from '../docs/page-commands.ts'
 import { importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
@@ -43,8 +43,9 @@ test.serial('the examples work as they stand', async (t) => {
   await importGuest(mesh, quay, 'debian-12')
   for (const peer of [heron, mast])
     await until('the features of this version', async () =>
-      (await mesh.ask<GroupView[]>(peer, 'raft.list')).every(({ level }) => level >= FLEETS),
+      (await mesh.ask<GroupView[]>(peer, 'raft.list')).every(({ level }) => level === FEATURE_LEVEL),
     )
+  await type(heron, 'site limit hill --yes')
   for (const page of PAGES) {
     const text = readFileSync(join(import.meta.dirname, '../..', page), 'utf8')
     for (const [, path = '', content = ''] of text.matchAll(
@@ -54,6 +55,8 @@ test.serial('the examples work as they stand', async (t) => {
     for (const command of commandsOf(page))
       await type(heron, withoutComment(command.text).replace('godwit ', ''))
   }
+  await type(heron, 'site trust hill --yes')
+  await until('its rights', async () => (await mesh.try(mast, 'vm.show', { name: 'harbour/wiki' })).ok)
   for (const folder of ['mesh', 'shops']) await type(mast, `diff -f ${folder} --detailed-exitcode`)
   await type(mast, 'vm set hill/till --cpus 2')
   t.regex(await type(heron, 'diff -f shops --detailed-exitcode', 20), /drift at hill: cpus is 2/)
