@@ -20,6 +20,8 @@ const EMULATOR_SINCE = 9
 const EARLIER_MACHINE = 'pc-q35-7.2'
 /** Follows the accelerator's name. An earlier version takes it for another accelerator, and so takes the guest only when it is off. */
 const CHECKED = ' + CPU checks'
+/** Every QEMU gives these to a guest with room for several cores, and only newer ones list them. */
+const OF_TOPOLOGY = ['cmp-legacy', 'ht']
 
 const losesWrites: Check = ({ driver, version }) =>
   driver === 'tcg' && Number.parseInt(version, 10) < EMULATOR_SINCE
@@ -46,7 +48,7 @@ const CHECKS: readonly Check[] = [
       ? undefined
       : `its CPU is ${cpu.vendor}, that of the destination ${host.cpu.vendor}`,
   ({ cpu }, host) => {
-    const has = new Set(host.cpu.features)
+    const has = new Set([...host.cpu.features, ...OF_TOPOLOGY])
     const missing = cpu?.features.filter((feature) => !has.has(feature)) ?? []
     return missing.length === 0 ? undefined : `the CPU of the destination lacks ${listFeatures(missing)}`
   },
