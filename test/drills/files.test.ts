@@ -55,7 +55,7 @@ test.serial('the examples work as they stand', async (t) => {
     for (const command of commandsOf(page))
       await type(heron, withoutComment(command.text).replace('godwit ', ''))
   }
-  await type(heron, 'site trust hill --yes')
+  await type(heron, 'site grant hill --trusted')
   await until('its rights', async () => (await mesh.try(mast, 'vm.show', { name: 'harbour/wiki' })).ok)
   for (const folder of ['mesh', 'shops']) await type(mast, `diff -f ${folder} --detailed-exitcode`)
   await type(mast, 'vm set hill/till --cpus 2')

@@ -120,8 +120,9 @@ export class EmulatedHost {
   async reboot(): Promise<void> {
     const bootId = 'cat /proc/sys/kernel/random/boot_id'
     const before = await this.do(bootId)
-    await this.do('systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot')
     // The agent ends at any moment, also between a command and its result.
+    const later = 'systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot'
+    await this.#ended(later, ANSWER_MS).catch(() => {})
     const isNew = (): Promise<boolean> =>
       this.#ended(bootId, ANSWER_MS).then(
         ({ code, out }) => code === 0 && out !== before,
