@@ -106,7 +106,7 @@ export function usePoint(context: Context, job: Job, point: Point): void {
 }
 
 const mayBeCommitted = (failure: Failure): boolean =>
-  failure.code === 'OUTCOME_UNKNOWN' || ('pending' in failure && failure.pending === true)
+  failure.code === 'OUTCOME_UNKNOWN' || ('pending' in failure && failure.pending)
 
 /** Runs a step of a job for which something outside the job waits. `listener` gets its outcome, also after a bug. */
 export function* reportingTo<T>(listener: Done<T>, step: Routine<T>): Routine<T> {

@@ -8,7 +8,7 @@
  *   anything else                  a point of role kept   stay until an operator deletes them: their writes exist nowhere else
  *
  * Invariants: files are deleted only after their point is on disk, and the store has all of its chunks. A point of role kept ends with
- * its copy. It also ends while the copy's folder is not mounted, because its chunks are in those files, and is made again afterwards.
+ * its copy. It also ends while the copy's folder is not mounted, because its chunks may be in those files, and is made again afterwards.
  */
 import { hash } from 'node:crypto'
 import type { Clock } from '../../../../protocols/clock.ts'
