@@ -34,9 +34,12 @@ export function handlers(context: () => Context, refusal: Refusal): Record<strin
 }
 
 function* answer(context: Context, call: Call<never>, refusal: Refusal): Routine<unknown> {
+  const before = context.agreement.mesh.state
   const outcome = withVolumeHint(context, yield* attempt(perform(context, call, refusal)), call.hops)
   if (!isMethod(call.method) || call.hops > 0) return must(outcome)
-  return must(withPeerNames(context.agreement.mesh.state, withHintSites(context, outcome)))
+  // The state is empty while this peer changes to a recovered log.
+  const { state } = context.agreement.mesh
+  return must(withPeerNames(state.mesh === '' ? before : state, withHintSites(context, outcome)))
 }
 
 function* perform(context: Context, call: Call<never>, refusal: Refusal): Routine<unknown> {

@@ -3,7 +3,7 @@ import test from 'ava'
 import type { EventView, GroupView, HealthView } from '../../../node/rpc/views.ts'
 import { eventText } from '../../../node/cli/columns/events.ts'
 import { type Output, render } from '../../../node/cli/output/formats.ts'
-import { envelope } from '../../../node/endpoints/control/envelope.ts'
+import { envelope, errorEnvelope } from '../../../node/endpoints/control/envelope.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -65,4 +65,21 @@ test('a drain says which VMs a peer holds, and does not succeed in a site that c
   t.like(mesh.answer('aa-1', 'peer.drain', { name: 'bb-2', undo: false, dryRun: false }), {
     failure: { code: 'VOTES_HELD', groups: ['site/bb'] },
   })
+})
+
+test('a failure names its peer, although the log of the mesh was dropped during the request', (t) => {
+  const mesh = new Mesh()
+  mesh.running('web', 'bb-1')
+  mesh.run(5_000)
+  mesh.host('bb-1').cutPower()
+  const { agreement, rpc } = mesh.context('aa-1')
+  let message = ''
+  rpc.callLocal('vm.pause', { name: 'bb/web' }, (outcome) => {
+    if (!outcome.ok) message = errorEnvelope(outcome.failure, '').message
+  })
+  mesh.run(100)
+  const empty = { ...agreement.mesh.state, mesh: '', peers: {}, sites: {} }
+  Object.defineProperty(agreement.mesh, 'state', { value: empty })
+  mesh.run(30_000)
+  t.regex(message, /^bb-1 /)
 })
