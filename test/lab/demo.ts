@@ -269,12 +269,14 @@ async function pullPlug(
 ): Promise<{ seconds: number; lostWrites: number }> {
   await demo.godwit(lost, ['site', 'witness', 'harbour', 'hill/mast'])
   await demo.godwit(lost, ['vm', 'protect', 'counter', '--rpo', '0', '--failover', 'automatic'])
-  let id = ''
+  let vm: VmView | undefined
   await until('the VM to be armed', async () => {
-    const vm = (await demo.items<VmView>(lost, ['vm', 'list'])).find(({ name }) => name === 'counter')
-    id = vm?.id ?? ''
+    vm = (await demo.items<VmView>(lost, ['vm', 'list'])).find(({ name }) => name === 'counter')
     return vm?.copy?.state === 'armed'
+  }).catch((error: Error) => {
+    throw new Error(`${error.message}; its copy is ${vm?.copy?.state}: ${vm?.copy?.why}`)
   })
+  const id = vm?.id ?? ''
   report(`counter is armed: each write is on ${lost.name} and ${survivor.name}, and mast is their witness`)
   const begun = performance.now()
   lost.process?.kill('SIGKILL')
