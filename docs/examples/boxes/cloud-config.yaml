@@ -4,7 +4,7 @@ write_files:
   - path: /etc/godwit/join/token
     permissions: '0600'
     content: TOKEN
-  # Leave this file out at a cloud provider, whose disks have no SMART.
+  # Leave this entry out at a cloud provider, whose disks have no SMART.
   - path: /etc/godwit/join/config.yaml
     content: |
       hostChecks:
