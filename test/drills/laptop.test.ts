@@ -118,6 +118,7 @@ test('a stopped VM goes to another mesh, and its source stays barred with its di
     must(await laptop('vm list --all-meshes')).out,
     /^lab +web +home +attic +running.*\nshops +web +harbour +quay +stopped/m,
   )
+  t.is(must(await laptop('vm list --all-meshes -o name')).out, 'lab:home/web\nshops:harbour/web\n')
 
   await mesh.kill(source)
   await mesh.up(source)

@@ -112,7 +112,11 @@ type MovePlan = Record<'vm' | 'from' | 'to' | 'host' | 'mode' | 'guest', string>
 
 export const VMS: Views = {
   vm,
-  'mesh-vm': view<VmView & { mesh: string }>(fullName, ['mesh', ...vm.columns]),
+  // Without its mesh, a script would pass the name to the default login, which may have a VM of that name.
+  'mesh-vm': view<VmView & { mesh: string }>(
+    (each) => `${each.mesh}:${fullName(each)}`,
+    ['mesh', ...vm.columns],
+  ),
   operation: view<Answer<'vm.plan'>[number]>('vm', ['vm', 'operation', 'why']),
   'vm-detail': view<Detail>(
     ({ vm: { name, site } }) => `${site}/${name}`,
