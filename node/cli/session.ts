@@ -282,6 +282,11 @@ export class Session implements Typed {
     return true
   }
 
+  /** After a long pause, in which the peer may have restarted: the next request then connects again. */
+  async dropLostConnection(): Promise<void> {
+    if ((await this.#shared.client)?.isClosed() === true) this.close()
+  }
+
   close(): void {
     const { client } = this.#shared
     this.#shared.client = undefined

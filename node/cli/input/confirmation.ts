@@ -65,5 +65,7 @@ export const asksOperator = (session: Session): boolean => isAtTerminal(session)
 
 export async function isYes(session: Session, question: string): Promise<boolean> {
   session.io.err(`${clean(question)} [y/N] `)
-  return /^y(es)?$/i.test((await session.io.readLine()).trim())
+  const answer = await session.io.readLine()
+  await session.dropLostConnection()
+  return /^y(es)?$/i.test(answer.trim())
 }

@@ -1,4 +1,7 @@
 import test from 'ava'
+import { silentLog } from '../../../node/base/log.ts'
+import { VERSION } from '../../../node/base/version.ts'
+import { serveControl } from '../../../node/endpoints/control/server.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import { errorEnvelope } from '../../../node/endpoints/control/envelope.ts'
 import { failureOfJob } from '../../../node/cli/failures.ts'
@@ -20,6 +23,21 @@ test('a hint keeps the site that was typed', async (t) => {
     const { stderr } = await type(failing, ['vm', 'start', ...names])
     for (const name of names) t.true(stderr.includes(`try: ${hintFor(name)}\n`), stderr)
   }
+})
+
+test('a question can be answered after the peer has restarted', async (t) => {
+  const before = await served()
+  t.teardown(() => before.end())
+  const readLine = async (): Promise<string> => {
+    await before.control.close()
+    const control = await serveControl({ ...before, name: 'crane', version: VERSION, log: silentLog })
+    t.teardown(() => control.close())
+    await type(before, ['vm', 'list'])
+    return 'yes'
+  }
+  const io = fakeIo({ readLine, stdinTty: true, stderrTty: true })
+  t.like(await type(before, ['vm', 'delete', 'web'], io), { exit: 0 }, io.stderr)
+  t.is(before.peer.asked.filter(({ method }) => method === 'vm.delete').length, 1)
 })
 
 test('vm protect succeeds when the VM leaves its site just after the change', async (t) => {
