@@ -94,8 +94,8 @@ export class Agreement {
       this.siteGroup,
       SITE,
       {
-        mend: (state, generation) =>
-          mendSite(store, { peer, site, mesh: recoveredState(store, MESH_GROUP, MESH) }, state, generation),
+        mend: (...rest) =>
+          mendSite(store, { peer, site, mesh: recoveredState(store, MESH_GROUP, MESH) }, ...rest),
         outranks: (heard, own) => outranks(this.mesh.state.generations?.[site], heard, own),
       },
       () => events.changed(),

@@ -9,10 +9,12 @@
  * new capacity, an image's name) is proposed again or gone.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
+import { TRANSITIONS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { recordOf } from '../../../protocols/vm-record.ts'
 import { grantsIn, knownPeersIn } from '../../../storage/records.ts'
 import type { Store } from '../../../storage/store.ts'
+import { voidTrials } from '../../state/fleet-vms.ts'
 import { recovered } from '../../state/recovery.ts'
 import { type MeshState, revokeOpenTokens } from '../../state/mesh.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
@@ -42,6 +44,7 @@ export function mendSite(
   { peer, site, mesh }: Host,
   state: SiteState,
   generation: number,
+  level: number,
 ): SiteState | undefined {
   const elsewhere = (id: PeerId): boolean => (mesh?.peers[id]?.site ?? site) !== site
   if (!othersKnown(store, peer).every(elsewhere)) return undefined
@@ -57,6 +60,7 @@ export function mendSite(
     if (known !== undefined && compareEpochs(known.epoch, epoch) < 0) delete vm.move
     state.vms[id] = vm
   }
+  if (level >= TRANSITIONS) voidTrials(state)
   // New epochs are higher than any in a lost entry.
   state.recovery = recovered(generation, [peer], state.recovery)
   return state

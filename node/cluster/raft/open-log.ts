@@ -42,7 +42,7 @@ import {
 import type { Op, Store } from '../../../storage/store.ts'
 
 /** `generation` is the new one. */
-export type Mend<State> = (state: State, generation: number) => State | undefined
+export type Mend<State> = (state: State, generation: number, level: number) => State | undefined
 
 export type OpenTerms<State> = {
   readonly group: string
@@ -197,7 +197,7 @@ function mend<State, Command>(
   if (snapshot.configuration.learners.length > 0) return undefined
   const envelope = replayed(machine, snapshot, entries)
   const generation = nextGeneration(owner.generation, dice)
-  const state = mended(envelope.state, generation)
+  const state = mended(envelope.state, generation, envelope.level)
   if (state === undefined) return undefined
   const member = memberOf(peer, newIncarnation(dice))
   const next = { member, generation }

@@ -4,6 +4,7 @@ import { emptyMesh, type MeshState } from '../../../../node/state/mesh.ts'
 import { emptySite, type SiteState, type SiteVm } from '../../../../node/state/site.ts'
 import { mendMesh, mendSite } from '../../../../node/cluster/agreement/repair-from-grants.ts'
 import { type Epoch, nextGeneration } from '../../../../protocols/epoch.ts'
+import { FEATURE_LEVEL } from '../../../../protocols/features.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import { type Grant, grant, knownPeer } from '../../../../storage/records.ts'
 
@@ -92,6 +93,7 @@ for (const [what, grants, before, after] of rows) {
       { peer: anna, site: harbour, mesh: undefined },
       site(...before),
       GENERATION,
+      FEATURE_LEVEL,
     )
     t.deepEqual(Object.values(mended?.vms ?? {}), after)
     t.deepEqual(mended?.recovery, { generation: GENERATION, by: '', before: [0], unheard: { [anna]: true } })
@@ -101,7 +103,14 @@ for (const [what, grants, before, after] of rows) {
 test('a deleted VM does not return because of an old grant', (t) => {
   const state: SiteState = { ...site(), tombstones: [{ vm, epoch: epochOf(2) }] }
   const around = { peer: anna, site: harbour, mesh: undefined }
-  t.deepEqual(mendSite(disk([held()]), around, state, GENERATION)?.vms, {})
+  t.deepEqual(mendSite(disk([held()]), around, state, GENERATION, FEATURE_LEVEL)?.vms, {})
+})
+
+test('the disks of a VM on trial count as unknown, because its rollback may be lost', (t) => {
+  const member = { vm, phase: 'checking', before: {} }
+  const state = { ...site(known()), fleets: { tills: { members: [member] } } } as unknown as SiteState
+  mendSite(disk([held()]), { peer: anna, site: harbour, mesh: undefined }, state, GENERATION, FEATURE_LEVEL)
+  t.like(member, { replaced: { revision: { number: 0 } } })
 })
 
 type Known = [what: string, peers: string[], mesh: MeshState | undefined, site: boolean, mesh_: boolean]
@@ -115,7 +124,10 @@ const knowns: Known[] = [
 for (const [what, peers, mesh, siteMay, meshMay] of knowns) {
   test(`whether other peers may learn of the log: ${what}`, (t) => {
     const store = disk([], peers)
-    t.is(mendSite(store, { peer: anna, site: harbour, mesh }, site(), GENERATION) !== undefined, siteMay)
+    t.is(
+      mendSite(store, { peer: anna, site: harbour, mesh }, site(), GENERATION, FEATURE_LEVEL) !== undefined,
+      siteMay,
+    )
     t.is(mendMesh(store, anna, emptyMesh(), GENERATION) !== undefined, meshMay)
   })
 }
