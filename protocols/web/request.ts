@@ -148,6 +148,7 @@ export function describeError(error: unknown): string {
   const text = message
     .replace(/; if the root CA.*/, '')
     .replace(/.*:SSL routines:\w*:([^:]+):.*/s, 'TLS: $1')
+    .replace(/^aborted$/, 'the connection broke off before the end of the answer')
     .trim()
     .slice(0, 300)
   return advice === undefined ? text : `${text}; ${advice}`

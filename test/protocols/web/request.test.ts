@@ -85,6 +85,11 @@ test('https to a server without TLS says so', async (t) => {
   t.regex(await get(`https://127.0.0.1:${port}/`, {}), /^TLS: [a-z ]+; the server does not speak TLS/)
 })
 
+test('an answer that breaks off says so', async (t) => {
+  const port = await webServer(t, (_, response) => response.write('half', () => response.socket?.end()))
+  t.regex(await get(`http://127.0.0.1:${port}/`, {}).catch(describeError), /^the connection broke off/)
+})
+
 // Serial, because a thread trusts one set of certificates at a time.
 test.serial('a server is trusted if the host names its CA', async (t) => {
   const url = `https://127.0.0.1:${await webServer(t, (_, response) => response.end('hello'), true)}/`
