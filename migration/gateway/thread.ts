@@ -7,6 +7,7 @@ import { hash } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
 import { TORRENT_BYTES_MAX } from '../../protocols/limits.ts'
+import { namingFullDisk } from '../../storage/files/durable.ts'
 import { openPipe } from '../../storage/files/pipe-source.ts'
 import { unpackSync } from '../../storage/images/chunk-content.ts'
 import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
@@ -34,7 +35,9 @@ export type Hash = {
 const calls: ThreadCalls = serve({
   ping: () => ({}),
   fetch: async (request: Fetch) => {
-    const arrived = await fetchAny(request)
+    const arrived = await fetchAny(request).catch((error: unknown) => {
+      throw namingFullDisk(error, request.folder)
+    })
     return { value: arrived, transfer: [arrived.hashes.buffer] }
   },
   hash: async (request: Hash) => {

@@ -38,8 +38,14 @@ export async function writeWhole<T>(
     return value
   } catch (error) {
     await unlink(partial).catch(() => {})
-    throw error
+    throw namingFullDisk(error, path)
   }
+}
+
+/** The error of a write to an open file has no path, and the operator needs to know which disk is full. */
+export function namingFullDisk(error: unknown, path: string): unknown {
+  if (failureOf(error).code === 'DISK_FULL') (error as NodeJS.ErrnoException).path ??= path
+  return error
 }
 
 /** Gives the new file the owner, group and mode of the old one. */

@@ -13,6 +13,7 @@ import { giveBack, lend } from '../../protocols/buffers.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE, SEGMENT_BYTES_MAX } from '../../protocols/limits.ts'
+import { namingFullDisk } from './durable.ts'
 import { openFiles, type OpenFiles } from './open-files.ts'
 import { type FrameKeys, mustHave, NO_KEYS, SEALED_BYTES } from './frame-keys.ts'
 import { encodeRecord, frameIn, HEADER_BYTES, type Link, type Place, type Position } from './segment-frame.ts'
@@ -351,7 +352,7 @@ class SegmentFiles implements Segments {
       } catch (error) {
         this.#isTorn = true
         await this.#cut(file).catch(() => {})
-        throw error
+        throw namingFullDisk(error, this.#homes.folder)
       }
       // Otherwise the segment was given up during the write, so the frames are written again to the next one.
       if (losses === this.#losses) break

@@ -53,7 +53,7 @@ if (!mounted) {
 }
 
 /** How a command ends that met the end of the disk. */
-const FULL = { exit: 1, says: /the disk of .* is full/ }
+const FULL = { exit: 1, says: /the disk of (?!a file).* is full/ }
 const large = join(mesh.folder, 'large.raw')
 
 test.before(async () => {
