@@ -10,8 +10,8 @@
  *   (none) ──best score, reachable for STABLE_MS, behind no site or uplink of another copy──▶ keeps a copy
  *   keeps a copy ──unreachable for COPY_LOST_MS while another peer has room, draining, removed──▶ replaced
  *
- * A better peer is no reason to move a copy, because each move sends the whole log over the WAN. A metered site keeps a copy
- * only if there would be no other.
+ * A better peer is no reason to move a copy, because each move sends the whole log over the WAN. A metered site or a draining
+ * peer keeps a copy only if there would be no other.
  */
 import type { PeerId } from '../ids.ts'
 import { type Candidate, scoreOf } from './candidate.ts'
@@ -64,9 +64,9 @@ export function chooseLogHolders(look: Look): PeerId[] {
   take(present, apart('site'))
   take(best, (offer) => spread(offer) && offer.uplink !== uplink)
   take(best, spread)
-  // A copy behind the same uplink is better than none, and so is a metered or an unreachable one.
+  // A copy behind the same uplink is better than none, and so is a metered, an unreachable or a draining one.
   take(best, apart('site'))
-  if (chosen.length === 0) chosen.push(...[...present, ...best, ...sound].slice(0, 1))
+  if (chosen.length === 0) chosen.push(...[...present, ...best, ...sound, ...held].slice(0, 1))
   take(sound, apart('site'))
   return chosen.map(({ peer }) => peer).toSorted()
 }

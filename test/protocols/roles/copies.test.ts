@@ -43,6 +43,7 @@ const rows: readonly (readonly [what: string, current: string, offers: readonly 
     ['out of sight for long', 'b1 c1', [offer('b1'), offer('c1', lost(COPY_LOST_MS)), offer('d1')], 'b1 d1'],
     ['out of sight, and nobody else', 'b1 c1', [offer('b1'), offer('c1', lost(COPY_LOST_MS))], 'b1 c1'],
     ['begins to drain', 'b1 c1', [offer('b1'), offer('c1', { draining: true }), offer('d1')], 'b1 d1'],
+    ['drains, and nobody else', 'b1', [offer('b1', { draining: true })], 'b1'],
     ['not at a metered site', 'b1 c1', [offer('b1'), offer('c1', metered)], 'b1'],
     ['at one metered site rather than nowhere', '', [offer('b1', metered), offer('c1', metered)], 'b1'],
     ['away from a metered site', 'b1', [offer('b1', metered), offer('c1')], 'c1'],
