@@ -55,6 +55,7 @@ for (const [program, kind] of [
     t.deepEqual([valueOn('pve1', 'memory'), valueOn('pve1', 'cores')], ['2048', '4'], 'only what was changed')
 
     writeFileSync(on('pve1', 'lock'), 'backup')
+    t.regex(must(await tried('vm move web --to pve2 --dry-run')).out, /its driver program moves it/)
     t.regex((await tried('vm move web --to pve2')).err, /locked/)
     rmSync(on('pve1', 'lock'))
     await runsOn('pve1')

@@ -1,5 +1,6 @@
 /** `vm move`: starts the job and follows it, or shows the plan with --dry-run. */
 import type { MoveForecast, VmView } from '../../rpc/views.ts'
+import { isOfProgram } from '../../vm/runtimes.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { HOW_TO_CHECK, isCheck } from '../../vm/check-text.ts'
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
@@ -206,9 +207,9 @@ async function plan(
     from: `${vm.site}/${vm.host}`,
     to: peer === undefined ? (site?.name ?? choice?.offers[0]?.site ?? vm.site) : `${peer.site}/${peer.name}`,
     host: peer?.name ?? expected?.host ?? 'chosen by the site',
-    mode: expected?.mode ?? (mode === 'auto' ? 'cold' : mode),
+    mode: expected?.mode ?? (mode === 'auto' && !isOfProgram(spec) ? 'cold' : mode),
     limit: bwlimit ?? null,
-    guest: whatHappens(vm, expected),
+    guest: isOfProgram(spec) ? 'its driver program moves it' : whatHappens(vm, expected),
     ...(expected?.window !== undefined && { window: expected.window }),
     wireBytes: expected?.wireBytes ?? null,
     bytesPerSecond: expected?.bytesPerSecond ?? null,

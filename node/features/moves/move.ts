@@ -35,7 +35,7 @@ import { whyBound } from '../vms/fleet-locks.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
-import { moveWorkload } from './workload-move.ts'
+import { checkWorkloadMove, moveWorkload } from './workload-move.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -107,7 +107,10 @@ export function beginAgain(
 
 function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Routine<MoveForecast> {
   const vm = yield* atHost(context, call)
-  if (isOfProgram(specOf(vm))) refuse({ code: 'UNSUPPORTED', what: 'a forecast for a driver program' })
+  if (isOfProgram(specOf(vm))) {
+    yield* checkWorkloadMove(context, vm, call.params)
+    refuse({ code: 'UNSUPPORTED', what: 'a forecast for a driver program' })
+  }
   const params = withCheapestWindow(context, call.params)
   const to = yield* check(context, vm, params)
   return yield* forecastTo(context, vm, params, to)

@@ -3,8 +3,10 @@
  * lost, the workload is absent on its host, which says so; the same command then only makes the entry.
  */
 import { STACKS } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
+import type { Drivers } from '../../drivers/drivers.ts'
 import { whyUnable } from '../../placement/needs.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { noRoom } from '../../state/capacity.ts'
@@ -27,6 +29,19 @@ export function* moveWorkload(
   vm: SiteVm,
   params: Params<'vm.move'>,
 ): Routine<{ job: string }> {
+  const { id, name } = vm
+  const { host, migrate, to } = yield* checkWorkloadMove(context, vm, params)
+  return yield* startJob(context, { kind: 'migration', subject: name }, function* () {
+    using _hold = yield* waitFor<Disposable>((done) => migrate(id, specOf(vm), to, done))
+    yield* proposeSite(context, { kind: 'vm-migrated', vm: id, host, epoch: vm.epoch })
+    return { to }
+  })
+}
+
+type Order = Pick<Params<'vm.move'>, 'assigned' | 'checks' | 'mode' | 'to' | 'window'>
+type Checked = { host: PeerId; to: string; migrate: NonNullable<ReturnType<Drivers['of']>['migrate']> }
+
+export function* checkWorkloadMove(context: Context, vm: SiteVm, params: Order): Routine<Checked> {
   const { agreement, ports } = context
   const { id, name } = vm
   const refuseFor = (why: string): never => refuse({ code: 'MOVE_REFUSED', vm: name, why })
@@ -43,9 +58,5 @@ export function* moveWorkload(
   const { abilities } = yield* ask(context, host, 'host.abilities', {}, { timeoutMs: ANSWER_MS })
   const why = refusesVms(agreement.mesh.state, host) || whyUnable(vm.spec, abilities as Abilities | undefined)
   if (why) refuse(refusedMove(name, { host: to, why }))
-  return yield* startJob(context, { kind: 'migration', subject: name }, function* () {
-    using _hold = yield* waitFor<Disposable>((done) => migrate(id, specOf(vm), to, done))
-    yield* proposeSite(context, { kind: 'vm-migrated', vm: id, host, epoch: vm.epoch })
-    return { to }
-  })
+  return { host, migrate, to }
 }
