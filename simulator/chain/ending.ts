@@ -11,6 +11,7 @@ import { must, type Outcome } from '../../protocols/outcome.ts'
 import { optionsOf } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
+import type { VolumeView } from '../../node/rpc/operations/volumes.ts'
 import { volumeIn } from '../../node/state/volumes.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import { isSameMachine } from '../../node/vm/twins.ts'
@@ -279,8 +280,10 @@ async function readEverything(chain: Chain): Promise<void> {
   await until(chain, READ_MS, async () => {
     // A site may refuse a fork by the VM's own rules of placement.
     const forkSite = sites[round++ % sites.length]
+    const others = round > 1 ? await otherNames(chain) : undefined
     const lines = unseen().flatMap(({ vm, ...last }) => {
-      const { site, volume } = placeOf(chain, vm, last)
+      const { site, volume: own } = placeOf(chain, vm, last)
+      const volume = others?.get(`${site}/${own}`) ?? own
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
       const named = shops
         .vms()
@@ -310,6 +313,15 @@ async function readEverything(chain: Chain): Promise<void> {
   })
   for (const disk of unseen())
     chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
+}
+
+/** By `site/name` of a lost volume, the one in which `volume list` says to look for its data. */
+async function otherNames(chain: Chain): Promise<Map<string, string | undefined>> {
+  const { out } = await chain.terminals.type(officeOf(chain), ['volume', 'list', '--json'])
+  const { items = [] } = JSON.parse(out || '{}') as { items?: VolumeView[] }
+  return new Map(
+    items.map(({ name, site, why }) => [`${site}/${name}`, /in the volume ([\w-]+)/.exec(why)?.[1]]),
+  )
 }
 
 type Place = { readonly site: string; readonly volume: string | undefined }

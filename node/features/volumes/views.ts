@@ -5,7 +5,15 @@ import type { VolumeView } from '../../rpc/operations/volumes.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
-import { holderOf, isLeaving, recordFrom, recordNamed, volumeIn, volumesOf } from '../../state/volumes.ts'
+import {
+  holderOf,
+  isLeaving,
+  otherName,
+  recordFrom,
+  recordNamed,
+  volumeIn,
+  volumesOf,
+} from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { diskIn, MIB } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -31,10 +39,7 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
   const { dataBytes, host, isMountable, lostWith, name, project, sizeMiB } = record
   const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
   const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
-  const isHolderGone = lostWith !== undefined && context.agreement.site.state.vms[lostWith.vm] === undefined
-  const inPoints = isHolderGone ? `; a standby or replica may have it: godwit vm points ${lostWith.vm}` : ''
-  const standby = storingStandby(context, record)
-  const wayBack = standby ? `; it is free once ${standby} has stored it from its copy` : inPoints
+  const wayBack = wayBackTo(context, record)
   return {
     name,
     site: context.config.identity.siteName,
@@ -54,6 +59,19 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
         ? `its holder was taken from its host by force${wayBack}`
         : silence,
   }
+}
+
+function wayBackTo(context: Context, record: VolumeRecord): string {
+  const { state } = context.agreement.site
+  const { lostWith, name, project } = record
+  const standby = storingStandby(context, record)
+  if (standby) return `; it is free once ${standby} has stored it from its copy`
+  if (lostWith === undefined || state.vms[lostWith.vm] !== undefined) return ''
+  // The host had freed it in entries that a recovered log lacks, and has presented it while its name was taken.
+  const found = otherName(name, 'found', () => false)
+  const onHost =
+    recordNamed(state, found)?.project === project ? `; its data may be in the volume ${found}` : ''
+  return `${onHost}; a standby or replica may have it: godwit vm points ${lostWith.vm}`
 }
 
 function storingStandby(context: Context, record: VolumeRecord | undefined): string | undefined {
