@@ -6,6 +6,7 @@ import { importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { openLab } from '../lab/lab.ts'
 import type { Method } from '../../node/rpc/operations.ts'
+import type { GroupView } from '../../node/rpc/views.ts'
 
 test('a project is held to its rights and its quota, and its usage is counted', async (t) => {
   t.timeout(900_000)
@@ -85,9 +86,14 @@ test('a project is held to its rights and its quota, and its usage is counted', 
   await anna('fleet hold kiosk --site hill')
 
   // A command can be queued only for a VM that a copy of its site's log has.
+  const groups = await mesh.ask<GroupView[]>(mast, 'raft.list')
+  const { commit } = groups.find(({ group }) => group === 'site/hill') as GroupView
   await until(
     'a copy of the log of hill',
-    async () => / copy /.test(await type(mast, 'raft health --group site/hill')),
+    async () => {
+      const seen = await Promise.all([quay, crane].map((at) => mesh.ask<GroupView[]>(at, 'raft.list')))
+      return seen.flat().some(({ applied, role }) => role === 'copy' && applied >= commit)
+    },
     120_000,
   )
   await lab.down('hill')
