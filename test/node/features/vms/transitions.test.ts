@@ -69,9 +69,14 @@ long(
   played(async ({ cut, read, stage, typed, wait, write }, t) => {
     await typed('vm create old --image guest --host harbour-1 --volume data')
     write('data', 'orders')
-    await typed('vm delete old --yes', 'vm create db --image guest --host harbour-1')
-    await typed('vm protect db --rpo 0 --failover automatic --replica harbour-2', 'vm set db --volume data')
+    await typed('vm create db --image guest --host harbour-1')
+    await typed('vm protect db --rpo 0 --failover automatic --replica harbour-2')
+    // The other hosts have no room for a second copy of the volume.
+    const others = ['harbour-2', 'harbour-3'].map((name) => stage.cluster.host(name))
+    for (const { chunks } of others) chunks.full = true
+    await typed('vm delete old --yes', 'vm set db --volume data')
     cut('harbour-1')
+    for (const { chunks } of others) chunks.full = false
     await wait(40)
     t.is(stage.cluster.host('harbour-2').hypervisor.runningGuests().length, 1)
     await stage.start('harbour-1')
