@@ -282,7 +282,9 @@ long(
   'status leads VMs out of disks whose only host was removed, and gives up nothing before',
   played(async ({ create, listed, run, stage, typed, write }, t) => {
     const advice = async (peer: string): Promise<string[]> =>
-      ((await run('status -o wide', '', peer)).out.match(/vm (set \S+ --remove-\S+|delete) \S+/g) ?? []).toSorted()
+      (
+        (await run('status -o wide', '', peer)).out.match(/vm (set \S+ --remove-\S+|delete) \S+/g) ?? []
+      ).toSorted()
     const others = ['harbour-2', 'harbour-3'].map((name) => stage.cluster.host(name))
     await create('old', 'harbour-1', '--volume aa --volume bb --volume cc')
     for (const name of ['aa', 'bb', 'cc']) write(name, name)
