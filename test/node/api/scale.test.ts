@@ -1,14 +1,15 @@
 /** A thousand VMs on one host: no look at all of them holds up the peer, which answers others and votes meanwhile. */
 import test from 'ava'
 import type { VmView } from '../../../node/rpc/views.ts'
+import { specOf } from '../../../node/vm/stored-spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 
 const VMS = 1_000
 /** Lists are answered in one task of the event loop. */
 const TASK_MS_MAX = 50
-/** Parsing the specs of all VMs again takes several times as long. */
-const CREATE_MS_MAX = 15
+/** Of the time to parse all specs, which makes about 15 ms. A creation that parses them again takes twice that time or more. */
+const CREATE_SHARE_MAX = 1.6
 
 /** The median, by CPU time: other tests run beside this one. */
 function cpuMs(run: () => void): number {
@@ -39,5 +40,7 @@ test('a thousand VMs are listed, compared and joined by another one within milli
     create()
     mesh.run(50)
   })
-  t.true(createMs < CREATE_MS_MAX, `${createMs} ms`)
+  const vms = Object.values(mesh.context('aa-1').agreement.site.state.vms)
+  const parseMs = cpuMs(() => vms.forEach(({ spec }) => specOf({ spec })))
+  t.true(createMs < CREATE_SHARE_MAX * parseMs, `${createMs} ms, and ${parseMs} ms to parse`)
 })
