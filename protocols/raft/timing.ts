@@ -102,13 +102,17 @@ export type Measuring = {
 /** No shorter election timeout is proposed until then. */
 export type Least = { readonly electionMs: number; readonly untilMs: number }
 
-/** Two needless elections lead from the shortest timeout to `msMax`, within which an armed VM still keeps its lease. */
-const NEEDLESS = { factor: 5, msMax: 3_000 }
+/**
+ * Two needless elections lead from the shortest timeout to `leaseMs`, within which an armed VM still keeps its lease. A third leads to
+ * `msMax`, which only a group without synchronous copies uses. Round trips alone never ask for as much.
+ */
+const NEEDLESS = { factor: 5, leaseMs: 3_000, msMax: 5_000 }
 
-export const afterNeedlessElection = ({ electionTicks }: Timing, nowMs: number): Least => ({
-  electionMs: Math.min(NEEDLESS.factor * electionTicks * TICK_MS, NEEDLESS.msMax),
-  untilMs: nowMs + REST_MS_MAX,
-})
+export function afterNeedlessElection({ electionTicks }: Timing, nowMs: number): Least {
+  const agreedMs = electionTicks * TICK_MS
+  const mostMs = agreedMs < NEEDLESS.leaseMs ? NEEDLESS.leaseMs : NEEDLESS.msMax
+  return { electionMs: Math.min(NEEDLESS.factor * agreedMs, mostMs), untilMs: nowMs + REST_MS_MAX }
+}
 
 export type Event =
   /** A heartbeat was answered. */
@@ -122,6 +126,8 @@ export type Event =
       /** Its heartbeats have slowed down. */
       readonly isIdle?: boolean
       readonly least?: Least | undefined
+      /** Whether a VM of the group has a synchronous copy. Rarely asked, because it reads every VM. */
+      readonly hasPairs?: () => boolean
     }
 
 /** The group should agree on this timing. */
@@ -160,12 +166,15 @@ export function step(measuring: Measuring, event: Event): Effect[] {
 
 function proposal(
   { links, proposedMs, direction, restMs }: Measuring,
-  { agreed, followers, isIdle, least, nowMs }: Event & { kind: 'look' },
+  { agreed, followers, hasPairs, isIdle, least, nowMs }: Event & { kind: 'look' },
 ): Timing | undefined {
   const agreedMs = agreed.electionTicks * TICK_MS
   if (followers.length === 0) return undefined
-  const leastMs = least !== undefined && nowMs < least.untilMs ? least.electionMs : 0
-  if (agreedMs < leastMs && nowMs - proposedMs >= RAISE_EVERY_MS)
+  const askedMs = least !== undefined && nowMs < least.untilMs ? least.electionMs : 0
+  const isCapped = Math.max(askedMs, agreedMs) >= NEEDLESS.msMax && hasPairs?.() === true
+  const leastMs = isCapped ? NEEDLESS.leaseMs : askedMs
+  const isUnfit = agreedMs < leastMs || (isCapped && agreedMs >= NEEDLESS.msMax)
+  if (isUnfit && nowMs - proposedMs >= RAISE_EVERY_MS)
     return ticks({ heartbeatMs: leastMs / 6, electionMs: leastMs, staggerMs: leastMs / 6 })
   const atLeast = (count: number): (readonly number[])[] =>
     followers.flatMap((member) => {

@@ -185,7 +185,8 @@ export class GroupTiming {
     const followers = voters.filter((voter) => voter !== this.#group.member)
     // Not in the step that elects this leader.
     const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
-    if (isDefault && followers.length >= 2 && this.#failover()?.hasPairs() === true)
+    const hasPairs = (): boolean => this.#failover()?.hasPairs() === true
+    if (isDefault && followers.length >= 2 && hasPairs())
       return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
     const isIdle = (this.#group.restTicks ?? 0) > 0
     for (const effect of step(this.#measuring, {
@@ -195,6 +196,7 @@ export class GroupTiming {
       agreed,
       isIdle,
       least: this.#least,
+      hasPairs,
     }))
       // If it fails, the next update proposes it again.
       this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})

@@ -1,6 +1,12 @@
 import test, { type ExecutionContext } from 'ava'
 import { ELECTION_MS_MAX, TICK_MS } from '../../../protocols/limits.ts'
-import { DEFAULT_TIMING, newMeasuring, patient, step } from '../../../protocols/raft/timing.ts'
+import {
+  afterNeedlessElection,
+  DEFAULT_TIMING,
+  newMeasuring,
+  patient,
+  step,
+} from '../../../protocols/raft/timing.ts'
 import { random } from '../../../simulator/random.ts'
 import type { Timing } from '../../../protocols/raft/types.ts'
 import { type Wan, WanGroup } from './wan.ts'
@@ -40,6 +46,25 @@ test('it becomes longer at once when links have become slow', (t) => {
   const timing = proposed([400, 400, 400, 400], 8, near)
   t.true(electionMs(timing) > 800)
   t.is(proposed([400, 400, 400, 400], 7, near), undefined)
+})
+
+test('needless elections lengthen it, and beyond 3 s only while no VM has a synchronous copy', (t) => {
+  const after = (agreed: Timing, hasPairs: boolean, isNeedless = true): Timing =>
+    step(newMeasuring(0), {
+      kind: 'look',
+      nowMs: 2_000,
+      followers: ['a', 'b'],
+      agreed,
+      least: isNeedless ? afterNeedlessElection(agreed, 0) : undefined,
+      hasPairs: () => hasPairs,
+    })[0]?.timing ?? agreed
+  const second = after(after(near, false), false)
+  const third = after(second, false)
+  t.deepEqual([second, third, after(third, false)].map(electionMs), [3_000, 5_000, 5_000])
+  t.deepEqual(
+    [after(second, true), after(third, true), after(third, true, false)].map(electionMs),
+    [3_000, 3_000, 3_000],
+  )
 })
 
 test('one slow link of four, or a link that is gone, changes nothing', (t) => {
