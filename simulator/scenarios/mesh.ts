@@ -29,6 +29,8 @@ const AT = {
   faultsEnd: 46_000,
   settled: 57_000,
 }
+/** A move that the last fault has interrupted begins again, and its downtime may fall on the end of the run. */
+const LAST_MOVE_MS = 15_000
 
 export const mesh: Scenario = {
   name: 'mesh',
@@ -159,6 +161,8 @@ function checks(cluster: Cluster, operators: Operators): ScenarioResult {
   return {
     check: () => guests.check(),
     end() {
+      const { world } = cluster
+      if (operators.busyHosts().length > 0) world.run(world.nowMs + LAST_MOVE_MS, () => guests.check())
       guests.count()
       operators.checkWrites()
       guests.runAsAgreed(operators.agreed())
