@@ -15,13 +15,18 @@ type Plot = {
   intervention(): Intervention | undefined
 }
 
-/** Seeds 5, 13, 21 and so on run `withdrawnOffer`. */
-const AIMED = { every: 8, first: 5 }
+/** Which seeds run each aimed plot. */
+const AIMED = [
+  { every: 8, first: 5, plot: withdrawnOffer },
+  { every: 16, first: 11, plot: forcedCancel },
+]
+/** By then the recovered peer is up, and the cut has not healed. */
+const FORCE_MS = 3_500
 /** So long that the destination is still making the disks when the group is recovered, up to 9.5 s after the cut. */
 const PREPARE_MS = 11_000
 
 export const plotOf = (stage: Stage): Plot =>
-  stage.cluster.world.seed % AIMED.every === AIMED.first ? withdrawnOffer(stage) : byChance(stage)
+  (AIMED.find(({ every, first }) => stage.cluster.world.seed % every === first)?.plot ?? byChance)(stage)
 
 const byChance = (stage: Stage): Plot => ({
   phase: stage.dice.pick(PHASES),
@@ -57,6 +62,24 @@ function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
         if (host === undefined) return
         byHand(host, (up) => host.recover(siteGroupOf({ siteName: host.terms.site }), up))
         moment('recovered beside a living side')
+      },
+  }
+}
+
+/** The source is cut off with its offer open, and recovers its site's group. No log there shows whether the VM was taken. */
+function forcedCancel(stage: Stage): Plot {
+  const { cluster } = stage
+  return {
+    ...withdrawnOffer(stage),
+    side: (move) => (move === undefined ? [] : [move.source]),
+    cancelled: 0,
+    intervention:
+      () =>
+      (_, { move }) => {
+        if (move === undefined) return
+        const { m, source } = move
+        byHand(source, (up) => source.recover(siteGroupOf({ siteName: source.terms.site }), up))
+        cluster.world.after(FORCE_MS, () => cluster.ask(source, 'job.cancel', { name: m, force: true }))
       },
   }
 }
