@@ -8,18 +8,26 @@ import { PART_BYTES } from '../images/merkle.ts'
 
 /** 8 MiB: the parts in use by a few dozen transfers, or a sixteenth of a terabyte's hashes. */
 const PAGES_MAX = 1_024
+/** Each recovery point reads a few pages once. Without this limit they would fill the cache of a peer that needs none of them. */
+const UNUSED_MS = 60_000
 /** A process may open 1,024 files by default. */
 const FILES_MAX = 32
 
 type Slot = { key: number; readonly bytes: Buffer; page: Buffer; used: boolean }
 
 export class PageCache {
-  readonly #slots: Slot[] = []
+  readonly #nowMs: () => number
+  #slots: Slot[] = []
   readonly #byKey = new Map<number, Slot>()
   /** The hand of the CLOCK algorithm: takes the next slot that was not used since its last round. */
   #hand = 0
   readonly #files = new Map<string, number>()
   #keys = 0
+  #sweptMs = 0
+
+  constructor(nowMs = (): number => performance.now()) {
+    this.#nowMs = nowMs
+  }
 
   /** Reserves keys for `count` pages of one manifest; returns the first. */
   keys(count: number): number {
@@ -68,7 +76,16 @@ export class PageCache {
     closeSync(fd)
   }
 
+  /** Frees the pages that were not used since the last sweep. */
+  #sweep(): void {
+    this.#sweptMs = this.#nowMs()
+    for (const { key, used } of this.#slots) if (!used) this.#byKey.delete(key)
+    this.#slots = this.#slots.filter(({ used }) => used)
+    for (const slot of this.#slots) slot.used = false
+  }
+
   #takeSlot(): Slot {
+    if (this.#nowMs() - this.#sweptMs >= UNUSED_MS) this.#sweep()
     if (this.#slots.length < PAGES_MAX) {
       const bytes = Buffer.allocUnsafeSlow(PART_BYTES)
       const slot = { key: -1, bytes, page: bytes, used: false }
