@@ -202,12 +202,22 @@ export const snapshot: Step = {
 }
 
 /** Follows `snapshot` and `setMemory`, which it undoes. */
+const isGeneration = (device: string): boolean => device.includes('vmgenid')
+
+/** Any other id tells the guest that its disks have gone back. */
+const withNewGeneration: Change = ({ machine, ...before }, now) => {
+  const renewed = (old: string): string =>
+    now.machine?.devices.find((device) => isGeneration(device) && device !== old) ?? 'a new vmgenid'
+  const devices = machine?.devices.map((device) => (isGeneration(device) ? renewed(device) : device)) ?? []
+  return { ...before, machine: machine && { ...machine, devices } }
+}
+
 export const restore: Step = {
   name: 'vm snapshot restore',
   run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved'),
   after(before, now) {
     const earlier = { ...withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 }), count: now.count }
-    return isOff(before) ? earlier : booted(earlier, now)
+    return isOff(before) ? earlier : booted(withNewGeneration(earlier, now), now)
   },
 }
 
