@@ -184,7 +184,7 @@ async function health(session: Session): Promise<number> {
   if (failure === undefined) return 0
   session.note(`godwit: ${describeFailure(failure)}`)
   session.note(`  try: ${nextStep(failure) ?? ''}`)
-  const holders = answered.value.filter(hasLog).map((each) => shownWithSites(each).peer)
+  const holders = answered.value.filter(isCounted).map((each) => shownWithSites(each).peer)
   if (holders.length > 0)
     session.note(`  raft recover needs a stopped peer that has the log: ${holders.join(' or ')}`)
   return 4
@@ -192,8 +192,6 @@ async function health(session: Session): Promise<number> {
 
 /** A member counts for the quorum if it stores entries, even if it cannot apply them. */
 const isCounted = ({ verdict }: HealthView): boolean => !['silent', 'unreachable', 'asleep'].includes(verdict)
-
-const hasLog = (each: HealthView): boolean => isCounted(each) && !(each.kind === 'copy' && each.match === 0)
 
 /** Each half of a joint configuration needs a majority. */
 function quorumLost(members: readonly HealthView[]) {

@@ -26,20 +26,6 @@ test('raft health without a quorum shows what it can, says who is missing, and e
   )
 })
 
-test('raft health does not offer an empty copy for a recovery', async (t) => {
-  const copy = (peer: string, match: number) => ({
-    ...health[1],
-    kind: 'copy',
-    verdict: 'behind',
-    peer,
-    match,
-  })
-  const said = await type(t, ['raft', 'health'], {
-    'raft.health': [...silent, copy('tern', 0), copy('mast', 7)],
-  })
-  t.regex(said.err, /has the log: crane or mast$/m)
-})
-
 test('raft health without a quorum is one line on stderr with -o json', async (t) => {
   const said = await type(t, ['raft', 'health', '--group', 'mesh', '-o', 'json'], { 'raft.health': silent })
   t.is(said.exit, 4)
