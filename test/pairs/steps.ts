@@ -201,7 +201,6 @@ export const snapshot: Step = {
   after: same,
 }
 
-/** Follows `snapshot` and `setMemory`, which it undoes. */
 const isGeneration = (device: string): boolean => device.includes('vmgenid')
 
 /** Any other id tells the guest that its disks have gone back. */
@@ -212,6 +211,7 @@ const withNewGeneration: Change = ({ machine, ...before }, now) => {
   return { ...before, machine: machine && { ...machine, devices } }
 }
 
+/** Follows `snapshot` and `setMemory`, which it undoes. */
 export const restore: Step = {
   name: 'vm snapshot restore',
   run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved'),
