@@ -1,5 +1,6 @@
 /** Peers of two other sites keep copies of a site's log, in meshes of whole peers. */
 import test from 'ava'
+import type { HealthView } from '../../node/rpc/views.ts'
 import { followAsk, PROTOCOL as FOLLOW } from '../../protocols/follow/messages.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { message, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
@@ -66,6 +67,19 @@ test("peers of two other sites keep a copy of a site's log, and are not members 
   )
   mesh.run(1_000)
   t.is(agreement.site.status().term, term)
+})
+
+test('a copy is behind until it has fetched the log', (t) => {
+  const mesh = new Mesh(SITES)
+  const copies = () =>
+    mesh
+      .value<HealthView[]>('aa-1', 'raft.health', { group: GROUP, askCopies: true })
+      .filter(({ kind }) => kind === 'copy')
+  mesh.until('another is chosen', () => keepers(mesh).length > 0, 120_000)
+  t.like(copies()[0], { verdict: 'behind', match: 0 })
+  mesh.run(60_000)
+  const well = { verdict: 'well', match: mesh.context('aa-1').agreement.site.appliedIndex }
+  t.like(copies(), [well, well])
 })
 
 // A regular learner would receive two heartbeats a second: with their answers 200 frames in these 50 s, all over the

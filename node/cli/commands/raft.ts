@@ -8,7 +8,7 @@ import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
-import { usage } from '../failures.ts'
+import { unlessOlder, usage } from '../failures.ts'
 import { watch } from '../output/watch.ts'
 
 const GROUP = {
@@ -172,11 +172,14 @@ export const RAFT_COMMANDS: readonly Command[] = [
 ]
 
 async function health(session: Session): Promise<number> {
-  const read = () => session.ask('raft.health', { group: groupOf(session) })
+  const group = groupOf(session)
+  const read = async () =>
+    (await unlessOlder(session.ask('raft.health', { group, askCopies: true }))) ??
+    session.ask('raft.health', { group })
   if (session.has('watch')) return watch(session, read, 'raft-health')
   const answered = await read()
   const next = 'godwit raft list on the other peers, to find one that has its log'
-  const noLog = { code: 'NO_LEADER', group: groupOf(session), afterMs: 0, next } as const
+  const noLog = { code: 'NO_LEADER', group, afterMs: 0, next } as const
   const failure = answered.value.length === 0 ? noLog : quorumLost(answered.value)
   // With JSON a failure is one line on stderr and nothing else.
   if (failure !== undefined && session.isJson) throw new GodwitError(failure)
@@ -184,7 +187,7 @@ async function health(session: Session): Promise<number> {
   if (failure === undefined) return 0
   session.note(`godwit: ${describeFailure(failure)}`)
   session.note(`  try: ${nextStep(failure) ?? ''}`)
-  const holders = answered.value.filter(isCounted).map((each) => shownWithSites(each).peer)
+  const holders = answered.value.filter(hasLog).map((each) => shownWithSites(each).peer)
   if (holders.length > 0)
     session.note(`  raft recover needs a stopped peer that has the log: ${holders.join(' or ')}`)
   return 4
@@ -192,6 +195,8 @@ async function health(session: Session): Promise<number> {
 
 /** A member counts for the quorum if it stores entries, even if it cannot apply them. */
 const isCounted = ({ verdict }: HealthView): boolean => !['silent', 'unreachable', 'asleep'].includes(verdict)
+
+const hasLog = (each: HealthView): boolean => isCounted(each) && !(each.kind === 'copy' && each.match === 0)
 
 /** Each half of a joint configuration needs a majority. */
 function quorumLost(members: readonly HealthView[]) {

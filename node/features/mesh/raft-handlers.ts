@@ -12,7 +12,7 @@ import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../../storage/snapshot-file.ts'
-import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { HealthView, TransferView } from '../../rpc/views.ts'
@@ -56,9 +56,12 @@ export const RAFT = {
   *'raft.health'(context, call) {
     const { hops, params } = call
     const group = params.group === 'site' ? context.agreement.siteGroup : params.group
-    const health = yield* attempt(answerOf(readHealth(context, call)))
+    // An older peer on the way would refuse `askCopies`.
+    const health = yield* attempt(answerOf(readHealth(context, { ...call, params: { group: params.group } })))
     const isUnknown = health.ok ? health.value.length === 0 : health.failure.code === 'PEER_UNREACHABLE'
-    if (!isUnknown || hops > 0 || group === MESH_GROUP) return must(health)
+    if (hops > 0 || group === MESH_GROUP) return must(health)
+    if (!isUnknown)
+      return params.askCopies ? yield* withProgressOfCopies(context, must(health)) : must(health)
     const { holders } = yield* findHolders(context, group)
     if (health.ok) return healthByHolders(context, group, holders)
     // A site that is only cut off still has its quorum, so this stays a failure to reach it.
@@ -153,6 +156,20 @@ function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
   return answer.ok ? answer.value : healthOf(context, which)
 }
 
+/** A copy fetches its entries by itself, so only its peer knows how far it is. Without an answer, as from an older peer, that stays unknown. */
+function withProgressOfCopies(context: Context, members: readonly HealthView[]): Routine<HealthView[]> {
+  const lastIndex = members.find(({ role }) => role === 'leader')?.match ?? 0
+  return parallel(members, function* (each): Routine<HealthView> {
+    if (each.kind !== 'copy' || !each.reachable) return each
+    const kept = yield* attempt(
+      ask(context, each.peerId, 'raft.kept', { group: each.group }, { timeoutMs: PROPOSE_MS }),
+    )
+    if (!kept.ok) return each
+    const match = kept.value.log?.index ?? 0
+    return { ...each, match, verdict: match === 0 || lastIndex - match > BEHIND_ENTRIES ? 'behind' : 'well' }
+  })
+}
+
 function recoveryAt(context: Context, group: string, holders: readonly LogHolder[]): string {
   const names = holders.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
   return `the same command when it is back. If it is lost for good, on ${names}, with that peer stopped: godwit raft recover --group ${group}`
@@ -233,7 +250,6 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
   return [...members, ...holders.map((peer) => healthOfCopy(context, peer))]
 }
 
-/** Its progress is known only to that peer itself, in `raft list`. */
 function healthOfCopy(context: Context, peer: PeerId): HealthView {
   const { agreement, observation, ports } = context
   const { ageMs, stale } = agreement.site.freshness()

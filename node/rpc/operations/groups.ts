@@ -35,7 +35,8 @@ export const GROUPS = {
   },
   'raft.list': listOf('group', groupView),
   'raft.health': {
-    params: z.strictObject({ group }),
+    /** `askCopies` takes a round trip to each copy of a site's log, and is not for callers that poll. */
+    params: z.strictObject({ group, askCopies: z.literal(true).optional() }),
     answer: z.array(healthView),
     kind: 'raft-health',
     changes: false,

@@ -26,6 +26,29 @@ test('raft health without a quorum shows what it can, says who is missing, and e
   )
 })
 
+test('raft health does not offer an empty copy for a recovery', async (t) => {
+  const copy = (peer: string, match: number) => ({
+    ...health[1],
+    kind: 'copy',
+    verdict: 'behind',
+    peer,
+    match,
+  })
+  const said = await type(t, ['raft', 'health'], {
+    'raft.health': [...silent, copy('tern', 0), copy('mast', 7)],
+  })
+  t.regex(said.err, /has the log: crane or mast$/m)
+})
+
+test('raft health shows the members of an older peer, which cannot ask the copies', async (t) => {
+  const older = refusing({ code: 'USAGE', why: 'raft.health: unrecognized key: "askCopies"' })
+  const said = await type(t, ['raft', 'health'], {
+    'raft.health': (params: object) => ('askCopies' in params ? older() : { ok: true, value: health }),
+  })
+  t.is(said.exit, 0)
+  t.regex(said.out, /^PEER .*\ncrane /)
+})
+
 test('raft health without a quorum is one line on stderr with -o json', async (t) => {
   const said = await type(t, ['raft', 'health', '--group', 'mesh', '-o', 'json'], { 'raft.health': silent })
   t.is(said.exit, 4)
@@ -48,8 +71,8 @@ test('a joint configuration needs both majorities, and learners none', async (t)
 })
 
 const asks: [argv: string[], method: string, params: object][] = [
-  [['raft', 'health'], 'raft.health', { group: 'mesh' }],
-  [['raft', 'health', '--group', 'site/hill'], 'raft.health', { group: 'site/hill' }],
+  [['raft', 'health'], 'raft.health', { group: 'mesh', askCopies: true }],
+  [['raft', 'health', '--group', 'site/hill'], 'raft.health', { group: 'site/hill', askCopies: true }],
   [
     ['raft', 'transfer', '--group', 'site', '--to', 'heron', '--dry-run'],
     'raft.transfer',
