@@ -103,14 +103,14 @@ export type Measuring = {
 export type Least = { readonly electionMs: number; readonly untilMs: number }
 
 /**
- * Two needless elections lead from the shortest timeout to `leaseMs`, within which an armed VM still keeps its lease. A third leads to
+ * Two needless elections lead from the shortest timeout to `pairedMsMax`, within which an armed VM still keeps its lease. A third leads to
  * `msMax`, which only a group without synchronous copies uses. Round trips alone never ask for as much.
  */
-const NEEDLESS = { factor: 5, leaseMs: 3_000, msMax: 5_000 }
+const NEEDLESS = { factor: 5, pairedMsMax: 3_000, msMax: 5_000 }
 
 export function afterNeedlessElection({ electionTicks }: Timing, nowMs: number): Least {
   const agreedMs = electionTicks * TICK_MS
-  const mostMs = agreedMs < NEEDLESS.leaseMs ? NEEDLESS.leaseMs : NEEDLESS.msMax
+  const mostMs = agreedMs < NEEDLESS.pairedMsMax ? NEEDLESS.pairedMsMax : NEEDLESS.msMax
   return { electionMs: Math.min(NEEDLESS.factor * agreedMs, mostMs), untilMs: nowMs + REST_MS_MAX }
 }
 
@@ -126,7 +126,7 @@ export type Event =
       /** Its heartbeats have slowed down. */
       readonly isIdle?: boolean
       readonly least?: Least | undefined
-      /** Whether a VM of the group has a synchronous copy. Rarely asked, because it reads every VM. */
+      /** Whether a VM of the group has a synchronous copy. It reads every VM, so it is asked only while the longest timeout is in question. */
       readonly hasPairs?: () => boolean
     }
 
@@ -172,7 +172,7 @@ function proposal(
   if (followers.length === 0) return undefined
   const askedMs = least !== undefined && nowMs < least.untilMs ? least.electionMs : 0
   const isCapped = Math.max(askedMs, agreedMs) >= NEEDLESS.msMax && hasPairs?.() === true
-  const leastMs = isCapped ? NEEDLESS.leaseMs : askedMs
+  const leastMs = isCapped ? NEEDLESS.pairedMsMax : askedMs
   const isUnfit = agreedMs < leastMs || (isCapped && agreedMs >= NEEDLESS.msMax)
   if (isUnfit && nowMs - proposedMs >= RAISE_EVERY_MS)
     return ticks({ heartbeatMs: leastMs / 6, electionMs: leastMs, staggerMs: leastMs / 6 })
