@@ -158,6 +158,16 @@ export function otherName(name: string, suffix: string, isUsed: (name: string) =
   return found
 }
 
+/** The volumes that a host may have added for `lost` while its name was taken. */
+export function foundFor({ volumes = [] }: Pick<Site, 'volumes'>, lost: VolumeRecord): string[] {
+  const first = otherName(lost.name, 'found', () => false)
+  return volumes
+    .filter(
+      ({ name, project }) => project === lost.project && [name, name.replace(/-\d+$/, '')].includes(first),
+    )
+    .map(({ name }) => name)
+}
+
 /** @param to Undefined: it becomes an ordinary disk. */
 export function renamedIn({ spec }: Stored, from: string, to: string | undefined): string {
   const parsed = JSON.parse(spec) as object

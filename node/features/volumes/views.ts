@@ -6,9 +6,9 @@ import { isRemoved } from '../../state/mesh.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import {
+  foundFor,
   holderOf,
   isLeaving,
-  otherName,
   recordFrom,
   recordNamed,
   volumeIn,
@@ -63,14 +63,13 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
 
 function wayBackTo(context: Context, record: VolumeRecord): string {
   const { state } = context.agreement.site
-  const { lostWith, name, project } = record
+  const { lostWith } = record
   const standby = storingStandby(context, record)
   if (standby) return `; it is free once ${standby} has stored it from its copy`
   if (lostWith === undefined || state.vms[lostWith.vm] !== undefined) return ''
   // The host had freed it in entries that a recovered log lacks, and has presented it while its name was taken.
-  const found = otherName(name, 'found', () => false)
-  const onHost =
-    recordNamed(state, found)?.project === project ? `; its data may be in the volume ${found}` : ''
+  const found = foundFor(state, record).join(' or ')
+  const onHost = found && `; its data may be in the volume ${found}`
   return `${onHost}; a standby or replica may have it: godwit vm points ${lostWith.vm}`
 }
 
