@@ -62,6 +62,17 @@ const TIMER: Part[][] = [
   [0x88, 0xe0, 0xe6, 0x40],                         // mov al, ah; out 0x40, al
 ]
 
+/** Replaces the timer's handler of the BIOS, which has one stack for all calls, and crashes if it is entered twice. */
+// prettier-ignore
+const OWN_TICKS: Part[][] = [
+  [0x66, 0xc7, 0x06, ...word(8 * 4), address('tick'), 0, 0], // mov dword [vector 8], 0:tick
+  [0xeb, short('ticks-owned')],                     // jmp ticks-owned
+  [label('tick')],
+  [0x50, 0xb0, 0x20, 0xe6, 0x20, 0x58],             // push ax; mov al, 0x20; out 0x20, al: end of interrupt; pop ax
+  [0x2e, 0xff, 0x06, ...word(0x046c), 0xcf],        // inc word cs:[0x46c]; iret
+  [label('ticks-owned')],
+]
+
 // prettier-ignore
 const STORE: Part[][] = [
   [0xb8, ...word(0x4300), 0xe8, near('disk')],      // mov ax, 0x4300 (extended write, no verify); call disk
@@ -138,7 +149,7 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
 }
 
 // prettier-ignore
-const code = (busy: Busy | undefined, obeys: boolean): Part[][] => [
+const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean): Part[][] => [
   [0xfa],                                           // cli
   [0x31, 0xc0],                                     // xor ax, ax
   [0x8e, 0xd8],                                     // mov ds, ax
@@ -162,6 +173,7 @@ const code = (busy: Busy | undefined, obeys: boolean): Part[][] => [
   [0xba, ...word(PM1_ENABLE)],                      // mov dx, PM1_ENABLE
   [0xb8, ...word(0x0100), 0xef],                    // mov ax, PWRBTN_EN; out dx, ax
   ...(busy === undefined ? [] : TIMER),
+  ...(ownsTicks ? OWN_TICKS : []),
   [0xfb],                                           // sti
 
   [0xb4, 0x42, 0xe8, near('disk')],                 // mov ah, 0x42 (extended read); call disk
@@ -246,7 +258,8 @@ const code = (busy: Busy | undefined, obeys: boolean): Part[][] => [
 ]
 
 /** The boot sector, 512 bytes with its signature; what lies behind the code is free for a partition table. */
-export const bootSector = (busy?: Busy, obeys = false): Uint8Array => assemble(code(busy, obeys).flat())
+export const bootSector = (busy?: Busy, obeys = false, ownsTicks = false): Uint8Array =>
+  assemble(code(busy, obeys, ownsTicks).flat())
 
 /** Another guest: prints the text at the start of its second and third disk, whichever controller they are on, then `done`, and halts. */
 // prettier-ignore

@@ -30,6 +30,8 @@ export type GuestImage = {
   readonly busy?: Busy
   /** It obeys orders on its serial port, and boots with UEFI as well (uefi-program.ts). */
   readonly isVersatile?: boolean
+  /** It survives a timer interrupt that arrives twice, as under KVM in an emulated host. */
+  readonly ownsTicks?: boolean
 }
 
 const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 1 }
@@ -38,7 +40,7 @@ const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed:
 export async function buildGuestImage(path: string, image: GuestImage = GUEST_IMAGE): Promise<void> {
   const file = await open(path, 'w')
   try {
-    await file.write(bootSector(image.busy, image.isVersatile), 0, SECTOR_BYTES, 0)
+    await file.write(bootSector(image.busy, image.isVersatile, image.ownsTicks), 0, SECTOR_BYTES, 0)
     if (image.isVersatile === true)
       for (const [offset, bytes] of uefiParts()) await file.write(bytes, 0, bytes.length, offset)
     await file.write(counterSector(image.count ?? 0), 0, SECTOR_BYTES, COUNTER_LBA * SECTOR_BYTES)

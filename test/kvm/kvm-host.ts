@@ -48,7 +48,12 @@ export class KvmHost extends EmulatedHost {
     const [made] = globSync('godwit_*_amd64.deb', { cwd: DIST }).toSorted().toReversed()
     if (made === undefined) throw new Error('no package: npm run package')
     copyFileSync(join(DIST, made), join(this.folder, 'godwit.deb'))
-    await buildGuestImage(join(this.folder, 'counter.raw'), { bytes: 8 << 20, randomBytes: 1 << 20, seed: 1 })
+    await buildGuestImage(join(this.folder, 'counter.raw'), {
+      bytes: 8 << 20,
+      randomBytes: 1 << 20,
+      seed: 1,
+      ownsTicks: true,
+    })
     busyboxImage(join(this.folder, 'busybox.tar'), { files: { 'www/index.html': 'hello\n' } })
     await this.bootWithKvm(suite, ['-drive', `file=${data},format=raw,if=virtio,cache=unsafe`])
     await this.do(SET_UP)
