@@ -94,6 +94,9 @@ export class Changes {
       this.#orders.about(vm.id).some((order) => allows(order, 'host', ''))
     )
       return true
+    // A start or stop after the take follows the VM, which arrives as it was offered. `end` checks that the command has followed.
+    const { move, wantedMs = 0 } = before.record
+    if (key === 'wanted' && before.site !== vm.site && wantedMs > (move?.markedMs ?? Infinity)) return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
     const isLate = key === 'wanted' || before.site !== vm.site
     return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))

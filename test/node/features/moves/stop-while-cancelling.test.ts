@@ -16,10 +16,8 @@ test('a stop that was answered is not lost when the move turns out to have been 
     name: 'web',
     kill: false,
   })
-  t.log(JSON.stringify(stopped).slice(0, 400))
+  t.true(stopped.ok)
   mesh.cluster.network.heal()
   mesh.run(120_000)
-  t.log(mesh.job('bb-1', job)?.state, 'runs on', mesh.whereRuns(id), 'wanted', mesh.vm('aa-1', id)?.wanted)
-  if (stopped.ok) t.deepEqual(mesh.whereRuns(id), [])
-  else t.pass()
+  t.deepEqual(mesh.whereRuns(id), [])
 })
