@@ -21,6 +21,8 @@ const NO_LOSS_BYTES = 96 * 1024
  * much.
  */
 const LIMITED_MIN = 2
+/** For so long a lane must be slow. BBR pauses for 200 ms every 10 s, and compared with that pause any number of lanes is a gain. */
+const SLOW_MS_MIN = 600
 /** The first step from one lane; then the factor of each further step, which is smaller after there was a queue. */
 const FIRST_LANES = 16
 const GROWTH_FIRST = 3
@@ -53,6 +55,8 @@ export type LaneCount = {
   doubts: number
   /** Measurements in a row at which one lane seemed to have reached its limit. */
   limited: number
+  /** For how long the channel has been as slow as with packet loss. */
+  slowMs: number
   /** Measurements until several are tried, and the length of the next pause. */
   pauseLeft: number
   pause: number
@@ -66,6 +70,7 @@ export const newLaneCount = (): LaneCount => ({
   singleSpeed: undefined,
   doubts: 0,
   limited: 0,
+  slowMs: 0,
   pauseLeft: 0,
   pause: PAUSE_MIN,
 })
@@ -73,6 +78,7 @@ export const newLaneCount = (): LaneCount => ({
 type Measurement = {
   /** Bytes a ms that were acknowledged, while there was more to send. */
   readonly speed: number
+  readonly tookMs: number
   /** A cap or rate control allows no more: the link might carry it. */
   readonly isCapped: boolean
   /** A round trip now, beside the channel, and the shortest since the peer is connected. */
@@ -81,9 +87,12 @@ type Measurement = {
 }
 
 /** Takes a measurement over a few round trips, and changes `lanes`. */
-export function updateLaneCount(state: LaneCount, { speed, isCapped, rttMs, minRttMs }: Measurement): void {
+export function updateLaneCount(state: LaneCount, measured: Measurement): void {
+  const { speed, tookMs, isCapped, rttMs, minRttMs } = measured
   const last = { ...state }
   Object.assign(state, { speed, rttMs, singleSpeed: undefined, doubts: 0, limited: 0 })
+  const isSlow = speed * minRttMs < NO_LOSS_BYTES && !isCapped
+  state.slowMs = isSlow ? last.slowMs + tookMs : 0
   if (last.singleSpeed !== undefined && speed < GAIN * last.singleSpeed) {
     if (last.doubts < DOUBTS_MAX)
       return void Object.assign(state, { singleSpeed: last.singleSpeed, doubts: last.doubts + 1 })
@@ -99,9 +108,9 @@ export function updateLaneCount(state: LaneCount, { speed, isCapped, rttMs, minR
     state.lanes = Math.min(BULK_LANES_MAX, Math.ceil(state.lanes * state.growth))
   } else if (state.pauseLeft > 0) {
     state.pauseLeft--
-  } else if (last.speed > 0 && speed < RISING * last.speed && speed * minRttMs < NO_LOSS_BYTES && !isCapped) {
+  } else if (last.speed > 0 && speed < RISING * last.speed && isSlow) {
     state.limited = last.limited + 1
-    if (state.limited < LIMITED_MIN) return
+    if (state.limited < LIMITED_MIN || state.slowMs < SLOW_MS_MIN) return
     state.lanes = FIRST_LANES
     state.singleSpeed = speed
   }

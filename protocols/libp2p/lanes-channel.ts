@@ -248,13 +248,14 @@ export class LanesChannel implements Channel {
       this.#fills = this.#fillsLeftWaiting = 0
       const [fromMs, before] = [performance.now(), this.#sender.acknowledgedBytes]
       await rest(MEASURE_TRIPS * minRttMs)
-      const speed = (this.#sender.acknowledgedBytes - before) / (performance.now() - fromMs)
+      const tookMs = performance.now() - fromMs
+      const speed = (this.#sender.acknowledgedBytes - before) / tookMs
       const trip = await widen.roundTrip()
       this.#wholeBytesMax = trip === undefined ? Infinity : speed * WHOLE_MS
       const isCapped = speed > CAPPED_PART * slowest(widen.flow.pacing)
       if (trip === undefined || this.#fillsLeftWaiting < this.#fills / 2 || this.#closed) continue
       minRttMs = trip.minRttMs
-      updateLaneCount(this.#laneCount, { speed, isCapped, ...trip })
+      updateLaneCount(this.#laneCount, { speed, tookMs, isCapped, ...trip })
       const { lanes } = this.#laneCount
       this.#setWide(lanes > 1)
       for (let each = this.#lanes.length; each < lanes; each++) widen.invite()

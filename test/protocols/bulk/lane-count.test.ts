@@ -20,6 +20,7 @@ function run({ speed, isCapped = false, queueMs }: Link, measurements: number): 
     // TCP's slow start is over after two measurements.
     updateLaneCount(state, {
       speed: speed(state.lanes) * Math.min(1, 8 ** (n - 2)),
+      tookMs: 3 * RTT_MS,
       isCapped,
       rttMs,
       minRttMs: RTT_MS,
@@ -43,6 +44,17 @@ for (const [what, link] of single)
   test(`a link that ${what} keeps one lane`, (t) => {
     t.deepEqual(new Set(run(link, 40)), new Set([1]))
   })
+
+test("BBR's pause opens no lanes, but loss that begins later does", (t) => {
+  const state = newLaneCount()
+  const lanesAt = (speed: number): number => {
+    updateLaneCount(state, { speed, tookMs: 120, isCapped: speed > 2_000, rttMs: 44, minRttMs: 40 })
+    return state.lanes
+  }
+  const withPause = [2_300, 2_300, 1_200, 130, 130, 2_300]
+  t.deepEqual(new Set([...withPause, ...withPause].map(lanesAt)), new Set([1]))
+  t.deepEqual([400, 600, 400, 400, 400].map(lanesAt), [1, 1, 1, 1, 16])
+})
 
 test('lanes that bring nothing are tried less and less often', (t) => {
   const lanes = run({ speed: () => 500 }, 2_000)
