@@ -1,8 +1,9 @@
 /** Local time in a time zone. */
 import { DAYS, type WallTime } from '../../../protocols/rate/schedule.ts'
 
-/** `zone`: an IANA name; empty: the zone of this host. Loading it takes 10 ms, so that waits for the first use. */
+/** `zone`: an IANA name; empty: the zone of this host. Loading a named one takes 10 ms and 10 MiB, so that waits for the first use. */
 export function wallTimeIn(zone: string): (ms: number) => WallTime {
+  if (zone === '') return localTime
   let format: Intl.DateTimeFormat | undefined
   return (ms) => {
     format ??= formatIn(zone)
@@ -10,6 +11,11 @@ export function wallTimeIn(zone: string): (ms: number) => WallTime {
     const day = DAYS.findIndex((name) => name === parts.get('weekday')?.toLowerCase())
     return { day, minute: Number(parts.get('hour')) * 60 + Number(parts.get('minute')) }
   }
+}
+
+function localTime(ms: number): WallTime {
+  const date = new Date(ms)
+  return { day: date.getDay(), minute: date.getHours() * 60 + date.getMinutes() }
 }
 
 export function isTimeZone(zone: string): boolean {
