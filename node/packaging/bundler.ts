@@ -24,6 +24,8 @@ import { BUILT_PAGES, PAGE_SOURCES } from './pages.ts'
 const NATIVE = ['classic-level', 'msgpackr-extract']
 /** Packages that few hosts load, and that would only make the build slower. */
 const RARE = ['aws4', 'cli-table3', 'nodemailer', 'socks', 'webtorrent', 'ws']
+/** Tables of packages that Godwit never reads, and that every peer would load: zod's translations, and the keys for kad-dht's refresh. */
+const UNUSED = /\/zod\/v4\/locales\/index\.js$|\/kad-dht\/.*\/generated-prefix-list\.js$/
 /** What a bundle depends on besides the sources in it. npm writes the last one whenever it changes a package. */
 const TOOLS = [
   'node/bundle.js',
@@ -71,7 +73,7 @@ async function modulesOf(root: string, entry: string, willRead: (path: string) =
     // They are in the folders of the packages.
     legalComments: 'none',
     logLevel: 'silent',
-    plugins: [ownSources(root, willRead), latePackages, builtins],
+    plugins: [ownSources(root, willRead), unusedTables, latePackages, builtins],
   })
   return outputFiles.map(({ path, text }) => ({ name: `godwit:/${basename(path)}`, text: ascii(text) }))
 }
@@ -94,12 +96,17 @@ const ownSources = (root: string, willRead: (path: string) => void): Plugin => (
       }
       const contents = readFileSync(path, 'utf8')
         .replaceAll(/import\.meta\.(\w+)/g, (text, key: string) => meta[key] ?? text)
-        // The same object, but only in this form are its unused parts left out, such as the messages in fifty languages.
+        // The same object, but only in this form are its unused parts left out.
         .replace(/^import \{ z \} from/m, 'import * as z from')
       return { contents, loader: 'default' }
     })
   },
 })
+
+const unusedTables: Plugin = {
+  name: 'unused tables',
+  setup: (bundler) => bundler.onLoad({ filter: UNUSED }, () => ({ contents: 'export default undefined' })),
+}
 
 /** From `import()` of a CommonJS package esbuild gives only the default export. This adds the names that Node gives. */
 const latePackages: Plugin = {

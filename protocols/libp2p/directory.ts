@@ -60,6 +60,7 @@ export function kademlia(components: Parameters<typeof makeKad>[0], gate?: Gate)
 /**
  * kad-dht looks up random keys every five minutes to fill its table. That dials strangers, and the connections stay: in a large mesh they
  * would grow to the limit of connections. The table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id.
+ * The bundle lacks those keys (node/packaging/bundler.ts).
  */
 function withoutRefresh(kad: KadDHT): void {
   const { routingTableRefresh } = kad as unknown as { routingTableRefresh: { refreshTable?: () => void } }
