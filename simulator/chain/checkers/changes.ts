@@ -14,6 +14,8 @@ export class Changes {
   readonly #takenOver = new Set<string>()
   /** By VM, when its log last changed what is wanted of it. */
   readonly #wantedMs = new Map<string, number>()
+  /** Moves whose source has accepted a start or stop while it tried to cancel them. */
+  readonly #overtaken = new Set<string>()
   #lookedMs = 0
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -28,7 +30,7 @@ export class Changes {
       if (before?.vm === vm) continue
       const aspects = aspectsOf(vm)
       this.#last.set(vm.id, { vm, aspects })
-      if (before?.vm.record.wanted !== vm.record.wanted) this.#wantedMs.set(vm.id, this.#shops.world.nowMs)
+      if (before?.vm.record.wanted !== vm.record.wanted) this.#noteWanted(vm)
       if (before === undefined || this.#isExempt(before.vm)) continue
       for (const key of Object.keys({ ...before.aspects, ...aspects })) {
         const [from = '', to = ''] = [before.aspects[key], aspects[key]]
@@ -60,6 +62,12 @@ export class Changes {
       const isLed = this.#shops.up(site).some(({ node }) => node?.context.agreement.site.role === 'leader')
       if (vm?.site === site && isLed && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
     }
+  }
+
+  #noteWanted({ host, id }: Vm): void {
+    this.#wantedMs.set(id, this.#shops.world.nowMs)
+    const move = host.node?.context.moves.cancelling(id)
+    if (move !== undefined) this.#overtaken.add(move)
   }
 
   #checkSet(order: Order, vm: Vm, aspects: Aspects): void {
@@ -95,8 +103,8 @@ export class Changes {
     )
       return true
     // A start or stop after the take follows the VM, which arrives as it was offered. `end` checks that the command has followed.
-    const { move, wantedMs = 0 } = before.record
-    if (key === 'wanted' && before.site !== vm.site && wantedMs > (move?.markedMs ?? Infinity)) return true
+    if (key === 'wanted' && before.site !== vm.site && this.#overtaken.has(before.record.move?.m ?? ''))
+      return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
     const isLate = key === 'wanted' || before.site !== vm.site
     return this.#orders.about(vm.id, isLate ? 0 : this.#lookedMs).some((order) => allows(order, key, value))

@@ -135,6 +135,7 @@ export class Homes {
    */
   #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
     const { agreement, events } = this.#deps
+    // With equal times the order is unknown, and a command that is forwarded needlessly changes nothing.
     if (move?.markedMs === undefined || atMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
