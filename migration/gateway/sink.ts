@@ -11,6 +11,7 @@ import { pack, unpackSync } from '../../storage/images/chunk-content.ts'
 import { chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS, Ledger } from './ledger.ts'
 import { type ThreadCalls, ownCopy } from '../../storage/files/thread-calls.ts'
+import { isZeros } from '../../storage/zeros.ts'
 
 export type Sink = {
   readonly kind: 'store' | 'file'
@@ -36,8 +37,6 @@ const lengthOf = (bytes: number, index: number): number =>
   chunkLength({ bytes, chunkBytes: CHUNK_BYTES }, index)
 const sha256 = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
 const ZEROS = Buffer.alloc(CHUNK_BYTES)
-const isZeros = (content: Uint8Array): boolean =>
-  ZEROS.compare(content, 0, content.length, 0, content.length) === 0
 
 /** `folder` belongs to this image. */
 export async function openStoreSink(folder: string, bytes: number, calls: ThreadCalls): Promise<Sink> {

@@ -11,6 +11,7 @@ import { constants, crc32, zstdCompressSync, zstdDecompressSync, type ZstdOption
 import { GodwitError } from '../../protocols/errors.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import type { BlockReference } from '../ram/encoder.ts'
+import { isZeros } from '../../storage/zeros.ts'
 import { DISK_VERSIONS_MAX, DiskVersions, keyOf } from './disk-versions.ts'
 import type { FoundBlocks } from './image-blocks.ts'
 
@@ -173,9 +174,6 @@ function xor(a: Uint8Array, b: Uint8Array): Uint8Array {
   for (let at = 0; at < a.length; at++) out[at] = (a[at] as number) ^ (b[at] as number)
   return out
 }
-
-const ZEROS = Buffer.alloc(BLOCK_BYTES)
-const isZeros = (bytes: Uint8Array): boolean => ZEROS.compare(bytes, 0, bytes.length, 0, bytes.length) === 0
 
 function zerosIn(bytes: Uint8Array): number {
   let count = 0

@@ -6,7 +6,7 @@
 import { inWorker } from '../files/pack-pool.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
 import type { Chain } from '../images/patch.ts'
-import { isZeros } from '../images/runs.ts'
+import { isZeroHash } from '../images/runs.ts'
 import { linksOf, movable, readChains } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
 import { ifDamaged } from './objects.ts'
@@ -48,7 +48,7 @@ export function basesIn(reader: Reader, earlier: StoredImage | undefined): (part
 
 function idAt(node: Buffer | undefined, place: number): Buffer | undefined {
   const at = place * HASH_BYTES
-  if (node === undefined || at + HASH_BYTES > node.length || isZeros(node, at)) return undefined
+  if (node === undefined || at + HASH_BYTES > node.length || isZeroHash(node, at)) return undefined
   return node.subarray(at, at + HASH_BYTES)
 }
 

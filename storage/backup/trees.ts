@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto'
 import { HASH_BYTES } from '../images/merkle.ts'
 import { rebuilt } from '../images/patch.ts'
-import { isZeros } from '../images/runs.ts'
+import { isZeroHash } from '../images/runs.ts'
 import type { Blob } from './blob-table.ts'
 import { readChains } from './chains.ts'
 import { damaged } from './objects.ts'
@@ -19,7 +19,7 @@ export const blobIdOf = (content: Uint8Array): Buffer => hash('sha256', content,
 export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number }[] {
   const ids = []
   for (let at = 0; at + HASH_BYTES <= node.length; at += HASH_BYTES)
-    if (!isZeros(node, at)) ids.push({ id: node.subarray(at, at + HASH_BYTES), at: at / HASH_BYTES })
+    if (!isZeroHash(node, at)) ids.push({ id: node.subarray(at, at + HASH_BYTES), at: at / HASH_BYTES })
   return ids
 }
 

@@ -26,6 +26,7 @@ import {
 import type { BlockLists, ListDraft } from '../images/block-lists.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../images/fingerprint.ts'
 import { SketchBuilder, type Sketch } from '../images/sketch.ts'
+import { isZeros } from '../zeros.ts'
 import { fileFailure, namesIn, PARTIAL, syncFolder } from './durable.ts'
 
 const FILE = /^([0-9a-f]{64})\.blocks$/
@@ -225,11 +226,10 @@ async function seal(
 }
 
 const ZEROS = Buffer.alloc(PART_BLOCKS * FINGERPRINT_BYTES)
-const isEmpty = (piece: Uint8Array): boolean => ZEROS.compare(piece, 0, piece.length, 0, piece.length) === 0
 
 /** Most of the list of a large disk is zeros, so their checksum is not computed each time. */
 const sumWith = (piece: Uint8Array, sum: number): number =>
-  piece.length === ZEROS.length && isEmpty(piece) ? sumWithZeros(sum) : crc32(piece, sum)
+  piece.length === ZEROS.length && isZeros(piece) ? sumWithZeros(sum) : crc32(piece, sum)
 
 /** CRC-32 of the same data with ZEROS after it. A CRC is linear: each bit of the sum adds its part. */
 function sumWithZeros(sum: number): number {

@@ -1,9 +1,9 @@
 /** Writes a stream to a file in which its zeros take no room. */
 import type { FileHandle } from 'node:fs/promises'
+import { isZeros } from '../zeros.ts'
 import type { ByteStream } from './byte-stream.ts'
 
 const PART_BYTES = 1024 * 1024
-const ZEROS = Buffer.alloc(PART_BYTES)
 
 /** @param before Called before each part of 1 MiB, with its number. */
 export async function writeWithHoles(
@@ -17,7 +17,7 @@ export async function writeWithHoles(
     await before?.(parts)
     const length = await stream.readInto(part)
     if (length === 0) break
-    if (ZEROS.compare(part, 0, length, 0, length) !== 0) await file.write(part, 0, length, at)
+    if (!isZeros(part, 0, length)) await file.write(part, 0, length, at)
     at += length
   }
   await file.truncate(at)

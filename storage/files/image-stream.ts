@@ -5,6 +5,7 @@ import type { ChunkStore } from '../images/chunk-store.ts'
 import type { ExportFormat } from '../images/image-reader.ts'
 import { chunkAt, chunkCount, dataBytesOf, type Manifest, nextContent } from '../images/manifest.ts'
 import { qcow2Tables } from '../images/qcow2-layout.ts'
+import { zeroPieces } from '../zeros.ts'
 import type { Parts } from './byte-stream.ts'
 import { fileFailure, writeWhole } from './durable.ts'
 import { contentOf, countMissing, type ExportOptions, materialise } from './export.ts'
@@ -12,7 +13,6 @@ import { connectPipe } from './pipe-source.ts'
 
 /** Chunks read ahead, with 2 MiB of memory. */
 const READ_AHEAD = 8
-const ZEROS = Buffer.alloc(256 * 1024)
 
 /**
  * Writes the disk to a file, which appears complete or not at all, or to the standard output of a command
@@ -49,12 +49,12 @@ export async function exportImage(
 async function* rawParts(manifest: Manifest, chunks: ChunkStore, options: ExportOptions): Parts {
   let at = 0
   for await (const { index, content } of contents(manifest, chunks, options)) {
-    yield* zeros(index * manifest.chunkBytes - at)
+    yield* zeroPieces(index * manifest.chunkBytes - at)
     yield content
     at = index * manifest.chunkBytes + content.length
     options.onProgress?.(at, manifest.bytes)
   }
-  yield* zeros(manifest.bytes - at)
+  yield* zeroPieces(manifest.bytes - at)
   options.onProgress?.(manifest.bytes, manifest.bytes)
 }
 
@@ -65,14 +65,10 @@ async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: Expo
   yield* qcow2Tables(manifest)
   for await (const { content } of contents(manifest, chunks, options)) {
     yield content
-    yield* zeros(manifest.chunkBytes - content.length)
+    yield* zeroPieces(manifest.chunkBytes - content.length)
     doneBytes += content.length
     options.onProgress?.(doneBytes, totalBytes)
   }
-}
-
-function* zeros(bytes: number): Generator<Uint8Array> {
-  for (let left = bytes; left > 0; left -= ZEROS.length) yield ZEROS.subarray(0, left)
 }
 
 type Content = { readonly index: number; readonly content: Uint8Array }

@@ -22,12 +22,11 @@ import {
   zeroTop,
 } from '../images/merkle.ts'
 import { RunCount } from '../images/runs.ts'
+import { isZeros } from '../zeros.ts'
 import { fileFailure } from './durable.ts'
 import { encodeHead, type ManifestHead, placesOf, readAt } from './manifest-file.ts'
 
-const ZERO_PART = Buffer.alloc(PART_BYTES)
 /** Most groups of a large sparse disk: known without hashing 2 MiB for each. */
-const ZERO_GROUP = Buffer.alloc(GROUP_CHUNKS * HASH_BYTES)
 let leavesOfZeros: Buffer | undefined
 
 export class DraftFile {
@@ -58,9 +57,8 @@ export class DraftFile {
       at = end, end += PART_BYTES
     ) {
       const part = hashes.subarray(at, end)
-      const isZero = ZERO_PART.compare(part, 0, part.length, 0, part.length) === 0
       const group = Math.floor((index + at / HASH_BYTES) / GROUP_CHUNKS)
-      if (isZero && this.#written?.has(group) === false) continue
+      if (this.#written?.has(group) === false && isZeros(part)) continue
       this.#write(part, first + at)
       this.#written?.add(group)
     }
@@ -78,10 +76,9 @@ export class DraftFile {
     const groupBuffer = this.groupBuffer()
     for (let readGroup = 0; readGroup < groupCount(this.size); readGroup++) {
       const isUnwritten = this.#written?.has(readGroup) === false
-      const hashes = isUnwritten
-        ? ZERO_GROUP.subarray(0, groupChunks(this.size, readGroup) * HASH_BYTES)
-        : await this.readGroup(readGroup, groupBuffer)
-      const isZero = hashes.length === ZERO_GROUP.length && (isUnwritten || ZERO_GROUP.compare(hashes) === 0)
+      const isFull = groupChunks(this.size, readGroup) === GROUP_CHUNKS
+      const hashes = isUnwritten && isFull ? undefined : await this.readGroup(readGroup, groupBuffer)
+      const isZero = hashes === undefined || (isFull && isZeros(hashes))
       if (isZero) runs.addZeros(GROUP_CHUNKS)
       else runs.add(hashes)
       const leaves = isZero ? (leavesOfZeros ??= zeroLeaves(this.size, readGroup)) : leavesOf(hashes)

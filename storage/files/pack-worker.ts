@@ -24,6 +24,7 @@ import {
   patchTo,
   rebuilt,
 } from '../images/patch.ts'
+import { isZeros, zeroPieces } from '../zeros.ts'
 import { serve } from './thread.ts'
 
 type Scan = {
@@ -112,7 +113,7 @@ const TASKS: Tasks = {
     if (contents[0] !== undefined && contents[0].buffer !== room.buffer) free(contents[0])
     contents = contentsOf(scan)
     const hashes = Buffer.alloc(contents.length * HASH_BYTES)
-    const isEmpty = contents.map(isZeros)
+    const isEmpty = contents.map((chunk) => isZeros(chunk))
     for (const [i, chunk] of contents.entries())
       if (isEmpty[i] !== true) hash('sha256', chunk, 'buffer').copy(hashes, i * HASH_BYTES)
     return {
@@ -207,16 +208,6 @@ function readWhole(file: number, into: Uint8Array, position: number): void {
   }
 }
 
-const ZEROS = Buffer.alloc(64 * 1024)
-
-function isZeros(chunk: Uint8Array): boolean {
-  for (let at = 0; at < chunk.length; at += ZEROS.length) {
-    const part = chunk.subarray(at, at + ZEROS.length)
-    if (ZEROS.compare(part, 0, part.length, 0, part.length) !== 0) return false
-  }
-  return true
-}
-
 /** The scan contains every chunk of these pieces that is not zeros. */
 function piecesOf(
   { chunks }: Scan,
@@ -228,7 +219,7 @@ function piecesOf(
     const end = Math.min((index + 1) * bytes, diskBytes)
     const sum = createHash('sha1')
     const zeros = (length: number): void => {
-      for (let left = length; left > 0; left -= ZEROS.length) sum.update(ZEROS.subarray(0, left))
+      for (const piece of zeroPieces(length)) sum.update(piece)
     }
     let at = index * bytes
     for (let chunk = chunks[next]; chunk !== undefined && chunk.position < end; chunk = chunks[next]) {

@@ -23,7 +23,7 @@ import {
   zeroLeaves,
   zeroTop,
 } from '../images/merkle.ts'
-import { isZeros } from '../images/runs.ts'
+import { isZeroHash } from '../images/runs.ts'
 import type { PartFile } from './part-file.ts'
 import { encodeTable, readTable, releaseTables, retainTables, type SharedHead } from './shared-manifests.ts'
 
@@ -139,11 +139,14 @@ export class SharedDraft {
   #endsGainedAt(index: number): number {
     if (index === 0 || index >= chunkCount(this.#size)) return 0
     const wasZeros = (at: number): boolean =>
-      isZeros(this.#base.hashes.part(Math.floor(at / PART_CHUNKS)), (at % PART_CHUNKS) * HASH_BYTES)
+      isZeroHash(this.#base.hashes.part(Math.floor(at / PART_CHUNKS)), (at % PART_CHUNKS) * HASH_BYTES)
     const isZerosNow = (at: number): boolean => {
       const slot = this.#changed.get(Math.floor(at / PART_CHUNKS))
       if (slot === undefined) return wasZeros(at)
-      return isZeros(this.#file.read(slot, PAGE.subarray(0, HASH_BYTES), (at % PART_CHUNKS) * HASH_BYTES), 0)
+      return isZeroHash(
+        this.#file.read(slot, PAGE.subarray(0, HASH_BYTES), (at % PART_CHUNKS) * HASH_BYTES),
+        0,
+      )
     }
     return (
       Number(!isZerosNow(index - 1) && isZerosNow(index)) - Number(!wasZeros(index - 1) && wasZeros(index))
@@ -153,10 +156,10 @@ export class SharedDraft {
 
 /** `ends`: places where zeros follow content. Each starts a run (runs.ts). */
 function countOf(page: Buffer) {
-  const startsWithZeros = isZeros(page, 0)
+  const startsWithZeros = isZeroHash(page, 0)
   let [content, ends, endsWithZeros] = [0, 0, true]
   for (let at = 0; at < page.length; at += HASH_BYTES) {
-    const zeros = isZeros(page, at)
+    const zeros = isZeroHash(page, at)
     if (!zeros) content++
     else if (!endsWithZeros) ends++
     endsWithZeros = zeros

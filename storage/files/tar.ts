@@ -13,6 +13,7 @@ import {
   parseMapBlock,
   type TarHeader,
 } from '../images/tar-header.ts'
+import { zeroPieces } from '../zeros.ts'
 import type { Parts } from './byte-stream.ts'
 
 export type TarInput = {
@@ -145,8 +146,6 @@ async function readMap(input: TarInput, damaged: (why: string) => GodwitError): 
   }))
 }
 
-const ZEROS = Buffer.alloc(256 * 1024)
-
 /** The bytes of a member, holes included, from the archive's stream. */
 export async function* contentOf(
   { bytes, map }: Member,
@@ -156,14 +155,15 @@ export async function* contentOf(
   let at = 0
   const cut = new GodwitError({ code: 'IMAGE_INVALID', path, why: 'its tar archive is cut short' })
   for (const { start, length } of map ?? [{ start: 0, length: bytes }]) {
-    for (; at < start; at += Math.min(ZEROS.length, start - at)) yield ZEROS.subarray(0, start - at)
+    yield* zeroPieces(start - at)
+    at = Math.max(at, start)
     for await (const part of input.take(length)) {
       at += part.length
       yield part
     }
     if (at < start + length) throw cut
   }
-  for (; at < bytes; at += Math.min(ZEROS.length, bytes - at)) yield ZEROS.subarray(0, bytes - at)
+  yield* zeroPieces(bytes - at)
 }
 
 /** An archive in a file. */

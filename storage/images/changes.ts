@@ -16,7 +16,7 @@ import {
   PART_BYTES,
   PART_CHUNKS,
 } from './merkle.ts'
-import { isZeros } from './runs.ts'
+import { isZeroHash } from './runs.ts'
 
 export const SUM_BYTES = 4
 export const SLICE_BYTES = MANIFEST_SLICE_CHUNKS * HASH_BYTES
@@ -43,7 +43,7 @@ export function changedIn({ hashes }: Manifest, earlier: Manifest, group: number
     earlier.hashes.part(part).copy(PART)
     const page = hashes.part(part)
     for (const at of differentIn(page, PART))
-      if (!isZeros(page, at * HASH_BYTES)) changed.push(part * PART_CHUNKS + at)
+      if (!isZeroHash(page, at * HASH_BYTES)) changed.push(part * PART_CHUNKS + at)
   }
   return changed
 }

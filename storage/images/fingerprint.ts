@@ -9,12 +9,11 @@
  * MiB for each GiB of content).
  */
 import { hash } from 'node:crypto'
+import { isZeros } from '../zeros.ts'
 
 /** File systems align to 4 KiB, so a file at another place is shifted by a multiple of it. */
 export const BLOCK_BYTES = 4_096
 export const FINGERPRINT_BYTES = 6
-
-const ZEROS = Buffer.alloc(BLOCK_BYTES)
 
 /** Number of blocks in `bytes` bytes; the last one may be short. */
 export const blockCount = (bytes: number): number => Math.ceil(bytes / BLOCK_BYTES)
@@ -25,7 +24,7 @@ export function fingerprintsOf(content: Uint8Array): Uint8Array {
   const list = Buffer.alloc(blockCount(bytes.length) * FINGERPRINT_BYTES)
   for (let from = 0, at = 0; from < bytes.length; from += BLOCK_BYTES, at += FINGERPRINT_BYTES) {
     const block = bytes.subarray(from, from + BLOCK_BYTES)
-    if (block.compare(ZEROS, 0, block.length) === 0) continue
+    if (isZeros(block)) continue
     // As a binary string, which needs no buffer for each block and is a quarter faster.
     list.write(hash('sha256', block, 'binary'), at, FINGERPRINT_BYTES, 'binary')
     // Zero means a block of zeros, so the one block in 2^48 with that fingerprint gets the next one.

@@ -9,7 +9,7 @@
  */
 import { type Hashes, invalidImage, type Manifest, sizeFault } from './manifest.ts'
 import { chunkCount, type DiskSize, GROUP_CHUNKS, groupChunks, HASH_BYTES, PART_CHUNKS } from './merkle.ts'
-import { isZeros, RunCount, type Runs } from './runs.ts'
+import { isZeroHash, RunCount, type Runs } from './runs.ts'
 
 type Parts = Pick<Hashes, 'part'>
 
@@ -57,7 +57,7 @@ function endOfRun(hashes: Parts, from: number, chunks: number, zeros: boolean): 
   while (at < chunks) {
     const part = hashes.part(Math.floor(at / PART_CHUNKS))
     const end = Math.min(chunks, at - (at % PART_CHUNKS) + PART_CHUNKS)
-    for (; at < end; at++) if (isZeros(part, (at % PART_CHUNKS) * HASH_BYTES) !== zeros) return at
+    for (; at < end; at++) if (isZeroHash(part, (at % PART_CHUNKS) * HASH_BYTES) !== zeros) return at
   }
   return at
 }
@@ -114,7 +114,7 @@ export class RunsDecoder {
   }
 
   #content(hashes: Buffer, count: number): void {
-    for (let i = 0; i < count; i++) if (isZeros(hashes, i * HASH_BYTES)) refuse('its runs do not fit')
+    for (let i = 0; i < count; i++) if (isZeroHash(hashes, i * HASH_BYTES)) refuse('its runs do not fit')
     this.#take(this.#chunk, hashes)
     this.#chunk += count
     this.#left -= count

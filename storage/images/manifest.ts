@@ -13,6 +13,7 @@ import {
   IMAGE_CHUNKS_MAX,
 } from '../../protocols/limits.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
+import { isZeros } from '../zeros.ts'
 import {
   chunkCount,
   type DiskSize,
@@ -28,7 +29,7 @@ import {
   partCount,
 } from './merkle.ts'
 
-import { isZeros, RunCount, type Runs } from './runs.ts'
+import { isZeroHash, RunCount, type Runs } from './runs.ts'
 
 export { chunkCount, HASH_BYTES }
 
@@ -60,7 +61,7 @@ export const chunkLength = ({ bytes, chunkBytes }: DiskSize, index: number): num
 export function chunkAt({ hashes }: Manifest, index: number): ChunkId | undefined {
   const part = hashes.part(Math.floor(index / PART_CHUNKS))
   const at = (index % PART_CHUNKS) * HASH_BYTES
-  return isZeros(part, at) ? undefined : part.toString('hex', at, at + HASH_BYTES)
+  return isZeroHash(part, at) ? undefined : part.toString('hex', at, at + HASH_BYTES)
 }
 
 /**
@@ -76,12 +77,12 @@ export function nextContent(manifest: Manifest, index: number): number {
       continue
     }
     const part = hashes.part(Math.floor(at / PART_CHUNKS))
-    if (at % PART_CHUNKS === 0 && ZERO_PART.compare(part, 0, part.length, 0, part.length) === 0) {
+    if (at % PART_CHUNKS === 0 && isZeros(part)) {
       at += PART_CHUNKS
       continue
     }
     for (let place = (at % PART_CHUNKS) * HASH_BYTES; place < part.length; place += HASH_BYTES, at++)
-      if (!isZeros(part, place)) return at
+      if (!isZeroHash(part, place)) return at
   }
   return count
 }

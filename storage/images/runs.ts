@@ -1,4 +1,5 @@
 /** Tells chunks of zeros from chunks with content by their hashes: 32 zero bytes stand for a chunk of zeros. */
+import { isZeros } from '../zeros.ts'
 import { HASH_BYTES } from './merkle.ts'
 
 /** A run consists of chunks of zeros and the chunks with content after them. */
@@ -9,13 +10,11 @@ export type Runs = {
 }
 
 /** Whether the hash at `at` stands for a chunk of zeros. */
-export function isZeros(hashes: Buffer, at: number): boolean {
+export function isZeroHash(hashes: Buffer, at: number): boolean {
   // This decides all but one chunk in 2^32.
   if (hashes.readUInt32LE(at) !== 0) return false
-  return hashes.compare(ZEROS, 0, HASH_BYTES, at, at + HASH_BYTES) === 0
+  return isZeros(hashes, at, at + HASH_BYTES)
 }
-
-const ZEROS = Buffer.alloc(HASH_BYTES)
 
 /** Counts runs from hashes that arrive in order. */
 export class RunCount implements Runs {
@@ -32,7 +31,7 @@ export class RunCount implements Runs {
 
   add(hashes: Buffer): void {
     for (let at = 0; at < hashes.length; at += HASH_BYTES) {
-      const zeros = isZeros(hashes, at)
+      const zeros = isZeroHash(hashes, at)
       // Every run except the first starts with zeros.
       if (this.#chunks === 0 || (zeros && !this.#zeros)) this.runs++
       if (!zeros) this.content++

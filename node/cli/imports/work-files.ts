@@ -8,8 +8,7 @@ import { unpack } from '../../../storage/files/unpacker.ts'
 import { errorEnvelope } from '../../endpoints/control/envelope.ts'
 import { MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 import { Refused } from '../failures.ts'
-
-const ZEROS = Buffer.alloc(MIB)
+import { isZeros } from '../../../storage/zeros.ts'
 
 /** Under `path` the peer opens it too. */
 export type WorkFile = { readonly handle: FileHandle; readonly path: string }
@@ -56,7 +55,7 @@ export class WorkFiles {
     for (let length = await stream.readInto(room); length > 0; length = await stream.readInto(room)) {
       if (stream.position > bytesMax)
         refuse(`it unpacks to more than its limit of ${Math.ceil(bytesMax / MIB)} MiB`)
-      if (ZEROS.compare(room, 0, length, 0, length) !== 0)
+      if (!isZeros(room, 0, length))
         await this.write(file, room.subarray(0, length), stream.position - length)
     }
     await file.handle.truncate(stream.position)

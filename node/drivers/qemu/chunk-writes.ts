@@ -6,13 +6,13 @@ import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { chunkAt, type Manifest } from '../../../storage/images/manifest.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import type { OnProgress } from '../common/work.ts'
+import { isZeros } from '../../../storage/zeros.ts'
 import { openOverlay, type Overlay } from './overlays.ts'
 
 /** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
 const PARALLEL_CHUNKS = 8
 /** QEMU's default. What is equal to the base in a whole cluster takes no room in the overlay. */
 const CLUSTER_BYTES = 64 * 1024
-const ZEROS = Buffer.alloc(CLUSTER_BYTES)
 
 /** Returns when they are on disk. `chunks` has what is not zeros. `place` is for temporary files. */
 export async function writeChunks(
@@ -79,7 +79,7 @@ function changedRuns(before: Buffer, after: Buffer): [from: number, to: number][
   for (let at = 0; at < after.length; at += CLUSTER_BYTES) {
     const end = Math.min(at + CLUSTER_BYTES, after.length)
     const isSame = before.compare(after, at, end, at, end) === 0
-    const isEmpty = ZEROS.compare(after, at, end, 0, end - at) === 0
+    const isEmpty = isZeros(after, at, end)
     const last = runs.at(-1)
     if (!isSame && !isEmpty && isOpen && last !== undefined) last[1] = end
     else if (!isSame) runs.push([at, end])

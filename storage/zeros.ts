@@ -1,0 +1,18 @@
+/** Finds and makes runs of zeros, of any length, with two small buffers. */
+
+/** Never handed out, so that no caller can change what counts as zeros. */
+const COMPARED = Buffer.alloc(64 * 1024)
+const PIECE = Buffer.alloc(256 * 1024)
+
+export function isZeros(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
+  for (let at = start; at < end; at += COMPARED.length) {
+    const length = Math.min(COMPARED.length, end - at)
+    if (COMPARED.compare(bytes, at, at + length, 0, length) !== 0) return false
+  }
+  return true
+}
+
+/** So many zeros in all. The pieces are shared, and only to be read. */
+export function* zeroPieces(bytes: number): Generator<Buffer> {
+  for (let left = bytes; left > 0; left -= PIECE.length) yield PIECE.subarray(0, left)
+}
