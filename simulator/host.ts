@@ -413,11 +413,11 @@ export class SimHost {
   }
 
   #reboot<T>(how: 'with' | 'without', meanwhile: () => T, what = 'disks'): T {
-    const { running } = this
+    const isOn = this.running || this.upgrades?.isInTrial === true
     this.cutPower()
     this.#world.record(`host ${this.terms.name} boots ${how} its ${what}`)
     const result = meanwhile()
-    if (running) this.start()
+    if (isOn) this.start()
     return result
   }
 

@@ -63,6 +63,11 @@ export class SimUpgrades {
     return this.#defects.get(this.installed.current) ?? this.#defects.get(this.installed.config)
   }
 
+  /** The host has power and tries a revision, so its peer may be down. */
+  get isInTrial(): boolean {
+    return !this.#isDown && this.record.trial !== undefined
+  }
+
   /** @returns Whether the peer gets as far as to run. */
   startsPeer(): boolean {
     if (this.#isDown) {
