@@ -29,7 +29,7 @@ const SCENARIO =
  * tier with its code, and garbage that an idle peer would collect only after many minutes. With the last, no collection of young objects waits for a
  * helper thread, which has no precedence over guests (node/base/priority.ts).
  * protocols/engine-flags.ts lifts two of them during fast transfers.
- * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
+ * `--optimize-for-size` would save little more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
 const LEAN = [
   '--max-semi-space-size=2',
