@@ -9,6 +9,7 @@ import type { ChunkStore, ManifestDraft, ManifestStore, NewBase } from '../image
 import type { Read } from '../images/image-reader.ts'
 import { chunkLength, HASH_BYTES } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
+import { isZeroHash } from '../images/runs.ts'
 import type { Located } from './in-place.ts'
 import { withWorker } from './pack-pool.ts'
 
@@ -129,7 +130,7 @@ async function newChunksOf(
     const hash = Buffer.from(hashes.buffer, hashes.byteOffset + i * HASH_BYTES, HASH_BYTES)
     disk.draft.set(index, hash)
     const id = hash.toString('hex')
-    if (hash.compare(ZERO_HASH) !== 0 && !inProgress.has(id))
+    if (!isZeroHash(hash, 0) && !inProgress.has(id))
       distinct.set(id, { id, length: chunkLength(disk, index), at: i })
   }
   const candidates = [...distinct.values()]
@@ -142,8 +143,6 @@ async function newChunksOf(
 
 /** A chunk to store: number `at` of its job. */
 type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: number }
-
-const ZERO_HASH = Buffer.alloc(HASH_BYTES)
 
 /** Reads into one buffer, which goes to the worker without a copy. Neighbouring chunks are read at once. */
 async function readAll(

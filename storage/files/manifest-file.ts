@@ -31,6 +31,7 @@ import {
   PART_CHUNKS,
   partChunks,
   partCount,
+  ZERO_PART,
 } from '../images/merkle.ts'
 import type { Runs } from '../images/runs.ts'
 import { fileFailure } from './durable.ts'
@@ -136,7 +137,6 @@ export function filePages(path: string, size: DiskSize, cache: PageCache): Pages
   }
 }
 
-const ZERO_PART = Buffer.alloc(PART_BYTES)
 const ZERO_LEAF = leafOf(ZERO_PART)
 
 export class FileHashes implements Hashes {

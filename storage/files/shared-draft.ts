@@ -20,6 +20,7 @@ import {
   PART_BYTES,
   PART_CHUNKS,
   partChunks,
+  ZERO_PART,
   zeroLeaves,
   zeroTop,
 } from '../images/merkle.ts'
@@ -29,7 +30,6 @@ import { encodeTable, readTable, releaseTables, retainTables, type SharedHead } 
 
 type Base = { readonly hashes: Hashes; readonly tables: readonly number[] }
 
-const ZERO_PART = Buffer.alloc(PART_BYTES)
 const PAGE = Buffer.alloc(PART_BYTES)
 
 export class SharedDraft {

@@ -1,4 +1,5 @@
 /** A set of chunks of a disk: one bit for each chunk, so 8 MiB for the largest image. */
+import { isZeros } from '../zeros.ts'
 import type { Extent } from './image-reader.ts'
 import { chunkCount, chunkLength, type Manifest } from './manifest.ts'
 
@@ -76,8 +77,8 @@ export class ChunkSet {
   #nextByte(from: number): number {
     let at = from
     while (at < this.#bits.length) {
-      const end = Math.min(at + ZEROS.length, this.#bits.length)
-      if (at % ZEROS.length === 0 && ZEROS.compare(this.#bits, at, end, 0, end - at) === 0) at = end
+      const end = Math.min(at + STEP_BYTES, this.#bits.length)
+      if (at % STEP_BYTES === 0 && isZeros(this.#bits, at, end)) at = end
       else if (this.#bits[at] !== 0) return at
       else at++
     }
@@ -85,4 +86,4 @@ export class ChunkSet {
   }
 }
 
-const ZEROS = Buffer.alloc(4_096)
+const STEP_BYTES = 4_096

@@ -27,6 +27,7 @@ import {
   PART_BYTES,
   PART_CHUNKS,
   partCount,
+  ZERO_PART,
 } from './merkle.ts'
 
 import { isZeroHash, RunCount, type Runs } from './runs.ts'
@@ -95,8 +96,6 @@ export function nextReadable(manifest: Manifest, index: number): number {
     return index
   }
 }
-
-const ZERO_PART = Buffer.alloc(PART_BYTES)
 
 /**
  * Where a scan that began at `index` pauses, so that other work gets a turn: it reads 2 MiB of hashes until there, which

@@ -24,6 +24,8 @@ export const HASH_BYTES = 32
  */
 export const PART_CHUNKS = 256
 export const PART_BYTES = PART_CHUNKS * HASH_BYTES
+/** Shared, and only to be read. */
+export const ZERO_PART = Buffer.alloc(PART_BYTES)
 export const GROUP_PARTS = 256
 /** Chunks of one group: 2 MiB of hashes, 16 GiB of an image. The tops of a terabyte take 2 KiB. */
 export const GROUP_CHUNKS = MANIFEST_GROUP_CHUNKS
@@ -58,7 +60,7 @@ export const partChunks = (size: DiskSize, part: number): number =>
 /** The leaves of a group that has only zeros, without hashing 2 MiB. */
 export function zeroLeaves(size: DiskSize, group: number): Buffer {
   const parts = Math.ceil(groupChunks(size, group) / PART_CHUNKS)
-  const leaves = Buffer.alloc(parts * HASH_BYTES, leafOf(Buffer.alloc(PART_BYTES)))
+  const leaves = Buffer.alloc(parts * HASH_BYTES, leafOf(ZERO_PART))
   const last = Buffer.alloc(partChunks(size, group * GROUP_PARTS + parts - 1) * HASH_BYTES)
   leaves.set(leafOf(last), leaves.length - HASH_BYTES)
   return leaves

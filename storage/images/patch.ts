@@ -6,13 +6,13 @@ import { zstdDecompressSync } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
+import { isZeros } from '../zeros.ts'
 import { chunkIdOf, pack } from './chunk-content.ts'
 import type { ChangedExtent } from './image-reader.ts'
 
 export type Chain = readonly Uint8Array[]
 
 const BLOCK_BYTES = 4_096
-const ZEROS = Buffer.alloc(BLOCK_BYTES)
 
 const bitsBytes = ({ length }: Buffer): number => Math.ceil(length / BLOCK_BYTES / 8)
 
@@ -74,11 +74,11 @@ export function differingRuns(before: Buffer, after: Buffer): ChangedExtent[] {
   for (let start = 0; start < after.length; start += BLOCK_BYTES) {
     const end = Math.min(start + BLOCK_BYTES, after.length)
     if (after.compare(before, start, end, start, end) === 0) continue
-    const isZeros = after.compare(ZEROS, 0, end - start, start, end) === 0 || undefined
+    const zeros = isZeros(after, start, end) || undefined
     const last = runs.at(-1)
-    if (last !== undefined && last.isZeros === isZeros && last.start + last.length === start)
+    if (last !== undefined && last.isZeros === zeros && last.start + last.length === start)
       runs[runs.length - 1] = { ...last, length: end - last.start }
-    else runs.push({ start, length: end - start, ...(isZeros && { isZeros }) })
+    else runs.push({ start, length: end - start, ...(zeros && { isZeros: zeros }) })
   }
   return runs
 }
