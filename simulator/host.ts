@@ -413,7 +413,7 @@ export class SimHost {
   }
 
   #reboot<T>(how: 'with' | 'without', meanwhile: () => T, what = 'disks'): T {
-    const isOn = this.running || this.upgrades?.isInTrial === true
+    const isOn = this.running || this.upgrades?.hasPowerInTrial === true
     this.cutPower()
     this.#world.record(`host ${this.terms.name} boots ${how} its ${what}`)
     const result = meanwhile()

@@ -64,7 +64,7 @@ export class SimUpgrades {
   }
 
   /** The host has power and tries a revision, so its peer may be down. */
-  get isInTrial(): boolean {
+  get hasPowerInTrial(): boolean {
     return !this.#isDown && this.record.trial !== undefined
   }
 
