@@ -1,8 +1,9 @@
 /** The launcher, the bundler and the reader of bundles, in a checkout whose program is a few lines. */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { cpSync, mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
+import { PACKAGED } from '../../node/bundle.js'
 import { folderOf } from '../storage/folder.ts'
 
 const PROJECT = join(import.meta.dirname, '../..')
@@ -58,6 +59,23 @@ test('the bundle runs while it is that of the sources, and only a peer makes it'
   truncateSync(join(root, BUNDLE), 10)
   t.like(run('up'), { text: 'two…', isBundled: true })
   t.like(run('upgraded'), { text: 'two…', isBundled: true })
+})
+
+test('a bundle lacks the tables of packages that Godwit never reads', async (t) => {
+  const root = await folderOf(t)
+  mkdirSync(join(root, 'node'))
+  symlinkSync(join(PROJECT, 'node_modules'), join(root, 'node_modules'))
+  writeFileSync(join(root, 'node/main.js'), `export * from 'zod'; export * from '@libp2p/kad-dht'`)
+  execFileSync(process.execPath, ['node/packaging/bundler.ts', root], { cwd: PROJECT })
+  const bundle = readFileSync(join(root, PACKAGED), 'utf8')
+  t.true(bundle.includes('ZodError') && bundle.includes('RoutingTableRefresh'))
+  for (const [table, sample] of [
+    ['zod/v4/locales/de.js', 'Eingabe'],
+    ['@libp2p/kad-dht/dist/src/routing-table/generated-prefix-list.js', '179931'],
+  ] as const) {
+    t.true(readFileSync(join(root, 'node_modules', table), 'utf8').includes(sample), table)
+    t.false(bundle.includes(sample), table)
+  }
 })
 
 test('the status page is built from its sources without a warning, and later warnings are printed', (t) => {
