@@ -18,6 +18,12 @@ export type CoreAnswer =
   | { readonly result: unknown; readonly key: Buffer; readonly length: number }
   | { readonly error: Pick<NodeJS.ErrnoException, 'code' | 'message' | 'path'> }
 
+/**
+ * RocksDB reserves this much of the disk for each open core, and 4 MiB more. Its default of 64 MiB can take all that is left of a disk,
+ * again and again: the event of having room once more opens the journal.
+ */
+const WRITE_BUFFER_BYTES = 1024 * 1024
+
 const cores = new Map<number, Promise<Core>>()
 
 serveParent('godwit-journal', {
@@ -48,7 +54,7 @@ async function answer({ args, id, method, options, path }: CoreCall): Promise<Co
  * one writer for one start of the peer, and the data folder has a lock.
  */
 async function open(path: string, options: HypercoreOptions): Promise<Core> {
-  const storage = Core.defaultStorage(path, { allowBackup: true })
+  const storage = Core.defaultStorage(path, { allowBackup: true, writeBufferSize: WRITE_BUFFER_BYTES })
   const core = new Core(storage, options)
   try {
     await core.ready()

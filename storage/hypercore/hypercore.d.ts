@@ -33,7 +33,10 @@ declare module 'hypercore' {
   export default class Hypercore {
     /** Of a core that one key signs. */
     static key(publicKey: Uint8Array): Buffer
-    static defaultStorage(folder: string, options: { readonly allowBackup: boolean }): CoreStorage
+    static defaultStorage(
+      folder: string,
+      options: { readonly allowBackup: boolean; readonly writeBufferSize?: number },
+    ): CoreStorage
     constructor(storage: CoreStorage, options?: HypercoreOptions)
     readonly key: Buffer
     readonly length: number

@@ -109,3 +109,12 @@ test('reports a damaged older journal in its place', async (t) => {
   const outcome = await tail(second, 5)
   t.like(outcome, { ok: true, value: [{ kind: 'journal', subject: 'boot 1' }, entry] })
 })
+
+test('an open journal reserves little of its disk', async (t) => {
+  const folder = await folderOf(t)
+  const journal = opened(t, folder, 1)
+  journal.append(entry)
+  await new Promise((resolve) => journal.head(resolve))
+  const usedMiB = Number.parseInt(execFileSync('du', ['-sm', folder], { encoding: 'utf8' }))
+  t.true(usedMiB <= 8, `${usedMiB} MiB`)
+})
