@@ -91,6 +91,8 @@ export async function importImage(
           throw invalid(label, `its disk has ${bytes} bytes, not 1..${IMAGE_BYTES_MAX}`)
         const disk = { bytes, chunkBytes }
         const toRead = await chunksIn(opened.extents, disk, options)
+        // Before the first write, so that a disk with no room for even that is refused with the size.
+        options.onProgress?.(0, toRead.bytes)
         return told(await ingest({ disk, toRead, source: opened.content }, stores, confirmed))
       } finally {
         await opened.close()

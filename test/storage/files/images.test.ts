@@ -71,6 +71,7 @@ test('imports and exports a sparse disk unchanged', async (t) => {
   // Five chunks of 256 KiB, the last of them cut short by the disk's end.
   t.is(first.dataBytes, 4 * 256 * KIB + 512)
   t.is(first.newBytes, first.dataBytes)
+  t.deepEqual(seen[0], [0, first.dataBytes])
   t.deepEqual(seen.at(-1), [first.dataBytes, first.dataBytes])
 
   const out = join(folder, 'out.raw')
@@ -324,7 +325,7 @@ test('an aborted import ends with the reason', async (t) => {
   const failure = { code: 'STOPPING', peer: 'a' } as const
   const outcome = await importImage({ path, format: 'raw' }, rawReader(), stores, {
     signal: stop.signal,
-    onProgress: () => stop.abort(new GodwitError(failure)),
+    onProgress: (doneBytes) => void (doneBytes > 0 && stop.abort(new GodwitError(failure))),
   })
   t.deepEqual(outcome, { ok: false, failure })
   t.deepEqual(stores.manifests.list(), [])
