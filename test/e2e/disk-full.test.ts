@@ -1,12 +1,13 @@
 /** A data folder on a file system without room: what needs room fails with its reason, and nothing else is touched. */
-import { spawnSync } from 'node:child_process'
-import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { globSync, mkdirSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import type { ImageView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { noise } from '../noise.ts'
+import { webServer } from '../protocols/web/servers.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, vmNamed } from './guests.ts'
-import { Mesh, must, type Peer, until } from './support.ts'
+import { Mesh, must, type Peer, type Ran, until } from './support.ts'
 
 const MIB = 1024 ** 2
 const DISK_MIB = 96
@@ -54,6 +55,11 @@ if (!mounted) {
 
 /** How a command ends that met the end of the disk. */
 const FULL = { exit: 1, says: /the disk of (?!a file).* is full/ }
+/** An import looks at the room as it goes, and may see that the rest does not fit before a write fails. */
+const endOf = ({ error }: Ran): typeof FULL =>
+  error?.code === 'QUOTA'
+    ? { exit: 4, says: / are free for images on this peer: the disk is nearly full/ }
+    : FULL
 const large = join(mesh.folder, 'large.raw')
 
 test.before(async () => {
@@ -85,11 +91,7 @@ when('an import that turns out not to fit fails with its reason; the peer and it
   fill(11 * MIB)
   const [pid] = await guestsOn(crane)
   const ran = await mesh.godwit(crane, ['image', 'import', 'large', path, '-o', 'json'])
-  // On a busy host some of it is written before the room is reckoned, which then shows that the rest does not fit.
-  const met =
-    ran.error?.code === 'QUOTA'
-      ? { exit: 4, says: / are free for images on this peer: the disk is nearly full/ }
-      : FULL
+  const met = endOf(ran)
   t.is(ran.code, met.exit, ran.err)
   t.regex(ran.error?.message ?? '', met.says)
   t.true((await mesh.ask<StatusView>(crane, 'status')).ready)
@@ -100,6 +102,29 @@ when('an import that turns out not to fit fails with its reason; the peer and it
   rmSync(filler)
   must(await mesh.godwit(crane, ['image', 'import', 'large', path]))
   must(await mesh.godwit(crane, ['image', 'verify', 'large']))
+})
+
+when('a download whose disk fills up says so, and works once there is room', async (t) => {
+  // A qcow2 file is written to the disk before it is read.
+  const served = join(mesh.folder, 'served.qcow2')
+  execFileSync('qemu-img', ['convert', '-f', 'raw', '-O', 'qcow2', large, served])
+  const bytes = readFileSync(served)
+  const filled = Promise.withResolvers<void>()
+  const port = await webServer(t, (_, response) => {
+    response.writeHead(200, { 'content-length': bytes.length }).write(bytes.subarray(0, MIB))
+    void filled.promise.then(() => response.end(bytes.subarray(MIB)))
+  })
+  const command = ['image', 'import', 'served', `http://127.0.0.1:${port}/served.qcow2`, '-o', 'json']
+  const running = mesh.godwit(crane, command)
+  await until('the download to begin', () => globSync('**/coming/*/content', { cwd: disk }).length > 0)
+  fill(4 * MIB)
+  filled.resolve()
+  const ran = await running
+  rmSync(filler)
+  const met = endOf(ran)
+  t.is(ran.code, met.exit, ran.err)
+  t.regex(ran.error?.message ?? '', met.says)
+  must(await mesh.godwit(crane, command))
 })
 
 when('a VM cannot leave a full disk; the refusal says so, and its guest runs on', async (t) => {
