@@ -5,11 +5,12 @@ import { play } from './play.ts'
 import { simulated } from './simulated.ts'
 import { longSerial } from '../tier.ts'
 
-/** Variants of actions that stay in `npm test`. */
-const LONG_ONLY = /^(warm|auto) move|^(cold|cancelled) move inside|^batch|^drain./
+/** Moves take most of the time, so one stands for the others in `npm test`. CI runs all, as `test:pairs`. */
+const isLongOnly = (action: string): boolean =>
+  /\bmove|^drain./.test(action) && !action.startsWith('live move to another site')
 
 for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
-  (LONG_ONLY.test(action) ? longSerial : test.serial)(action, async (t) => {
+  (isLongOnly(action) ? longSerial : test.serial)(action, async (t) => {
     const faults = await simulated((stage) => play(stage, cases))
     t.is(faults.length, 0, faults.join('\n'))
   })
