@@ -5,7 +5,11 @@
 import { extname } from 'node:path'
 import { openBundle } from './bundle.js'
 
-const THREADS = ['storage/files/pack-worker', 'migration/live/codec-worker', 'migration/gateway/thread']
+const THREADS = [
+  'storage/files/workers/pack-worker',
+  'migration/live/codec-worker',
+  'migration/gateway/thread',
+]
 
 const modules = [
   ...(openBundle() ?? []),

@@ -1,6 +1,6 @@
 /**
  * The path that stands for a stream of a command, or for a file of the machine where the command was typed. Whoever opens it connects to
- * a unix socket of this host (files/pipe-source.ts):
+ * a unix socket of this host (files/import/pipe-source.ts):
  *
  *   pipe+unix:///?socket=PATH&bytes=SIZE&name=FILE
  *

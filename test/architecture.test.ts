@@ -337,5 +337,5 @@ test('processes end through protocols/exit.ts, because process.exit can hang', (
     (file) => !file.startsWith('test/') && /process\.exit\(/.test(readFileSync(join(root, file), 'utf8')),
   )
   // In a thread it ends only that thread.
-  t.deepEqual(callers.toSorted(), ['protocols/exit.ts', 'storage/files/thread.ts'])
+  t.deepEqual(callers.toSorted(), ['protocols/exit.ts', 'storage/files/workers/thread.ts'])
 })

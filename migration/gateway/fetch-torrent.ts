@@ -19,9 +19,9 @@ import type { Magnet } from '../torrent/magnet.ts'
 import { chooseFile, type Metainfo, parseMetainfo, pieceCount } from '../torrent/metainfo.ts'
 import { nextChunks } from '../torrent/chunk-window.ts'
 import { closeClient, openClient, type Torrent, type TorrentOptions } from '../webtorrent/client.ts'
-import { rateLimiters } from '../../storage/files/outside-rate.ts'
+import { rateLimiters } from '../../storage/files/import/outside-rate.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
-import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { openPieceStore, readChunks } from './piece-store.ts'
 
 export type TorrentRequest = IntakeTerms & {

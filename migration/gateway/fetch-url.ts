@@ -25,9 +25,9 @@ import { SettingError } from '../../protocols/web/proxies.ts'
 import { describeError } from '../../protocols/web/request.ts'
 import { chunkLength } from '../../storage/images/manifest.ts'
 import type { Report } from './fetch-torrent.ts'
-import { RateLimiter } from '../../storage/files/outside-rate.ts'
+import { RateLimiter } from '../../storage/files/import/outside-rate.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
-import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { type Answer, requestUrl } from './web-request.ts'
 
 export type UrlRequest = IntakeTerms & { readonly source: string; readonly folder: string }

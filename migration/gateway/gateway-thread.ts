@@ -1,8 +1,8 @@
 /** The peer's end of a gateway thread: starts it, checks that it answers, and ends it when it does not. */
 import { GodwitError } from '../../protocols/errors.ts'
 import { GATEWAY_SILENCE_MS } from '../../protocols/limits.ts'
-import type { Handlers } from '../../storage/files/thread-calls.ts'
-import { Thread } from '../../storage/files/thread.ts'
+import type { Handlers } from '../../storage/files/workers/thread-calls.ts'
+import { Thread } from '../../storage/files/workers/thread.ts'
 
 /** webtorrent takes 30 MiB, and the hashes of 400,000 pieces as much. Buffers are limited elsewhere. */
 const HEAP_MIB = 192

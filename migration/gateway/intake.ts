@@ -14,7 +14,7 @@ import type { ContainerTerms } from '../../storage/images/container-source.ts'
 import type { ImageFormat } from '../../storage/images/image-reader.ts'
 import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS } from './ledger.ts'
-import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { CONTENT, openFileSink, openStoreSink, type Sink } from './sink.ts'
 
 /** File in an import's folder that names its source for the operator. */

@@ -1,5 +1,5 @@
 /**
- * Stores piece hashes that an import computes (storage/files/ingest.ts), so that publishing the image does not read it
+ * Stores piece hashes that an import computes (storage/files/import/ingest.ts), so that publishing the image does not read it
  * again. One file for each image, with 20 bytes for each piece. Only for images whose pieces are single chunks; the
  * pieces of larger images are hashed when they are published.
  */

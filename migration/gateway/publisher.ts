@@ -4,8 +4,8 @@ import type { Manifest } from '../../storage/images/manifest.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'
 import type { PublicationStatus, Publication } from '../torrent/gateway.ts'
 import { startGatewayThread } from './gateway-thread.ts'
-import type { CallResult, Handlers } from '../../storage/files/thread-calls.ts'
-import type { Thread } from '../../storage/files/thread.ts'
+import type { CallResult, Handlers } from '../../storage/files/workers/thread-calls.ts'
+import type { Thread } from '../../storage/files/workers/thread.ts'
 import type { SeedFigures, SeedTerms } from './seed.ts'
 
 type ReadChunk = (manifest: Manifest, index: number) => Promise<CallResult>

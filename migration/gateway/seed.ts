@@ -8,8 +8,8 @@ import { chunkLength } from '../../storage/images/manifest.ts'
 import type { Listen } from '../torrent/gateway.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'
 import { type Client, closeClient, openClient, printListen, type Torrent } from '../webtorrent/client.ts'
-import { type RateLimiters, rateLimiters } from '../../storage/files/outside-rate.ts'
-import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
+import { type RateLimiters, rateLimiters } from '../../storage/files/import/outside-rate.ts'
+import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { openPieceStore, readChunks } from './piece-store.ts'
 
 export type SeedTerms = {

@@ -10,7 +10,7 @@ import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { pack, unpackSync } from '../../storage/images/chunk-content.ts'
 import { chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS, Ledger } from './ledger.ts'
-import { type ThreadCalls, ownCopy } from '../../storage/files/thread-calls.ts'
+import { type ThreadCalls, ownCopy } from '../../storage/files/workers/thread-calls.ts'
 import { isZeros } from '../../storage/zeros.ts'
 
 export type Sink = {

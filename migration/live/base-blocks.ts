@@ -4,7 +4,7 @@
  */
 import { openSync, readSync } from 'node:fs'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
-import { differenceOf } from '../../storage/files/image-difference.ts'
+import { differenceOf } from '../../storage/files/export/image-difference.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'

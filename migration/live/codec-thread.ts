@@ -3,7 +3,7 @@
  * must not run on a peer's main thread. It asks this thread for chunks of the images, because the chunk store is here.
  */
 import { setFlagsFromString } from 'node:v8'
-import { Thread } from '../../storage/files/thread.ts'
+import { Thread } from '../../storage/files/workers/thread.ts'
 import type { Call, CodecKind, WorkerOrder } from './codec-worker.ts'
 import type { CodecOrder, GuestDecoder, GuestEncoder, Remote } from './guest-codec.ts'
 import { handOver } from './hand-over.ts'

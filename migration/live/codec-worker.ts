@@ -5,7 +5,7 @@
 import { promisify } from 'node:util'
 import { zstdCompress } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
-import { callAndWait, serve, threadData } from '../../storage/files/thread.ts'
+import { callAndWait, serve, threadData } from '../../storage/files/workers/thread.ts'
 import { joinFrame, LEVEL, packing } from '../ram/frame.ts'
 import { baseReader } from './base-blocks.ts'
 import { type CodecOrder, GuestDecoder, GuestEncoder, UNPACKED } from './guest-codec.ts'

@@ -1,6 +1,6 @@
 /** Runs a program that an operator has named: without a shell, for a bounded time, and with bounded output. */
 import { existsSync } from 'node:fs'
-import { lastLine, runToEnd } from '../../storage/files/subprocess.ts'
+import { lastLine, runToEnd } from '../../storage/files/workers/subprocess.ts'
 
 const RUN_MS = 30_000
 /** Enough for a last line. */

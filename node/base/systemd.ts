@@ -4,7 +4,7 @@
  *   starting ──notifyReady──▶ active: `systemctl start` returns ──endUnit──▶ inactive, until an operator starts it
  */
 import { readFileSync } from 'node:fs'
-import { outputOf } from '../../storage/files/subprocess.ts'
+import { outputOf } from '../../storage/files/workers/subprocess.ts'
 
 /** Systemd answers at once. */
 const SYSTEMD_MS = 5_000

@@ -5,11 +5,11 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { stringify } from 'yaml'
-import { writeWhole } from '../../storage/files/durable.ts'
+import { writeWhole } from '../../storage/files/system/durable.ts'
 import type { Read, Typed } from '../base/config/config.ts'
 import { CONFIG_KEYS, defaultConfigFile, type Flags, type Key, nested } from '../base/config/config-keys.ts'
 import type { Io } from './invocation.ts'
-import { makeFolder } from '../../storage/files/folders.ts'
+import { makeFolder } from '../../storage/files/system/folders.ts'
 
 /** `up` reads the name from the data folder. */
 const KEPT_ELSEWHERE: ReadonlySet<Key> = new Set(['name'])

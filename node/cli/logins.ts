@@ -5,7 +5,7 @@
 import { chmodSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { makeFolder } from '../../storage/files/folders.ts'
+import { makeFolder } from '../../storage/files/system/folders.ts'
 import type { Place } from '../features/mesh/operators.ts'
 import { usage } from './failures.ts'
 import type { Io } from './invocation.ts'

@@ -1,6 +1,6 @@
 /**
  * Passes standard input to the peer, or what it sends to standard output, over a unix socket of this command
- * (storage/files/pipe-frames.ts). The peer opens it like a file, so it sees the same folders as this command.
+ * (storage/files/import/pipe-frames.ts). The peer opens it like a file, so it sees the same folders as this command.
  *
  * A peer at another machine names a socket of its own, and passes on what comes over a connection (node/endpoints/control/operators.ts).
  */
@@ -12,12 +12,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { framed, unframed } from '../../storage/files/pipe-frames.ts'
+import { framed, unframed } from '../../storage/files/import/pipe-frames.ts'
 import { pipePath, withFile } from '../../storage/pipe-path.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
 import { remoteOf } from './socket-path.ts'
-import type { Parts } from '../../storage/files/byte-stream.ts'
+import type { Parts } from '../../storage/files/import/byte-stream.ts'
 
 /** Calls `run` with the path under which the peer reads this command's standard input. */
 export function withInput(session: Session, run: (path: string) => Promise<number>): Promise<number> {

@@ -5,11 +5,16 @@
 import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { type Done, must } from '../../protocols/outcome.ts'
-import type { SourceTerms } from '../../storage/files/image-source.ts'
-import { verifyImage } from '../../storage/files/export.ts'
-import { exportImage } from '../../storage/files/image-stream.ts'
+import type { SourceTerms } from '../../storage/files/import/image-source.ts'
+import { verifyImage } from '../../storage/files/export/export.ts'
+import { exportImage } from '../../storage/files/export/image-stream.ts'
 import type { PieceHashes } from '../../migration/gateway/piece-hashes.ts'
-import { importImage, type Ingested, type Stores, type ImportOptions } from '../../storage/files/ingest.ts'
+import {
+  importImage,
+  type Ingested,
+  type Stores,
+  type ImportOptions,
+} from '../../storage/files/import/ingest.ts'
 import { answer, toPromise } from '../../storage/images/answer-promise.ts'
 import type { BlockLists } from '../../storage/images/block-lists.ts'
 import type { ExportFormat, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'

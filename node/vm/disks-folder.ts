@@ -1,4 +1,4 @@
-/** Messages for a host whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/folder-id.ts). */
+/** Messages for a host whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/disks/folder/folder-id.ts). */
 import type { Failure } from '../../protocols/errors.ts'
 
 /** Follows the name of the host. */

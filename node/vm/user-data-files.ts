@@ -4,7 +4,7 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import { PARTIAL, writeWhole } from '../../storage/files/durable.ts'
+import { PARTIAL, writeWhole } from '../../storage/files/system/durable.ts'
 import { answer } from '../../storage/images/answer-promise.ts'
 
 export type UserDataFiles = {

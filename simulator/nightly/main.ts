@@ -12,7 +12,7 @@ import { Thread } from '../batch.ts'
 import { type Fault, shrunk, walk } from './night.ts'
 import { SUBJECTS } from './subjects.ts'
 import { summary } from './summary.ts'
-import { makeFolder } from '../../storage/files/folders.ts'
+import { makeFolder } from '../../storage/files/system/folders.ts'
 
 /** Seeds of one day: more than any night runs of one subject, so that each night has new ones. */
 const SEEDS_A_DAY = 10_000

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import aws4 from 'aws4'
 import { webSettings } from '../../protocols/web/host-settings.ts'
 import { describeError, request } from '../../protocols/web/request.ts'
-import type { RateLimiters } from '../files/outside-rate.ts'
+import type { RateLimiters } from '../files/import/outside-rate.ts'
 import type { Login } from './backups.ts'
 import { OBJECT_BYTES_MAX, unusable } from './objects.ts'
 

@@ -1,5 +1,5 @@
 /** Reads chunks with the bases of their patches (storage/images/patch.ts). */
-import { inWorker } from '../files/pack-pool.ts'
+import { inWorker } from '../files/workers/pack-pool.ts'
 import type { Chain } from '../images/patch.ts'
 import type { Blob } from './blob-table.ts'
 import type { Index } from './pack-index.ts'

@@ -7,7 +7,7 @@ import { link, mkdir, open, readdir, readFile, realpath, rename, rm, stat, unlin
 import { randomBytes } from 'node:crypto'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
-import { exists, fileFailure, PARTIAL, syncFolder, writeWhole } from '../files/durable.ts'
+import { exists, fileFailure, PARTIAL, syncFolder, writeWhole } from '../files/system/durable.ts'
 import {
   damaged,
   DISK_IS_FULL,

@@ -8,7 +8,7 @@ import { closeSync, openSync, readSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, stat, statfs, utimes, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { PARTIAL } from '../files/durable.ts'
+import { PARTIAL } from '../files/system/durable.ts'
 import type { Table } from './blob-table.ts'
 
 /** `tableAt` stays valid while its result is in use. `content` is for one reading, and not to be kept. */

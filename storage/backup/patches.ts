@@ -3,7 +3,7 @@
  *
  * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
  */
-import { inWorker } from '../files/pack-pool.ts'
+import { inWorker } from '../files/workers/pack-pool.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
 import type { Chain } from '../images/patch.ts'
 import { isZeroHash } from '../images/runs.ts'

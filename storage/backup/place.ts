@@ -7,7 +7,7 @@
 import { mkdir, readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
-import { writeWhole } from '../files/durable.ts'
+import { writeWhole } from '../files/system/durable.ts'
 import type { Login, Opened, Opening, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'

@@ -7,7 +7,7 @@
  * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were written.
  */
 import { contentOf } from '../../protocols/points.ts'
-import { WORKERS } from '../files/pack-pool.ts'
+import { WORKERS } from '../files/workers/pack-pool.ts'
 import { pack } from '../images/chunk-content.ts'
 import { groupCount, HASH_BYTES, PART_BYTES } from '../images/merkle.ts'
 import type { Order, Task } from './backups.ts'

@@ -6,7 +6,7 @@
  * Invariant: a pack is deleted only after all that is needed of it was written to another and read back. Nothing is deleted if a record,
  * a group or a part cannot be read, because what it needs is not known; nor if a second list has a record that was not read.
  */
-import { PARTIAL } from '../files/durable.ts'
+import { PARTIAL } from '../files/system/durable.ts'
 import type { Task } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
 import { type Lock, lockToSweep, type Owner } from './locks.ts'

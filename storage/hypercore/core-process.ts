@@ -3,7 +3,7 @@ import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import Core, { type HypercoreOptions } from 'hypercore'
 import { exit } from '../../protocols/exit.ts'
-import { serveParent } from '../files/child.ts'
+import { serveParent } from '../files/workers/child.ts'
 
 export type Method = Exclude<keyof Core, 'key' | 'length'>
 /** A core that is not open in this process is opened first. */

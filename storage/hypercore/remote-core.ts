@@ -8,7 +8,7 @@
  */
 import type Hypercore from 'hypercore'
 import type { HypercoreOptions } from 'hypercore'
-import { Child } from '../files/child.ts'
+import { Child } from '../files/workers/child.ts'
 import type { CoreAnswer, CoreCall, Method } from './core-process.ts'
 
 const PROGRAM = new URL('core-process.ts', import.meta.url)

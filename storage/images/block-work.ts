@@ -1,6 +1,6 @@
 /**
  * Port: CPU work on blocks, away from the main thread where that is possible. Implemented by
- * storage/files/block-work.ts.
+ * storage/files/workers/block-work.ts.
  *
  * Chunks are given as stored frames; one whose content does not match its id fails with CHUNK_CORRUPT. The caller must
  * not use buffers of contents and literals after the call.

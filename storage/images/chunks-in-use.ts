@@ -20,7 +20,7 @@ type Loss = { readonly why: unknown }
 
 export class ChunksInUse {
   #epoch = 0
-  /** A merge of an overlay counts as one (storage/files/in-place.ts). */
+  /** A merge of an overlay counts as one (storage/files/in-place/in-place.ts). */
   #collections = 0
   /** Number of open holds by the epoch in which they started; oldest first. */
   readonly #openHolds = new Map<number, number>()

@@ -3,7 +3,7 @@
  * image's name is the Merkle root (merkle.ts), so a name verifies a manifest, and a manifest verifies each chunk.
  *
  * A terabyte has 128 MiB of hashes, so they are read a part at a time: from a file through a cache that all manifests
- * of a peer share (storage/files/manifest-file.ts), or from memory for small images.
+ * of a peer share (storage/files/manifests/manifest-file.ts), or from memory for small images.
  */
 import { GodwitError } from '../../protocols/errors.ts'
 import {

@@ -20,7 +20,7 @@ const VM_LIST: Uses = {
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
-  'storage/{pipe-path,zeros,images/image-reader,files/{byte-stream,durable,holes,pipe-frames}}.ts':
+  'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,holes}}}.ts':
     'commands that name files',
   '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
   'node/reconcile/stop-order.ts': 'the row of vm failover',
@@ -48,7 +48,7 @@ const IDLE_PEER: Uses = {
     'any peer may be asked to relay; the adapter is loaded then',
   '{node/features/networks/routing,protocols/cards}':
     'any peer passes on where the addresses of networks are',
-  'storage{,/files,/hypercore,/images,/level}': 'the data folder',
+  'storage{,/files/!(containers),/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,peer-backups,local-images,objects}.ts':
     'the port, without the code of its processes',
   'node{,/parts,/toolkit,/toolkit/jobs,/features}': 'the peer itself, its runners, and the list of features',
@@ -59,7 +59,7 @@ const IDLE_PEER: Uses = {
   'node/api/scopes/mesh-commands.ts': 'any peer checks any proposal',
   'node/{api,api/signers,rpc,rpc/operations,endpoints/status}': 'any peer checks any request',
   'node/observation/alerts/{services,targets}.ts': 'checks the configuration of alerts',
-  'node/{reconcile,features/vms/health,drivers,drivers/{common,guest-access,network,qemu,qemu/*}}':
+  'node/{reconcile,features/vms/health,drivers,drivers/{common,guest-access,network,qemu,qemu/*,qemu/disks/*}}':
     'finds its guests at the start, and watches them',
   'node/drivers/container/{driver,needs}.ts': 'what it has for containers, and the port without its adapter',
   'node/drivers/network/linux/{needs,programs,routers-on-demand}.ts':

@@ -8,7 +8,7 @@ import { rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ChunkId } from '../../protocols/ids.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
-import { openChunkStore, type FileChunkStore } from '../../storage/files/chunk-store.ts'
+import { openChunkStore, type FileChunkStore } from '../../storage/files/chunks/chunk-store.ts'
 import { pack } from '../../storage/images/chunk-content.ts'
 import { outcomeOf, realUntil } from '../contracts/until.ts'
 

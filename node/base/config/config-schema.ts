@@ -17,7 +17,7 @@ import {
 } from '../../../protocols/limits.ts'
 import { parseDays, parseRate, parseTime, type Rule } from '../../../protocols/rate/schedule.ts'
 import { keyInLine } from '../../../protocols/signatures.ts'
-import { PLAIN } from '../../../storage/files/frame-keys.ts'
+import { PLAIN } from '../../../storage/files/chunks/frame-keys.ts'
 import { type Key, nested } from './config-keys.ts'
 import { interfaceName } from './interface-name.ts'
 import { parseBudget, parseBytes, parseQuota } from './quota.ts'

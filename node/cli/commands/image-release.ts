@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { checksumOf } from '../../../storage/files/checksum.ts'
+import { checksumOf } from '../../../storage/files/import/checksum.ts'
 import { packRelease } from '../../drivers/common/release-archive.ts'
 import { usage } from '../failures.ts'
 import { readByPeer } from '../named-files.ts'

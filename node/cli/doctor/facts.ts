@@ -27,7 +27,7 @@ import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
 import { installedFirmware } from '../../drivers/qemu/firmware.ts'
 import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
-import { lastLine, outputOf } from '../../../storage/files/subprocess.ts'
+import { lastLine, outputOf } from '../../../storage/files/workers/subprocess.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
 import { mayHaveJoinFiles } from '../boxes/join-files.ts'
 

@@ -1,8 +1,8 @@
 /** Reads what vzdump writes: the VMA of a VM, and the tar archive of a container. */
 import { Readable } from 'node:stream'
 import { CONTAINER_BYTES_MAX } from '../../../protocols/limits.ts'
-import { ByteStream } from '../../../storage/files/byte-stream.ts'
-import { membersOf } from '../../../storage/files/tar.ts'
+import { ByteStream } from '../../../storage/files/import/byte-stream.ts'
+import { membersOf } from '../../../storage/files/import/tar.ts'
 import { HEAD_BYTES } from '../../../storage/images/file-kinds.ts'
 import { MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 import { proxmoxContainer, ROOT_FILE } from '../../vm/imports/proxmox-container.ts'

@@ -1,7 +1,7 @@
 /** Tells by its first bytes what `vm import` was given, and reads no more of it than its description. */
 import { stat } from 'node:fs/promises'
 import { basename, dirname, join, parse, resolve } from 'node:path'
-import { ByteStream } from '../../../storage/files/byte-stream.ts'
+import { ByteStream } from '../../../storage/files/import/byte-stream.ts'
 import { HEAD_BYTES, inspect } from '../../../storage/images/file-kinds.ts'
 import { type ForeignDisk, type ForeignVm, refuse } from '../../vm/imports/foreign-vm.ts'
 import { libvirtVm } from '../../vm/imports/libvirt.ts'

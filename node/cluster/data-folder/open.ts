@@ -9,7 +9,7 @@ import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { key } from '../../../storage/keyspace.ts'
 import { type LevelStore, openStore, type Reader } from '../../../storage/level/store.ts'
 import { identity, type Identity } from '../../../storage/records.ts'
-import { makeFolder } from '../../../storage/files/folders.ts'
+import { makeFolder } from '../../../storage/files/system/folders.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 
 export const FORMAT = 1

@@ -6,12 +6,12 @@ import { readdirSync, readFileSync, realpathSync, statfsSync, statSync } from 'n
 import { dirname, join } from 'node:path'
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import { fileFailure, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { fileFailure, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
 import { type Facts, type Identity, type Position, position } from '../../../storage/records.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
 import type { MarkPort } from './binding.ts'
 import type { FoundMark } from './binding-check.ts'
-import { makeFolder } from '../../../storage/files/folders.ts'
+import { makeFolder } from '../../../storage/files/system/folders.ts'
 import { textOf } from '../../base/files.ts'
 
 type Place = { readonly dataDir: string; readonly markDir: string }

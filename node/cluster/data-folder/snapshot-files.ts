@@ -3,8 +3,8 @@
  * only.
  */
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import { fileFailure, writeWhole } from '../../../storage/files/durable.ts'
-import { sendFile } from '../../../storage/files/pipe-source.ts'
+import { fileFailure, writeWhole } from '../../../storage/files/system/durable.ts'
+import { sendFile } from '../../../storage/files/import/pipe-source.ts'
 
 export type SnapshotFiles = { save(path: string, bytes: Uint8Array, done: Done<void>): void }
 

@@ -4,7 +4,7 @@
  * they are found again in whichever file they are.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
-import { exists } from '../../../storage/files/durable.ts'
+import { exists } from '../../../storage/files/system/durable.ts'
 import type { LogPart } from '../guest-port.ts'
 import { readPart } from './host-files.ts'
 import type { MachineFolder } from './machine-folder.ts'

@@ -15,8 +15,8 @@ import { mkdir, open, readdir, readlink, rename, rm, statfs, symlink } from 'nod
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { exists, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
-import type { Mount } from '../../../storage/files/mount.ts'
+import { exists, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
+import type { Mount } from '../../../storage/files/system/mount.ts'
 import type { PoolState } from '../disks.ts'
 import { readJson } from './host-files.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
@@ -113,7 +113,7 @@ export class Pool implements Mount {
     return !this.#terms.isNamed
   }
 
-  /** As of a `FolderId` (../qemu/folder-id.ts), like the next three. */
+  /** As of a `FolderId` (../qemu/disks/folder/folder-id.ts), like the next three. */
   get isUnknown(): boolean {
     return this.#fault !== undefined
   }

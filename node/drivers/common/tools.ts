@@ -3,7 +3,7 @@ import type { SpawnOptionsWithoutStdio } from 'node:child_process'
 import { existsSync, statSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { lastLine, runToEnd, startProgram } from '../../../storage/files/subprocess.ts'
+import { lastLine, runToEnd, startProgram } from '../../../storage/files/workers/subprocess.ts'
 
 /** Each tool with the Debian package that contains it. */
 const PACKAGES = {

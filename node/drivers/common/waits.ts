@@ -70,7 +70,7 @@ export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   }
 }
 
-/** By VM. A merge changes the files of its disks in the same turns (qemu/merging/). */
+/** By VM. A merge changes the files of its disks in the same turns (qemu/disks/merging/). */
 export type Starts = <T>(vm: string, work: () => Promise<T>) => Promise<T>
 
 /** As `turns`, with a queue for each key that has work. */

@@ -10,7 +10,7 @@ import { runProgram } from '../../base/program.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { unlessAborted } from '../common/waits.ts'
 import type { Taken } from '../moment.ts'
-import type { Turn } from '../qemu/capture-turns.ts'
+import type { Turn } from '../qemu/disks/captures/capture-turns.ts'
 import { meet } from '../qemu/hold.ts'
 import { freeze, freezerOf, isFrozen } from './groups.ts'
 

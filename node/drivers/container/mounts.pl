@@ -152,7 +152,7 @@ $STEP{changes} = sub {
 $STEP{disk} = sub { $labels[$_[0]] = mount_ext4(@_) };
 
 # The root of one member, from the image in $slot and its folder $own of disk 1. Once for each $emptying, it loses its changes outside
-# @volumes (qemu/disk-folder/emptying.ts). With $is_whole, folders of the image can be renamed, and its hard links stay one file.
+# @volumes (qemu/disks/folder/emptying.ts). With $is_whole, folders of the image can be renamed, and its hard links stay one file.
 $STEP{root} = sub {
   my ($slot, $bundle, $own, $is_whole, $emptying, @volumes) = @_;
   my ($image, $home) = ("disks/$slot", "disks/1/$own");

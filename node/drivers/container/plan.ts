@@ -14,7 +14,7 @@ import { type Groups, HYBRID } from './groups.ts'
 import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
 
-/** `emptying`: as in qemu/disk-folder/emptying.ts. */
+/** `emptying`: as in qemu/disks/folder/emptying.ts. */
 export type Planned = Member & { readonly command: ContainerProcess; readonly emptying: string }
 
 type Terms = {

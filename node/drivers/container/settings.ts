@@ -10,7 +10,7 @@ import { IMAGE_SLOT } from '../../vm/runtimes.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
 import type { Disks } from '../disks.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
-import { openOverlay } from '../qemu/overlays.ts'
+import { openOverlay } from '../qemu/disks/files/overlays.ts'
 
 export type SettingsStores = Parameters<typeof readSettings>[0]
 

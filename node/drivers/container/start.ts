@@ -38,7 +38,7 @@ import type { OnProgress, WorkInProgress } from '../common/work.ts'
 import { LOCK_SECONDS } from '../qemu/guest-start.ts'
 import { hasDirectIo } from '../qemu/launch.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
-import { servedAmong } from '../qemu/served-disks.ts'
+import { servedAmong } from '../qemu/disks/files/served-disks.ts'
 import { type Card, networkCard, userCard } from './cards.ts'
 import { homeOf } from './container.ts'
 import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
@@ -49,7 +49,7 @@ import { checkRoom } from './room.ts'
 import { foldersOf } from '../../vm/container-folders.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
-import { emptyingOf } from '../qemu/disk-folder/emptying.ts'
+import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
 
 /** Without a byte read or written by CHECKERS, which take hours for a large volume and should not be interrupted. */
 const STALL_MS = 1_800_000

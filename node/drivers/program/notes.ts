@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { epoch } from '../../../protocols/epoch.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { boolean, type Of, record } from '../../../protocols/shape.ts'
-import { PARTIAL, writeWhole } from '../../../storage/files/durable.ts'
+import { PARTIAL, writeWhole } from '../../../storage/files/system/durable.ts'
 import { specText } from '../../state/vm-spec.ts'
 import { turnsByKey } from '../common/waits.ts'
 

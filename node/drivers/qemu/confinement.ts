@@ -30,7 +30,7 @@ import { basename, dirname, join } from 'node:path'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { type Confinement, type MachineFolder, socketFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
-import { chainUnder } from './overlay-header.ts'
+import { chainUnder } from './disks/files/overlay-header.ts'
 import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
 import { lastErrorLine, programsOf, runTool } from '../common/tools.ts'
 

@@ -1,11 +1,11 @@
-/** QEMU as a driver (node/drivers/driver.ts). In the data folder it has `machines/` (machine-folder.ts) and `disks/` (disks.ts). */
+/** QEMU as a driver (node/drivers/driver.ts). In the data folder it has `machines/` (machine-folder.ts) and `disks/` (disks/disks.ts). */
 import { join } from 'node:path'
 import { openMigrationStreams } from '../../../migration/live/migration-streams.ts'
-import { openBases } from '../../../storage/files/bases.ts'
+import { openBases } from '../../../storage/files/bases/bases.ts'
 import type { Driver } from '../driver.ts'
 import { hostAbilities } from './abilities.ts'
-import type { FoldersOptions } from './disk-folder/folders.ts'
-import { openDisks } from './disks.ts'
+import type { FoldersOptions } from './disks/folder/folders.ts'
+import { openDisks } from './disks/disks.ts'
 import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'

@@ -8,7 +8,7 @@ import { mkdir, open, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
-import { exists, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { exists, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
 import { packState, unpackState } from '../../vm/firmware-state.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 

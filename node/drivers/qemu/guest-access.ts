@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { outputOf } from '../../../storage/files/subprocess.ts'
+import { outputOf } from '../../../storage/files/workers/subprocess.ts'
 import type {
   CommandResult,
   ConsoleWire,

@@ -1,5 +1,5 @@
 /** Whether this host's clock is right, as far as the host knows. */
-import { outputOf } from '../../../storage/files/subprocess.ts'
+import { outputOf } from '../../../storage/files/workers/subprocess.ts'
 
 /** timedatectl starts a service for its answer. */
 const ASK_MS = 10_000

@@ -16,11 +16,11 @@ import { writeSpec } from '../../vm/stored-spec.ts'
 import type { Machine } from '../guests.ts'
 import { macOf } from '../../vm/mac.ts'
 import { lendBase } from './confinement.ts'
-import { nodesOf, topOf } from './dirty-bitmaps.ts'
-import type { OpenDisks } from './disk-folder/vm-disks.ts'
-import type { QemuDisks } from './disks.ts'
+import { nodesOf, topOf } from './disks/captures/dirty-bitmaps.ts'
+import type { OpenDisks } from './disks/folder/vm-disks.ts'
+import type { QemuDisks } from './disks/disks.ts'
 import { wrongState } from '../common/failures.ts'
-import type { RunningGuest } from './frozen-disks.ts'
+import type { RunningGuest } from './disks/captures/frozen-disks.ts'
 import type { Guest } from './guest.ts'
 import { hasAgent } from './hold.ts'
 import { bringOnline, grow } from './hot-growth.ts'
@@ -80,7 +80,7 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
 
     async replace(slot, path, base) {
       const nodes = (await nodesOf(qmp)).map((each) => each['node-name'])
-      // served-disks.ts would put the old base under the new disk.
+      // disks/files/served-disks.ts would put the old base under the new disk.
       if (nodes.includes(`disk${slot}-served`))
         throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
       const id = driveOf(plugs, slot)

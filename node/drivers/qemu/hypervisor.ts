@@ -36,7 +36,7 @@ import type { Taps } from '../network/taps.ts'
 import { removeGroup } from '../common/control-group.ts'
 import { withReachableBits } from './engine.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
-import type { RunningGuest } from './frozen-disks.ts'
+import type { RunningGuest } from './disks/captures/frozen-disks.ts'
 import { watchTpm } from './firmware-files.ts'
 import { Guest } from './guest.ts'
 import { wasTerminated } from '../common/keeper.ts'
@@ -52,7 +52,7 @@ import {
   type MachineFolder,
   type MachineRecord,
 } from '../common/machine-folder.ts'
-import type { Stores } from '../../../storage/files/ingest.ts'
+import type { Stores } from '../../../storage/files/import/ingest.ts'
 import { expectedMemory, resumeGuest } from './saved-memory.ts'
 import { WorkInProgress } from '../common/work.ts'
 import { HostQemu } from './host-qemu.ts'

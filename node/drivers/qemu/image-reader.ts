@@ -18,7 +18,7 @@ import type {
 } from '../../../storage/images/image-reader.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import { STATE_ZERO } from '../../../storage/nbd/wire.ts'
-import { ALLOCATION } from './zeros.ts'
+import { ALLOCATION } from './disks/captures/zeros.ts'
 import { openExport } from './nbd-export.ts'
 import { runTool } from '../common/tools.ts'
 

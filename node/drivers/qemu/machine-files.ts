@@ -2,7 +2,7 @@
 import { mkdir, realpath, stat, truncate, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { exists, writeWhole } from '../../../storage/files/durable.ts'
+import { exists, writeWhole } from '../../../storage/files/system/durable.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
 import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
@@ -38,7 +38,7 @@ export async function createMachineFiles(folder: MachineFolder, machine: QemuMac
 
 /**
  * The guest changes its firmware variables, so they are copied from the template once. They are beside its disks, and stay,
- * move and end with them (disks.ts). Older versions kept them in the machine folder.
+ * move and end with them (disks/disks.ts). Older versions kept them in the machine folder.
  */
 async function createFirmware(
   folder: MachineFolder,

@@ -12,7 +12,7 @@
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
-import type { ImageContent } from '../../../storage/files/image-content.ts'
+import type { ImageContent } from '../../../storage/files/export/image-content.ts'
 import { LayoutWriter, weave } from '../../../migration/ram/layout.ts'
 import { PageStream } from '../../../migration/ram/page-stream.ts'
 

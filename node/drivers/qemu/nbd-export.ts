@@ -5,7 +5,7 @@
 import { mkdtemp, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { GodwitError } from '../../../protocols/errors.ts'
-import { PARTIAL } from '../../../storage/files/durable.ts'
+import { PARTIAL } from '../../../storage/files/system/durable.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import { spawnTool, toolMissing } from '../common/tools.ts'
 import { idle, waitFor } from '../common/waits.ts'

@@ -5,7 +5,7 @@
 import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
-import { nodesOf, topOf } from './dirty-bitmaps.ts'
+import { nodesOf, topOf } from './disks/captures/dirty-bitmaps.ts'
 import { freeBytes } from '../common/host-files.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'

@@ -4,7 +4,7 @@
  *
  *   the command asks for a path ──file──▶ this peer names a socket of this host ──▶ the command passes that on as the path
  *
- * so the peer opens it like standard input (storage/files/pipe-source.ts). No other path of the host is accepted from them.
+ * so the peer opens it like standard input (storage/files/import/pipe-source.ts). No other path of the host is accepted from them.
  */
 import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'

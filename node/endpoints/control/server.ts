@@ -33,7 +33,7 @@ import {
   STREAMS_MAX,
 } from './protocol.ts'
 import { giveToGroup, shareWithGroup } from './socket-group.ts'
-import { makeFolder } from '../../../storage/files/folders.ts'
+import { makeFolder } from '../../../storage/files/system/folders.ts'
 
 export type ControlServer = {
   /** Refuses new requests, and still answers earlier ones. */

@@ -10,7 +10,7 @@ import {
   refusal,
   savedImageTagged,
 } from '../../images/oci.ts'
-import type { ByteStream, Parts } from '../byte-stream.ts'
+import type { ByteStream, Parts } from '../import/byte-stream.ts'
 import { copy, copyTar } from './checked-tar.ts'
 import { digestOf, findManifest, OWN_ARCH, readBlob, type Unpacked, unpackLayers } from './layers.ts'
 import { readInside, systemIn } from './tree.ts'

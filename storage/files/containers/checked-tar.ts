@@ -6,8 +6,8 @@ import { type EntryCheck, isUnusualDevice, TOO_LARGE } from '../../images/contai
 import { CUT_SHORT } from '../../images/file-kinds.ts'
 import { refusal } from '../../images/oci.ts'
 import { BLOCK_BYTES, toNullDevice } from '../../images/tar-header.ts'
-import { ByteStream, type Parts } from '../byte-stream.ts'
-import { entriesOf } from '../tar.ts'
+import { ByteStream, type Parts } from '../import/byte-stream.ts'
+import { entriesOf } from '../import/tar.ts'
 import type { Workspace } from './workspace.ts'
 
 export type Copy = { readonly digest: string; readonly size: number }

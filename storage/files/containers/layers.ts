@@ -16,8 +16,8 @@ import {
   refusal,
   type RunSettings,
 } from '../../images/oci.ts'
-import { ByteStream } from '../byte-stream.ts'
-import { unpack } from '../unpacker.ts'
+import { ByteStream } from '../import/byte-stream.ts'
+import { unpack } from '../import/unpacker.ts'
 import { type Copy, copyTar } from './checked-tar.ts'
 import { fileInside, readInside } from './tree.ts'
 import type { Workspace } from './workspace.ts'

@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { type ContainerSettings, decodeSettings, SETTINGS_BYTES } from '../../images/container-settings.ts'
-import { openContent } from '../image-content.ts'
+import { openContent } from '../export/image-content.ts'
 
 /** @throws GodwitError IMAGE_INVALID if it has none, CHUNK_MISSING if its end is not on this peer. */
 export async function readSettings(

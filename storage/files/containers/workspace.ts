@@ -9,8 +9,8 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { CONTAINER_TOOL_MS, DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
 import { printable } from '../../images/container-archives.ts'
 import { DOCUMENT_BYTES_MAX, refusal } from '../../images/oci.ts'
-import type { Parts } from '../byte-stream.ts'
-import { startProgram } from '../subprocess.ts'
+import type { Parts } from '../import/byte-stream.ts'
+import { startProgram } from '../workers/subprocess.ts'
 
 /** Debian's package of each. */
 const TOOLS = {

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import test, { type ExecutionContext } from 'ava'
 import { readByPeer, writtenByPeer } from '../../../node/cli/named-files.ts'
 import { Session } from '../../../node/cli/session.ts'
-import { openPipe, sendFile } from '../../../storage/files/pipe-source.ts'
+import { openPipe, sendFile } from '../../../storage/files/import/pipe-source.ts'
 import { folderOf } from '../../storage/folder.ts'
 import { fakeIo } from './support.ts'
 

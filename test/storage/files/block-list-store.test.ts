@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava'
 import type { Done } from '../../../protocols/outcome.ts'
 import { SimBlockLists } from '../../../simulator/blocks.ts'
 import { World } from '../../../simulator/world.ts'
-import { openBlockLists } from '../../../storage/files/block-list-store.ts'
+import { openBlockLists } from '../../../storage/files/manifests/block-list-store.ts'
 import {
   BLOCK_BYTES,
   fingerprintAt,

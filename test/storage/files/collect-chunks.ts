@@ -3,8 +3,8 @@
  * synced, and meanwhile collects all but every third.
  */
 import { ok } from '../../../protocols/outcome.ts'
-import { openChunkStore } from '../../../storage/files/chunk-store.ts'
-import { frameKeyOf, frameKeys } from '../../../storage/files/frame-keys.ts'
+import { openChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
+import { frameKeyOf, frameKeys } from '../../../storage/files/chunks/frame-keys.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { ChunkNames } from '../../../storage/images/chunk-names.ts'
 import type { Collected } from '../../../storage/images/chunk-store.ts'

@@ -7,7 +7,7 @@ import { chmod, copyFile, mkdir, open, readdir, readFile, rm, writeFile } from '
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { openChunkStore, type FileChunkStore } from '../../../storage/files/chunk-store.ts'
+import { openChunkStore, type FileChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
 import {
   type FrameKeys,
   frameKeyOf,
@@ -16,8 +16,8 @@ import {
   openFrame,
   readFrameKeys,
   sealFrame,
-} from '../../../storage/files/frame-keys.ts'
-import { openManifestStore } from '../../../storage/files/manifest-store.ts'
+} from '../../../storage/files/chunks/frame-keys.ts'
+import { openManifestStore } from '../../../storage/files/manifests/manifest-store.ts'
 import { ChunkNames } from '../../../storage/images/chunk-names.ts'
 import type { Collected } from '../../../storage/images/chunk-store.ts'
 import { openDatabase } from '../../../storage/level/database.ts'

@@ -3,7 +3,7 @@
  * that.
  */
 import { randomBytes } from 'node:crypto'
-import { inWorker } from '../../../storage/files/pack-pool.ts'
+import { inWorker } from '../../../storage/files/workers/pack-pool.ts'
 
 const AT_WORK_US = 200_000
 

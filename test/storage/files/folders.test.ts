@@ -1,7 +1,7 @@
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { makeFolder } from '../../../storage/files/folders.ts'
+import { makeFolder } from '../../../storage/files/system/folders.ts'
 import { folderOf } from '../folder.ts'
 
 test('a folder is made with its parents, once', async (t) => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { failureOf } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
-import { openManifestStore } from '../../../storage/files/manifest-store.ts'
+import { openManifestStore } from '../../../storage/files/manifests/manifest-store.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestDraft, ManifestStore, IncompleteManifest } from '../../../storage/images/chunk-store.ts'
 import {

@@ -5,7 +5,7 @@ import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
 import { failureOf } from '../../../protocols/errors.ts'
 import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
-import { inWorker, withWorker, WORKERS } from '../../../storage/files/pack-pool.ts'
+import { inWorker, withWorker, WORKERS } from '../../../storage/files/workers/pack-pool.ts'
 import { noise } from '../../noise.ts'
 
 test('queues tasks beyond the number of workers, and answers each', async (t) => {

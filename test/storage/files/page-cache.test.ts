@@ -1,5 +1,5 @@
 import test from 'ava'
-import { PageCache } from '../../../storage/files/page-cache.ts'
+import { PageCache } from '../../../storage/files/manifests/page-cache.ts'
 
 test('pages that were read once are freed, and one in use stays', (t) => {
   let nowMs = 0

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { outputOf, runToEnd } from '../../../storage/files/subprocess.ts'
+import { outputOf, runToEnd } from '../../../storage/files/workers/subprocess.ts'
 
 test('a result has the status and both streams', async (t) => {
   const result = await runToEnd(['sh', '-c', 'cat; echo $LC_ALL >&2; exit 3'], { input: 'x' })

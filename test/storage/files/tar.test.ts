@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { open, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test from 'ava'
-import { FileInput, type Member, membersOf } from '../../../storage/files/tar.ts'
+import { FileInput, type Member, membersOf } from '../../../storage/files/import/tar.ts'
 import { folderOf } from '../folder.ts'
 
 async function membersIn(path: string): Promise<Member[]> {

@@ -1,5 +1,5 @@
 /** The thread of thread.test.ts. */
-import { callAndWait, serve, threadData } from '../../../storage/files/thread.ts'
+import { callAndWait, serve, threadData } from '../../../storage/files/workers/thread.ts'
 
 serve({
   askBack: (question: unknown) => ({ value: [threadData(), callAndWait('question', question)] }),

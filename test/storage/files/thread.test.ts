@@ -1,7 +1,7 @@
 import test from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Handlers } from '../../../storage/files/thread-calls.ts'
-import { Thread } from '../../../storage/files/thread.ts'
+import type { Handlers } from '../../../storage/files/workers/thread-calls.ts'
+import { Thread } from '../../../storage/files/workers/thread.ts'
 
 const start = (handlers: Handlers): Thread =>
   new Thread({ file: new URL('thread-under-test.ts', import.meta.url), heapMiB: 32, data: 'data', handlers })

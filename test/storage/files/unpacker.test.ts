@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import test from 'ava'
-import { unpack } from '../../../storage/files/unpacker.ts'
+import { unpack } from '../../../storage/files/import/unpacker.ts'
 
 test('the output of a tool that ends before the first read is not lost', async (t) => {
   let ended: Promise<unknown> | undefined

@@ -2,8 +2,8 @@
  * Run by chunk-store.test.ts until it is killed: writes numbered chunks, and reports each acknowledged one to the
  * parent.
  */
-import { openChunkStore } from '../../../storage/files/chunk-store.ts'
-import { frameKeyOf, frameKeys, NO_KEYS } from '../../../storage/files/frame-keys.ts'
+import { openChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
+import { frameKeyOf, frameKeys, NO_KEYS } from '../../../storage/files/chunks/frame-keys.ts'
 import { chunk } from '../../contracts/chunk.ts'
 
 const [, , folder = '', from = '0', secret] = process.argv

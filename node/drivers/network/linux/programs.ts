@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
-import { runToEnd } from '../../../../storage/files/subprocess.ts'
+import { runToEnd } from '../../../../storage/files/workers/subprocess.ts'
 
 /** Each program with the Debian package that contains it. */
 export const PACKAGES = {

@@ -6,7 +6,7 @@ import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 
 /**
- * How long reads wait for the process that serves a base (base-files.ts): when it ends, the peer starts another one, and the
+ * How long reads wait for the process that serves a base (../disks/files/base-files.ts): when it ends, the peer starts another one, and the
  * peer itself may be down for days. A read that fails would damage what the guest is doing, so they wait for a year.
  */
 const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }

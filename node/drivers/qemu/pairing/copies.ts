@@ -1,5 +1,5 @@
 /**
- * `Copies` for QEMU. A copy is a folder `disks/copies/<vm>.<n>/` like that of a VM's disks (disks.ts), with copy.json; of two folders of a VM
+ * `Copies` for QEMU. A copy is a folder `disks/copies/<vm>.<n>/` like that of a VM's disks (../disks/disks.ts), with copy.json; of two folders of a VM
  * the higher number counts. `promote` renames it, and copy.json means nothing there.
  * While it is open, a daemon with the folder `machines/<vm>.copy/` takes its writes (copy-daemon.ts).
  *
@@ -17,17 +17,17 @@ import { GodwitError } from '../../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { point as pointShape, type Point } from '../../../../protocols/points.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../../storage/checksums.ts'
-import { writeWhole } from '../../../../storage/files/durable.ts'
+import { writeWhole } from '../../../../storage/files/system/durable.ts'
 import { diskIn, isGap } from '../../../vm/disk-slots.ts'
 import { poolIn } from '../../../vm/pools.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import type { Copies, Copy, CopyAddress } from '../../pairing.ts'
-import type { WithWriter } from '../disk-folder/inventory.ts'
-import { neededBy } from '../disk-folder/records.ts'
-import type { QemuDisks } from '../disks.ts'
-import type { Writer } from '../merging/graph.ts'
-import { outgrownBy } from '../merging/layers.ts'
-import { diskPath } from '../overlays.ts'
+import type { WithWriter } from '../disks/folder/inventory.ts'
+import { neededBy } from '../disks/folder/records.ts'
+import type { QemuDisks } from '../disks/disks.ts'
+import type { Writer } from '../disks/merging/graph.ts'
+import { outgrownBy } from '../disks/files/layers.ts'
+import { diskPath } from '../disks/files/overlays.ts'
 import { wrongState } from '../../common/failures.ts'
 import { readJson } from '../../common/host-files.ts'
 import { type MachineFolder, machineFolder } from '../../common/machine-folder.ts'
@@ -230,7 +230,7 @@ class CopyFiles {
     await withDaemon(daemon, vm, (qmp) => deleteServedSnapshots(qmp, this.#exported(held))).catch(() => {})
   }
 
-  /** As in merging/upkeep.ts. */
+  /** As in ../disks/merging/upkeep.ts. */
   async withWriter(
     vm: VmId,
     name: string,

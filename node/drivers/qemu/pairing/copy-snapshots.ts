@@ -4,8 +4,8 @@
  */
 import { resolve } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
-import { nodesOf, topOf } from '../dirty-bitmaps.ts'
-import { hasSnapshots } from '../overlay-header.ts'
+import { nodesOf, topOf } from '../disks/captures/dirty-bitmaps.ts'
+import { hasSnapshots } from '../disks/files/overlay-header.ts'
 import type { Qmp } from '../qmp.ts'
 import { lastErrorLine, runTool } from '../../common/tools.ts'
 import { type Exported, NO_HOLES } from './copy-daemon.ts'

@@ -1,7 +1,7 @@
 /**
  * The nodes in a guest's QEMU that link its disks to their copy. For disk 0:
  *
- *   device ─ [pair0-filter] ─ pair0 ─┬─ [disk0-filter] ─ disk0      a filter exists during a catch-up, or a capture (frozen-disks.ts)
+ *   device ─ [pair0-filter] ─ pair0 ─┬─ [disk0-filter] ─ disk0      a filter exists during a catch-up, or a capture (../disks/captures/frozen-disks.ts)
  *                  └─ fill0          └─ replica0                    two NBD connections to the same export
  *
  * `pair0` is a quorum of two: a write or flush succeeds on both disks, or QEMU pauses the guest and repeats it after `cont`. QEMU's mirror
@@ -15,8 +15,8 @@
  */
 import { z } from 'zod'
 import type { CopyAddress } from '../../pairing.ts'
-import { type DiskNode, nodesOf, topOf } from '../dirty-bitmaps.ts'
-import { filterOf } from '../frozen-disks.ts'
+import { type DiskNode, nodesOf, topOf } from '../disks/captures/dirty-bitmaps.ts'
+import { filterOf } from '../disks/captures/frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
 import { waitFor } from '../../common/waits.ts'
 import { addKey, type KeyPlace } from './copy-address.ts'

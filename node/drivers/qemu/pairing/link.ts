@@ -10,7 +10,7 @@
  */
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import type { CopyAddress, Link } from '../../pairing.ts'
-import { nodesOf } from '../dirty-bitmaps.ts'
+import { nodesOf } from '../disks/captures/dirty-bitmaps.ts'
 import { qemuFailure, wrongState } from '../../common/failures.ts'
 import type { Qmp, QmpEvent } from '../qmp.ts'
 import { RUNNING, type RunState, statusOf } from '../run-state.ts'

@@ -11,7 +11,13 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { type Action, bitmapAction, type DiskNode, nodesOf, topsAmong } from '../dirty-bitmaps.ts'
+import {
+  type Action,
+  bitmapAction,
+  type DiskNode,
+  nodesOf,
+  topsAmong,
+} from '../disks/captures/dirty-bitmaps.ts'
 import type { Qmp } from '../qmp.ts'
 import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice, STUCK, whyFailed } from './link-nodes.ts'
 

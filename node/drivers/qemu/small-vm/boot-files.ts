@@ -15,15 +15,15 @@ import { IMAGE_SLOT } from '../../../vm/runtimes.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import type { MachineFolder } from '../../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
-import { openOverlay } from '../overlays.ts'
-import { ALLOCATION } from '../zeros.ts'
+import { openOverlay } from '../disks/files/overlays.ts'
+import { ALLOCATION } from '../disks/captures/zeros.ts'
 import { cpioOf } from './cpio.ts'
 import { guestFiles } from './guest-files.ts'
 import { kernelIn, partsOf } from './kernel-image.ts'
 import { readPart } from '../../common/host-files.ts'
 import type { Extent } from '../../../../storage/images/image-reader.ts'
 import { STATE_ZERO } from '../../../../storage/nbd/wire.ts'
-import { emptyingOf } from '../disk-folder/emptying.ts'
+import { emptyingOf } from '../disks/folder/emptying.ts'
 
 const SCRIPT_NAMES = ['init', 'sbin/enter', 'sbin/lease', 'sbin/shutdown']
 const CONSOLES = { 'x86-64': 'ttyS0,115200', arm64: 'ttyAMA0' }

@@ -5,7 +5,7 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
-import { runToEnd } from '../../../../storage/files/subprocess.ts'
+import { runToEnd } from '../../../../storage/files/workers/subprocess.ts'
 import { cpioOf } from './cpio.ts'
 import type { Kernel } from './kernel-image.ts'
 

@@ -25,7 +25,7 @@ const USB_NODES = Object.entries({ 'usb/lp': 180, ttyACM: 166, ttyUSB: 188 }).fl
   })),
 )
 
-/** @param blank Slots of the disks that have only zeros. @param emptying As in disk-folder/emptying.ts. */
+/** @param blank Slots of the disks that have only zeros. @param emptying As in ../disks/folder/emptying.ts. */
 export const guestFiles = (
   spec: VmSpec,
   process: ContainerProcess,

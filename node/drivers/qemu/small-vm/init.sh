@@ -112,7 +112,7 @@ mount_root() {
   [ -z "$system" ] || [ ! -e /disks/0/etc/vzdump/pct.conf ] || cat /container/root/etc/hostname >/container/hostname
 }
 
-# After another image, all but its volumes (disk-folder/emptying.ts).
+# After another image, all but its volumes (disks/folder/emptying.ts).
 empty_changes() {
   while read -r path; do
     echo "$path"

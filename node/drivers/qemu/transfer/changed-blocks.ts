@@ -9,7 +9,7 @@
  * export a bitmap in use together with its disk, which is writable. So the bitmap is exported with an empty read-only disk in its place.
  *
  * When QEMU hands a disk over it writes the bitmaps that are stored with it, and waits for the disk several times. So during a transfer
- * the changes since the image (frozen-disks.ts) are noted in memory alone.
+ * the changes since the image (../disks/captures/frozen-disks.ts) are noted in memory alone.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
@@ -17,7 +17,7 @@ import type { ImageId } from '../../../../protocols/ids.ts'
 import type { ChangedExtent } from '../../../../storage/images/image-reader.ts'
 import type { NbdExport } from '../../../../storage/nbd/client.ts'
 import { type OpenNode, startNbdServer } from '../nbd-server.ts'
-import { ALLOCATION, markZeros } from '../zeros.ts'
+import { ALLOCATION, markZeros } from '../disks/captures/zeros.ts'
 import {
   type Action,
   bitmapAction,
@@ -26,8 +26,8 @@ import {
   mergeAction,
   nodesOf,
   topsAmong,
-} from '../dirty-bitmaps.ts'
-import { SENT, SINCE } from '../frozen-disks.ts'
+} from '../disks/captures/dirty-bitmaps.ts'
+import { SENT, SINCE } from '../disks/captures/frozen-disks.ts'
 import { nextEvent, type Qmp } from '../qmp.ts'
 
 const ROUND = 'godwit-moving-'

@@ -5,9 +5,9 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import type { Pool } from '../../../../node/drivers/common/pools.ts'
 import type { CapturedDisk, Upkeep } from '../../../../node/drivers/disks.ts'
-import { nodesOf, topOf } from '../../../../node/drivers/qemu/dirty-bitmaps.ts'
-import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks.ts'
-import type { RunningGuest } from '../../../../node/drivers/qemu/frozen-disks.ts'
+import { nodesOf, topOf } from '../../../../node/drivers/qemu/disks/captures/dirty-bitmaps.ts'
+import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/disks.ts'
+import type { RunningGuest } from '../../../../node/drivers/qemu/disks/captures/frozen-disks.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { diskBlock } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
@@ -17,9 +17,9 @@ import {
   type ChunkStoreOptions,
   type FileChunkStore,
   openChunkStore,
-} from '../../../../storage/files/chunk-store.ts'
-import { importImage } from '../../../../storage/files/ingest.ts'
-import { openManifestStore } from '../../../../storage/files/manifest-store.ts'
+} from '../../../../storage/files/chunks/chunk-store.ts'
+import { importImage } from '../../../../storage/files/import/ingest.ts'
+import { openManifestStore } from '../../../../storage/files/manifests/manifest-store.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { unpack } from '../../../../storage/images/chunk-content.ts'
 import type { ManifestStore } from '../../../../storage/images/chunk-store.ts'

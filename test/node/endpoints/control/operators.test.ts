@@ -18,7 +18,7 @@ import { failed, ok } from '../../../../protocols/outcome.ts'
 import { encodeToken } from '../../../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../../../protocols/libp2p/identity.ts'
 import { dialOperatorPort, openOperatorPort } from '../../../../protocols/libp2p/operator-port.ts'
-import { openPipe, connectPipe } from '../../../../storage/files/pipe-source.ts'
+import { openPipe, connectPipe } from '../../../../storage/files/import/pipe-source.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { type FakeIo, fakeIo, jobView, refusing, type Replies, served, VERSION } from '../../cli/support.ts'
 

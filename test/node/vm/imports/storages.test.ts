@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import test from 'ava'
 import { openSource } from '../../../../node/cli/imports/recognition.ts'
 import type { WorkFiles } from '../../../../node/cli/imports/work-files.ts'
-import { ByteStream } from '../../../../storage/files/byte-stream.ts'
+import { ByteStream } from '../../../../storage/files/import/byte-stream.ts'
 
 const CONFIG = 'name: files\nvirtio0: fast:vm-230-disk-0\nvirtio1: bulk:vm-230-disk-0\n'
 

@@ -1,0 +1,68 @@
+/** Stores the disks of a VM, of a kept copy or of a synchronous copy as images (./disk-captures.ts). */
+import { stat, statfs } from 'node:fs/promises'
+import type { DiskState } from '../../../../../protocols/disk-state.ts'
+import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
+import type { CapturedDisk } from '../../../disks.ts'
+import type { Turn } from './capture-turns.ts'
+import { captureDisks } from './disk-captures.ts'
+import { variablesIn } from '../../firmware-files.ts'
+import { contentOf } from '../files/layers.ts'
+import { diskPath } from '../files/overlays.ts'
+import type { Inventory, Kind } from '../folder/inventory.ts'
+import { checkHeaders, finishFreezes } from '../folder/records.ts'
+
+const WHAT = { vms: 'disk', kept: 'kept copy', copies: 'synchronous copy' } as const
+
+/** An overlay that has more is read in place. */
+const LEAVING_BYTES = 2 * 1024 ** 2
+
+/** A move, a backup or an export may be how a VM leaves a disk that fills. It may use half of the reserve, and a little of any rest. */
+async function reserveOfLeaving(path: string): Promise<number> {
+  const { bavail, blocks, bsize } = await statfs(path)
+  return Math.min(DISK_RESERVE_SHARE / 2, Math.max(bavail / 4, bavail - LEAVING_BYTES / bsize) / blocks)
+}
+
+export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Turn): Promise<CapturedDisk[]> {
+  if (!here[kind].has(vm)) throw new GodwitError({ code: 'NOT_FOUND', what: WHAT[kind], name: vm })
+  await here.id.check()
+  const set = here.setOf(kind, vm)
+  await checkHeaders(set.folder, set.disks())
+  const path = here.stores.chunks.segmentFiles.home
+  const isLeaving = kind === 'vms' && (turn === undefined || turn.moment.isLeaving === true)
+  const reserve = { path, share: isLeaving ? await reserveOfLeaving(path) : DISK_RESERVE_SHARE }
+  const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve }
+  const read = async (heldBytes: readonly number[]): Promise<CapturedDisk[]> => {
+    const guest = kind === 'vms' ? await here.runningGuest?.(vm) : undefined
+    // The daemon of a copy may run, and nothing relies on that capture.
+    if (guest === undefined && kind !== 'copies') await finishFreezes(vm, set.folder, set.disks())
+    const sockets = await here.sockets(set.disks())
+    const all = set.disks().map((disk, at) => ({
+      image: contentOf(disk),
+      bytes: disk.bytes,
+      overlays: disk.layers?.state === 'frozen' ? 2 : 1,
+      path: diskPath(set.folder, at),
+      socket: sockets[at],
+      isShared: kind === 'copies',
+    }))
+    const captured = await here.work.track(vm, 'reading', (onProgress) =>
+      captureDisks(guest, all, { ...place, onProgress }),
+    )
+    return captured.map((disk, at) => ({ ...disk, newBytes: disk.newBytes + (heldBytes[at] ?? 0) }))
+  }
+  return here.upkeep.capturing(set, turn?.signal, read).catch(async (error: unknown) => {
+    // What it has stored would keep guests from writing.
+    if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()
+    throw error
+  })
+}
+
+export async function captureKept(
+  here: Inventory,
+  name: string,
+): Promise<{ disks: DiskState; variables: Uint8Array | undefined; writtenAtMs: number }> {
+  const folder = here.pathOf('kept', name)
+  const files = await Promise.all((here.kept.get(name) ?? []).map((_, slot) => stat(diskPath(folder, slot))))
+  const writtenAtMs = Math.max(...files.map(({ mtimeMs }) => mtimeMs))
+  return { disks: await capture(here, 'kept', name), variables: await variablesIn(folder), writtenAtMs }
+}

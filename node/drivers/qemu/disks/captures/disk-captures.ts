@@ -1,0 +1,208 @@
+/**
+ * Stores the content of a VM's disks as images. Only what has changed since an earlier image is read: since the last
+ * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base.
+ *
+ * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
+ */
+import { open, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
+import { PARTIAL } from '../../../../../storage/files/system/durable.ts'
+import { type ImportOptions, ingestRanges, type Stores } from '../../../../../storage/files/import/ingest.ts'
+import { wrongState } from '../../../common/failures.ts'
+import { keepReserve, manifestOf } from '../../../common/host-files.ts'
+import { within } from '../../../common/waits.ts'
+import type { OnProgress } from '../../../common/work.ts'
+import { ALLOCATION, markZeros } from './zeros.ts'
+import { STAGES } from '../../../moment.ts'
+import type { Turn } from './capture-turns.ts'
+import { meet } from '../../hold.ts'
+import { checkRoom, saveMemory, storeMemory } from '../../saved-memory.ts'
+import type { CapturedDisk } from '../../../disks.ts'
+import { contextOf } from './dirty-bitmaps.ts'
+import {
+  DEPTH,
+  freezeDisks,
+  type FrozenDisk,
+  type RunningGuest,
+  storedBitmap,
+  storedDisk,
+} from './frozen-disks.ts'
+import { openOverlay, type Overlay } from '../files/overlays.ts'
+import { qemuImg } from '../../../common/tools.ts'
+import type { Read } from '../../../../../storage/images/image-reader.ts'
+
+/** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
+const STALL_MS = 300_000
+
+/** `image`: the image under its overlays, which are one unless `overlays` says otherwise. */
+type DiskToCapture = Overlay & { readonly image: ImageId; readonly overlays?: number }
+
+type Place = {
+  readonly vm: VmId
+  /** For temporary files. After a crash they are found by PARTIAL in their name. */
+  readonly folder: string
+  readonly stores: Stores
+  /** Of a recovery point. */
+  readonly turn?: Turn | undefined
+  /** The capture ends with DISK_FULL when no more than this share of the file system at `path` is free: guests may write there too. */
+  readonly reserve?: { readonly path: string; readonly share: number }
+  readonly onProgress?: OnProgress
+  /** STALL_MS by default. */
+  readonly stallMs?: number
+}
+
+/** All disks as they are now. A guest that runs goes on. @throws GodwitError DISK_FULL; TIMEOUT if the store hangs. */
+export async function captureDisks(
+  guest: RunningGuest | undefined,
+  disks: readonly DiskToCapture[],
+  place: Place,
+): Promise<CapturedDisk[]> {
+  const { turn } = place
+  try {
+    if (guest === undefined) return await captureStopped(disks, place)
+    if (turn === undefined) return await captureRunning(guest, disks, place)
+    const end = guest.yields(turn.preempt)
+    return await (turn.moment.memory ? captureWithMemory : capturePoint)(guest, disks, {
+      ...place,
+      turn,
+    }).finally(end)
+  } catch (error) {
+    // QEMU and its tools report a full disk as text.
+    const isFull = /No space left|Disk quota exceeded/.test(describeFailure(failureOf(error)))
+    throw isFull ? new GodwitError({ code: 'DISK_FULL', path: place.folder }) : error
+  }
+}
+
+type PointPlace = Place & { readonly turn: Turn }
+
+/** The guest is held only until the moment is fixed, not while the disks are stored. */
+function capturePoint(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: PointPlace,
+): Promise<CapturedDisk[]> {
+  const { turn } = place
+  if (!turn.moment.freeze && !turn.moment.meet) return captureRunning(guest, disks, place)
+  return captureRunning(guest, disks, place, async (fix) => {
+    await meet(turn, 'ready')
+    const taken = await guest.hold(turn, fix)
+    turn.moment.taken?.(taken)
+  })
+}
+
+/**
+ * QEMU gives up the disks when it has written the memory, so they are stored before that, while the guest is stopped. A capture of the
+ * running guest goes first, which leaves little for then.
+ */
+async function captureWithMemory(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: PointPlace,
+): Promise<CapturedDisk[]> {
+  const { folder, turn, vm } = place
+  await checkRoom(guest.qmp, folder)
+  const unused = await captureRunning(guest, disks, place)
+  const path = join(folder, `${vm}.memory${PARTIAL}`)
+  await using file = await open(path, 'w+', 0o600)
+  await rm(path)
+  let captured: CapturedDisk[] = []
+  await meet(turn, 'ready')
+  await guest.hold(turn, async () => {
+    captured = await captureRunning(guest, disks, place)
+    await saveMemory(guest, file, turn.signal, place.onProgress)
+  })
+  const memory = await storeMemory(file, place, turn.signal)
+  turn.moment.taken?.({ memory, unused, ...(guest.engine && { engine: guest.engine }) })
+  return captured
+}
+
+/** As they were at one moment. */
+async function captureRunning(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: Place,
+  around?: (fix: () => Promise<void>) => Promise<void>,
+): Promise<CapturedDisk[]> {
+  const { vm, folder } = place
+  const copies = join(folder, `${vm}.frozen${PARTIAL}`)
+  const isBesideMove = place.turn?.moment.isBesideMove === true
+  const terms = { count: disks.length, folder: copies, isBesideMove, ...(around && { around }) }
+  const frozen = await freezeDisks(guest, terms)
+  try {
+    const captured: CapturedDisk[] = []
+    for (const [index, disk] of disks.entries())
+      captured.push(await ingestDisk(disk, frozen.disks[index] as FrozenDisk, place))
+    await frozen.keep(captured.map(({ image }) => image))
+    return captured
+  } finally {
+    await frozen.close()
+  }
+}
+
+async function captureStopped(disks: readonly DiskToCapture[], place: Place): Promise<CapturedDisk[]> {
+  const { vm, folder, turn } = place
+  if (turn?.moment.memory) throw wrongState(vm, 'stopped', 'saved with its memory')
+  if (turn) for (const stage of STAGES) await meet(turn, stage)
+  const captured: CapturedDisk[] = []
+  for (const disk of disks) {
+    // A disk that is in use is refused below.
+    const info = disk.isShared ? undefined : await qemuImg('info', '-f', 'qcow2', '--output=json', disk.path)
+    const bitmap = info?.code === 0 ? storedBitmap(info.stdout) : undefined
+    const noted = bitmap === undefined ? [] : [`--bitmap=${bitmap}`]
+    const content = await openOverlay(disk, {
+      args: ['--allocation-depth', ...noted],
+      contexts: [ALLOCATION, DEPTH, ...(bitmap === undefined ? [] : [contextOf(bitmap)])],
+      place: folder,
+      inUse: () => wrongState(vm, 'running', 'read'),
+    })
+    try {
+      captured.push(await ingestDisk(disk, storedDisk(content, bitmap), place))
+    } finally {
+      await content.close()
+    }
+  }
+  return captured
+}
+
+/** What is late cannot be cancelled, and does no harm: the caller closes the disk, so its next read fails. */
+function ingestDisk(
+  disk: DiskToCapture,
+  frozen: FrozenDisk,
+  { onProgress: report, reserve, stores, stallMs = STALL_MS, turn }: Place,
+): Promise<CapturedDisk> {
+  const what = `storing the next part of ${disk.path}`
+  const read: Read = async (at, into) => {
+    if (reserve !== undefined) await keepReserve(reserve.path, reserve.share)
+    return frozen.content.read(at, into)
+  }
+  return within(what, stallMs, (progressed) => {
+    const onProgress: OnProgress = (...bytes) => {
+      progressed()
+      report?.(...bytes)
+    }
+    return ingestChanges(disk, frozen, read, stores, { onProgress, ...(turn && { signal: turn.signal }) })
+  })
+}
+
+/** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
+async function ingestChanges(
+  { image, overlays = 1, path }: DiskToCapture,
+  { content, changes, written }: FrozenDisk,
+  read: Read,
+  stores: Stores,
+  options: Pick<ImportOptions, 'onProgress' | 'signal'>,
+): Promise<CapturedDisk> {
+  // A crash may have come between the growth of a disk and its record.
+  const { bytes } = content
+  const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
+  const isKnown = changes !== undefined && last !== undefined
+  const part = isKnown
+    ? { base: last, changed: markZeros(content, changes.extents) }
+    : { base: await manifestOf(image, stores), changed: markZeros(content, written(overlays)) }
+  const ingested = await ingestRanges({ bytes, ...part }, read, stores, options)
+  if (!ingested.ok) throw new GodwitError(ingested.failure)
+  const { manifest, newBytes } = ingested.value
+  return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }
+}

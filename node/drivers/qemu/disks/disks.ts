@@ -1,0 +1,278 @@
+/**
+ * QEMU's disks (node/drivers/disks.ts): each disk is a qcow2 overlay on a raw base file, which is written once for
+ * each image (files/base-files.ts). Disks of VMs that are moving here are made by folder/staged-disks.ts.
+ *
+ *   held/                      the chunk store's links to files of this folder (storage/files/in-place/held-files.ts)
+ *   id                         tells this folder from another one at its path (folder/folder-id.ts)
+ *   bases/<image>.raw          deleted with the last overlay that is based on it
+ *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, its UEFI variables and its TPM (../firmware-files.ts)
+ *   kept/<vm>.<label>/         a kept copy, with the same files
+ *   copies/<vm>.<n>/           a synchronous copy of a VM of another host, with the same files (../pairing/copies.ts)
+ *
+ * Each pool has such a folder too (folder/folders.ts).
+ *
+ * Until a disk is merged (files/layers.ts), `image` in disks.json is the image of its base file: earlier versions delete bases that no
+ * disks.json names.
+ *
+ * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
+ * contains PARTIAL, then renamed.
+ */
+import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
+import type { ImageId, VmId } from '../../../../protocols/ids.ts'
+import { ALWAYS_THERE } from '../../../../storage/files/system/mount.ts'
+import type { DiskChange } from '../../../vm/disk-slots.ts'
+import { answer, turnsByKey, withDone } from '../../common/waits.ts'
+import type { Disks, KeptCopy, KeptChanges, KeptCopyDetails } from '../../disks.ts'
+import type { Capture } from '../../driver.ts'
+import { CaptureTurns } from './captures/capture-turns.ts'
+import { Background } from './folder/background.ts'
+import { capture, captureKept } from './captures/captures.ts'
+import { checkCopy, makeCopy, type NewCopy, promoteCopy } from './folder/copy-disks.ts'
+import { DiskFolders, type FoldersOptions } from './folder/folders.ts'
+import type { Inventory, Kind, WithWriter } from './folder/inventory.ts'
+import { basesIn, changePool } from './folder/pool-change.ts'
+import { madeFrom, neededBy } from './folder/records.ts'
+import { checkRoom, ownBytes, usageOf } from './folder/room.ts'
+import { archive, change, type Extras, type OpenDisks, prepare, remove } from './folder/vm-disks.ts'
+import { checkTpm, variablesIn } from '../firmware-files.ts'
+import type { DiskFile } from '../machine.ts'
+import { outgrownBy } from './files/layers.ts'
+import { diskPath, usedBytes } from './files/overlays.ts'
+import type { Disk } from './folder/staged-disks.ts'
+import { keepChanges } from './folder/emptying.ts'
+
+/** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
+const NEAR_BYTES_MAX = 256 * 1024 ** 2
+
+/** The folders of synchronous copies, by their names. */
+type CopyDisks = {
+  names(): string[]
+  disksOf(name: string): readonly Disk[] | undefined
+  folder(name: string): string
+  /** Whether it is in a pool, which may hang. */
+  isPooled(name: string): boolean
+  /** Called once, with what lets a merge change the files of a copy, and with what reads those of a pool that has returned. */
+  follow(withWriter: WithWriter, load: () => Promise<void>): void
+  /** Resolves when the disks and their bases are complete and synced. */
+  make(name: string, copy: NewCopy): Promise<void>
+  /** Before a program opens them. Waits for a base that an earlier version has deleted. */
+  check(name: string): Promise<void>
+  capture(name: string): Promise<DiskState>
+  /** @throws GodwitError ILLEGAL_STATE when the VM has disks here. */
+  promote(name: string, vm: VmId, extras: Extras): Promise<void>
+  remove(name: string): Promise<void>
+}
+
+export type QemuDisks = Disks<DiskFile> & {
+  readonly copies: CopyDisks
+  readonly capture: Capture
+  /** The files that have the images under a VM's overlays. */
+  basesOf(vm: VmId): { readonly image: ImageId; readonly path: string }[]
+  /** Called once, with what tells the pool in the spec of a VM. */
+  followPools(wishOf: DiskFolders['wishOf']): void
+  /** As `change`, while the guest runs. */
+  changeOpen(vm: VmId, changes: readonly DiskChange[], open: OpenDisks): Promise<void>
+}
+
+export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
+  const folders = new DiskFolders(options)
+  await folders.load()
+  const captures = new CaptureTurns()
+  const [changingPool, background] = [turnsByKey<VmId>(), new Background(folders, settle)]
+  const of = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.main
+  const disksOf = (vm: VmId): Disk[] | undefined => of(vm).vms.get(vm)
+  /** Where the VM's disks are, or are to be made. */
+  const homeOf = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.wished(vm)
+
+  /** No merge and no change of pool runs meanwhile. */
+  const alone = <T>(kind: Kind, name: string, work: (here: Inventory) => Promise<T>): Promise<T> =>
+    changingPool(name, () =>
+      folders.in(kind, name, (here) => here.upkeep.without(name, () => here.inTurn(() => work(here)))),
+    )
+
+  /** Brings the disks of a VM whose guest is off into the pool of its spec. */
+  function settle(vm: VmId): Promise<void> {
+    return changingPool(vm, async () => {
+      await keepOneCopy(vm)
+      const [from, to] = [folders.holding('vms', vm), folders.wished(vm)]
+      if (from === undefined || from === to) return
+      const undisturbed = (): Promise<void> =>
+        from.upkeep.without(vm, () =>
+          captures.run(vm, undefined, () => from.starts(vm, () => changePool(from, to, vm))),
+        )
+      await folders.making(to, 'vms', vm, () => folders.on(from, undisturbed))
+    })
+  }
+
+  /** After a change of pool that was interrupted at its end. One that was given up may still be deleting the old copy. */
+  async function keepOneCopy(vm: VmId): Promise<void> {
+    const holders = (): Inventory[] => folders.all.filter(({ vms }) => vms.has(vm))
+    if (holders().length < 2) return
+    for (const here of holders()) await folders.on(here, () => here.upkeep.without(vm, async () => {}))
+    const kept = holders().find((here) => here === folders.wished(vm)) ?? holders()[0]
+    for (const here of holders())
+      if (here !== kept) await folders.on(here, () => here.inTurn(() => remove(here, vm)))
+  }
+
+  async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
+    if (folders.all.length > 1) await settle(vm)
+    return folders.making(homeOf(vm), 'vms', vm, async (here) => {
+      // After a failure `prepare` makes them, or names the cause.
+      if (extras.origin !== undefined && !here.vms.has(vm))
+        await here.stage(vm, state, NEAR_BYTES_MAX).catch(() => {})
+      const inTurn = (): Promise<DiskFile[]> => here.inTurn(() => prepare(here, vm, state, extras))
+      if (here.vms.has(vm) || here.staged.find(vm, state) !== undefined) return inTurn()
+      // On a host that is nearly full the bases take minutes, for which the disks of other VMs do not wait.
+      await here.id.check()
+      await using _bases = await here.expect(imagesOf(state))
+      for (const { image } of state) await here.openBase(vm, image)
+      return await inTurn()
+    })
+  }
+
+  return {
+    copies: copyDisks(folders, alone),
+    followPools: (wishOf) => void (folders.wishOf = wishOf),
+    prepare: (vm, state, done, variables, origin) => answer(ready(vm, state, { variables, origin }), done),
+    upkeep: {
+      follow: (access) => folders.all.forEach(({ held }) => held.follow(access)),
+      merge: withDone((vms: readonly VmId[], leaving: readonly VmId[]) => background.mergeNext(vms, leaving)),
+      holdBases: withDone(() => background.holdBases()),
+      changePools: withDone((vms: readonly VmId[]) => background.changePools(vms)),
+    },
+    outgrown: (vm) => disksOf(vm)?.flatMap(outgrownBy) ?? [],
+    hasMovedOn: (vm) => of(vm).upkeep.hasMovedOn(of(vm).setOf('vms', vm)),
+    basesOf: (vm) =>
+      folders.all.flatMap((here) =>
+        [...basesIn(here, vm), ...here.staged.bases(vm)].map((image) => ({
+          image,
+          path: here.bases.path(image),
+        })),
+      ),
+    originOf: (vm) => (disksOf(vm) === undefined ? undefined : of(vm).origins.get(vm)),
+    unknownFolder: (vm) =>
+      (vm === undefined ? undefined : folders.awayFor(vm)?.folder) ??
+      (folders.main.id.isUnknown ? options.folder : undefined),
+    pools: () => folders.all.flatMap(({ pool }) => pool?.state() ?? []),
+    has: (vm) => disksOf(vm) !== undefined,
+    stage: (vm, state, done, bytesMax) =>
+      answer(
+        folders.on(folders.wished(vm), (here) => here.stage(vm, state, bytesMax)),
+        done,
+      ),
+    unstage: withDone(async (vm: VmId) => {
+      // Those in a pool that is away go once it answers.
+      const dropped = folders.all.map(async ({ pool = ALWAYS_THERE, staged }) => {
+        const drop = staged.drop(vm)
+        drop.catch(() => {})
+        return pool.isAway ? undefined : pool.guard(() => drop)
+      })
+      await Promise.all(dropped)
+    }),
+    madeFrom: (vm) =>
+      disksOf(vm)
+        ?.filter(({ later }) => later !== 'added')
+        .map(madeFrom),
+    renewalOf: (vm) => disksOf(vm)?.find(({ renewal }) => renewal)?.renewal,
+    change: (vm, changes, done, renewal) =>
+      answer(
+        alone('vms', vm, (here) =>
+          captures.run(vm, undefined, () => change(here, vm, changes, undefined, renewal)),
+        ),
+        done,
+      ),
+    keepChanges: withDone((vm: VmId, terms: KeptChanges) =>
+      alone('vms', vm, (here) => keepChanges(here, vm, terms)),
+    ),
+    changeOpen: (vm, changes, open) =>
+      folders.in('vms', vm, async (here) => {
+        const images = changes.flatMap(({ image }) => image ?? [])
+        await using _bases = await here.expect(images)
+        // A QEMU that runs cannot be given the socket of a base that is not complete.
+        await here.completeBases(vm, images)
+        await alone('vms', vm, () => captures.run(vm, undefined, () => change(here, vm, changes, open)))
+      }),
+    stateOf: (vm) =>
+      disksOf(vm)?.map((disk) => ({ image: disk.later ? disk.image : madeFrom(disk), bytes: disk.bytes })),
+    neededImages: (vm) => [
+      ...neededBy(disksOf(vm) ?? []),
+      ...folders.all.flatMap(({ staged }) => staged.bases(vm)),
+    ],
+    // Does not wait for changes to the disks of other VMs.
+    capture: (vm, done, moment) =>
+      answer(
+        captures.run(vm, moment, (turn) => folders.in('vms', vm, (here) => capture(here, 'vms', vm, turn))),
+        done,
+      ),
+    variables: withDone((vm: VmId) =>
+      folders.in('vms', vm, (here) =>
+        checkTpm(here.pathOf('vms', vm)).then(() => variablesIn(here.pathOf('vms', vm))),
+      ),
+    ),
+    archive: withDone((vm: VmId, label: string, details: KeptCopyDetails) =>
+      alone('vms', vm, (here) =>
+        archive(here, vm, label, details, (name) => folders.holding('kept', name) !== undefined),
+      ),
+    ),
+    usedBytes: withDone((vm: VmId, slot: number) =>
+      folders.in('vms', vm, (here) =>
+        usedBytes(diskPath(here.pathOf('vms', vm), slot), disksOf(vm)?.[slot]?.bytes ?? 0),
+      ),
+    ),
+    checkRoom: (pool, what, images, done) =>
+      answer(
+        folders.on(folders.named(pool), (here) => checkRoom(here, what, images)),
+        done,
+      ),
+    usage: withDone((pool: string | undefined) => folders.on(folders.named(pool), usageOf)),
+    keptCopies: () => folders.all.flatMap(keptIn).toSorted((a, b) => a.atMs - b.atMs),
+    captureKept: withDone((name: string) => folders.in('kept', name, (here) => captureKept(here, name))),
+    keptCopyBytes: withDone((name: string) =>
+      folders.in('kept', name, (here) => ownBytes(here, 'kept', name)),
+    ),
+    dropKeptCopy: withDone((name: string) => alone('kept', name, (here) => here.delete('kept', name))),
+    remove: withDone(async (vm: VmId) => {
+      // A crash may have left them in two pools.
+      do await alone('vms', vm, (here) => remove(here, vm))
+      while (disksOf(vm) !== undefined)
+    }),
+  }
+}
+
+function copyDisks(
+  folders: DiskFolders,
+  alone: (kind: Kind, name: string, work: (here: Inventory) => Promise<void>) => Promise<void>,
+): CopyDisks {
+  const of = (name: string): Inventory => folders.holding('copies', name) ?? folders.main
+  return {
+    names: () => folders.all.flatMap(({ copies }) => [...copies.keys()]),
+    disksOf: (name) => of(name).copies.get(name),
+    folder: (name) => of(name).pathOf('copies', name),
+    isPooled: (name) => of(name).pool !== undefined,
+    follow(withWriter, load) {
+      for (const here of folders.all) here.withCopyWriter = withWriter
+      folders.onLoaded = load
+    },
+    make: async (name, copy) =>
+      folders.making(folders.named(copy.pool), 'copies', name, (here) => makeCopy(here, name, copy)),
+    check: (name) => folders.in('copies', name, (here) => checkCopy(here, name)),
+    capture: async (name) =>
+      (await folders.in('copies', name, (here) => capture(here, 'copies', name))).map(({ bytes, image }) => ({
+        image,
+        bytes,
+      })),
+    promote: (name, vm, extras) =>
+      folders.making(of(name), 'vms', vm, () =>
+        alone('copies', name, (here) => promoteCopy(here, name, vm, extras)),
+      ),
+    remove: (name) => alone('copies', name, (here) => here.delete('copies', name)),
+  }
+}
+
+const keptIn = ({ kept, keptDetails }: Inventory): KeptCopy[] =>
+  [...keptDetails].map(([name, details]) => {
+    const disks = kept.get(name) ?? []
+    const content = details.content.map((image, slot) => ({ image, bytes: disks[slot]?.bytes ?? 0 }))
+    // A VM id contains no dot.
+    return { name, vm: name.slice(0, name.indexOf('.')), neededImages: neededBy(disks), ...details, content }
+  })

@@ -1,0 +1,40 @@
+/**
+ * Serves a complete base file from this process, in place of the one that wrote it (base-files.ts) and has died. A guest whose read waits
+ * for the socket cannot switch to the file: QEMU first waits for that read, and meanwhile answers nothing.
+ */
+import { randomBytes } from 'node:crypto'
+import { mkdir, open, rename } from 'node:fs/promises'
+import { createServer, type Socket } from 'node:net'
+import { dirname } from 'node:path'
+import { answerReads } from '../../../../../storage/files/bases/base-connection.ts'
+
+/** @returns Ends the server. Its socket stays, because another server may have replaced it. */
+export async function serveBase(base: string, path: string): Promise<() => void> {
+  const file = await open(base, 'r')
+  const sockets = new Set<Socket>()
+  const server = createServer()
+  const close = (): void => {
+    server.close()
+    for (const socket of sockets) socket.destroy()
+    file.close().catch(() => {})
+  }
+  try {
+    const { size: bytes } = await file.stat()
+    const read = async (position: number, length: number): Promise<Uint8Array> =>
+      (await file.read(Buffer.alloc(length), 0, length, position)).buffer
+    server.on('connection', (socket) => {
+      answerReads(socket, { path: base, bytes, read, failed: () => void socket.destroy() })
+      sockets.add(socket.unref())
+      socket.on('close', () => sockets.delete(socket))
+    })
+    // No longer than the socket's own name, which may be at the limit.
+    const own = path.slice(0, -8) + randomBytes(4).toString('hex')
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    await new Promise<void>((resolve, reject) => void server.on('error', reject).listen(own, resolve).unref())
+    await rename(own, path)
+    return close
+  } catch (error) {
+    close()
+    throw error
+  }
+}

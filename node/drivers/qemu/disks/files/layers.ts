@@ -1,0 +1,136 @@
+/**
+ * The files of one disk while and after its overlay is merged. The guest always writes to `disk0.qcow2`:
+ *
+ *   disk0.qcow2 ─▶ ../../bases/<image>.raw                          before the first merge
+ *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ ../../bases/<image>.raw       frozen, hashed: the earlier overlay, which no longer changes
+ *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ disk0.<n>.raw                 taken: the base is the disk's own, and is being written
+ *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ disk0.<n>.raw                 merged: the frozen overlay is empty
+ *
+ * The empty one stays because a running QEMU rewrites the header of the top file from its memory. The top one is also named
+ * `disk0.<n + 1>.qcow2`: QEMU opens a file again by its name when it stops writing it, so that name must not pass to another file before.
+ *
+ * Invariant: the headers lead from `disk0.qcow2` through the disk's whole content, so QEMU's tools can read it. The one exception is a
+ * crash between the record of a freeze and `raiseTop`, which is then called before anything opens the disk.
+ */
+import { link, readdir, rename, rm, stat, utimes } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { z } from 'zod'
+import type { ImageId } from '../../../../../protocols/ids.ts'
+import { syncFolder } from '../../../../../storage/files/system/durable.ts'
+import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.ts'
+import { backingOf, setRawBacking } from './overlay-header.ts'
+import { backingName, createLayer, diskPath } from './overlays.ts'
+
+export const layersSchema = z.object({
+  /** Of the newest frozen overlay. */
+  number: z.int().min(1),
+  state: z.enum(['frozen', 'hashed', 'taken', 'merged']),
+  /** What lies under the top overlay; while `frozen`, under the frozen one. */
+  content: z.string(),
+  /** The image in the base file. Absent while that is being written. */
+  base: z.string().optional(),
+  /** The image that it had before, while it is being written. */
+  before: z.string().optional(),
+  /** The number in the name of the disk's own base file, once it has one. */
+  own: z.int().min(1).optional(),
+})
+
+export type Layers = z.infer<typeof layersSchema>
+type Layered = { readonly image: ImageId; readonly layers?: Layers | undefined }
+
+/** The image from which a capture of the disk is derived. */
+export const contentOf = ({ image, layers }: Layered): ImageId => layers?.content ?? image
+
+/** The image that the base file has, unless a merge is writing it. Other disks may be based on it meanwhile. */
+export const baseOf = ({ image, layers }: Layered): ImageId | undefined =>
+  layers === undefined ? image : layers.base
+
+/** The images that the disk was made from, once it has a base of its own. */
+export const outgrownBy = ({
+  image,
+  layers,
+  madeFrom = image,
+}: Layered & { madeFrom?: ImageId | undefined }): ImageId[] =>
+  layers?.own === undefined ? [] : [image, madeFrom]
+
+export const layerName = (slot: number, number: number): string => `disk${slot}.${number}.qcow2`
+export const ownName = (slot: number, number: number): string => `disk${slot}.${number}.raw`
+
+/** As a header in the disk's folder names it. */
+export const baseName = (slot: number, disk: Layered): string =>
+  disk.layers?.own === undefined ? backingName(baseOf(disk) ?? disk.image) : ownName(slot, disk.layers.own)
+
+/** Makes the files of a freeze, before it is recorded. This fails on a file system without hard links. */
+export async function addTop(folder: string, slot: number, number: number): Promise<void> {
+  const [top, frozen] = [diskPath(folder, slot), layerName(slot, number)]
+  await using overlay = await OverlayFile.open(top)
+  await linkAs(top, join(folder, frozen))
+  await createLayer(join(folder, layerName(slot, number + 1)), frozen, overlay.bytes)
+  await keepTime(top, join(folder, layerName(slot, number + 1)))
+  await syncFolder(folder)
+}
+
+/** Whether `disk0.qcow2` is still the frozen overlay. */
+export const isHalfFrozen = async (
+  folder: string,
+  slot: number,
+  layers: Layers | undefined,
+): Promise<boolean> =>
+  layers?.state === 'frozen' && (await backingOf(diskPath(folder, slot))) !== layerName(slot, layers.number)
+
+/** Gives the new top overlay its usual name. No QEMU may have the frozen one open under that name. */
+export async function raiseTop(folder: string, slot: number, layers: Layers): Promise<void> {
+  if (await isHalfFrozen(folder, slot, layers))
+    await linkAs(join(folder, layerName(slot, layers.number + 1)), diskPath(folder, slot))
+}
+
+/** Atomic and synced. */
+export async function linkAs(path: string, name: string): Promise<void> {
+  await rm(`${name}.new`, { force: true })
+  await link(path, `${name}.new`)
+  await rename(`${name}.new`, name)
+  // A rename between two names of one file does nothing.
+  await rm(`${name}.new`, { force: true })
+  await syncFolder(dirname(name))
+}
+
+/** The time of a copy's last write is that of its top file. */
+const keepTime = async (from: string, to: string): Promise<void> =>
+  utimes(to, new Date(), (await stat(from)).mtime)
+
+/** Has the frozen overlay name the base. No program may write it any more. */
+export async function pointAtBase(
+  folder: string,
+  slot: number,
+  disk: Layered & { layers: Layers },
+): Promise<void> {
+  const [path, base] = [join(folder, layerName(slot, disk.layers.number)), baseName(slot, disk)]
+  if ((await backingOf(path)) !== base) await setRawBacking(path, base)
+}
+
+/** Atomic and synced. @param backing In the same folder, or a base. */
+export async function replaceByEmpty(path: string, backing: string): Promise<void> {
+  await using overlay = await OverlayFile.open(path)
+  const next = `${path}.new`
+  await createLayer(next, backing, overlay.bytes)
+  await rename(next, path)
+  await syncFolder(dirname(path))
+}
+
+/** Deletes what earlier merges have left. No header and no QEMU may name it any more. */
+export async function deleteOthers(folder: string, slot: number, layers: Layers | undefined): Promise<void> {
+  const kept = layers && [
+    layerName(slot, layers.number),
+    layerName(slot, layers.number + 1),
+    ownName(slot, layers.own ?? 0),
+  ]
+  const isOfDisk = new RegExp(`^disk${slot}\\.(\\d+\\.(qcow2|raw)|.*\\.new$)`)
+  for (const name of await readdir(folder))
+    if (isOfDisk.test(name) && kept?.includes(name) !== true) await rm(join(folder, name), { force: true })
+}
+
+/** Of disks that no QEMU has open: the links that one was given would keep the room of a merged overlay. */
+export async function deleteLent(folder: string): Promise<void> {
+  for (const name of await readdir(folder))
+    if (name.endsWith('.lent')) await rm(join(folder, name), { recursive: true, force: true })
+}

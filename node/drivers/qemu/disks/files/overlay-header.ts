@@ -1,0 +1,127 @@
+/**
+ * The header of a qcow2 file names other files, and a program that opens the disk opens them too. A QEMU that its guest has taken over can write
+ * that header, so it is checked before a program of root reads the disk, and before a QEMU is given the base that it names.
+ */
+import { open } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { GodwitError } from '../../../../../protocols/errors.ts'
+
+const MAGIC = 0x5146_49fb
+/** The header, its extensions and the name of the base lie in the first cluster, which has at least this size. */
+const CLUSTER_BYTES = 64 * 1024
+const AT = { version: 4, baseOffset: 8, baseLength: 16, snapshots: 60, features: 72, headerLength: 100 }
+const VERSION_2_BYTES = 72
+const FEATURE_DATA_FILE = 4n
+const EXTENSION_BASE_FORMAT = 0xe279_2aca
+/** A disk writes this much whole, or not at all. */
+const SECTOR_BYTES = 512
+/** Places for the name of a base, behind all that QEMU writes. */
+const NAME_PLACES = [2_048, 3_072]
+/** A top overlay, the frozen one, the empty one of the merge before, and the base. */
+const CHAIN_MAX = 4
+
+type Header = {
+  readonly base: string | undefined
+  readonly formats: string[]
+  /** Where the extension with the last of them is. */
+  readonly formatAt: number
+  readonly hasDataFile: boolean
+  /** The name of the base lies past what was read. */
+  readonly isBeyond: boolean
+  readonly snapshots: number
+}
+
+/** The base as the file names it; undefined without one. */
+export const backingOf = async (path: string): Promise<string | undefined> => (await headerOf(path))?.base
+
+/** Whether the file has snapshots inside. */
+export const hasSnapshots = async (path: string): Promise<boolean> =>
+  ((await headerOf(path))?.snapshots ?? 0) > 0
+
+/** The files under an overlay, the base last. Call `checkBacking` first. */
+export async function chainUnder(path: string): Promise<string[]> {
+  const chain: string[] = []
+  for (let file = path; file.endsWith('.qcow2') && chain.length < CHAIN_MAX;) {
+    const name = await backingOf(file)
+    if (name === undefined) break
+    chain.push((file = resolve(dirname(path), name)))
+  }
+  return chain
+}
+
+/**
+ * @param layers Matches the names of the disk's other files in the same folder, if it was merged.
+ * @throws GodwitError DATA_CORRUPT when the file leads to anything but these and the raw file `base`.
+ */
+export async function checkBacking(path: string, base: string, layers?: RegExp, depth = 1): Promise<void> {
+  const header = await headerOf(path)
+  if (header === undefined) return
+  const { base: name, formats, hasDataFile, isBeyond } = header
+  const format = name?.endsWith('.qcow2') === true ? 'qcow2' : 'raw'
+  const isOwn =
+    name === undefined || ((name === base || layers?.test(name) === true) && formats.join() === format)
+  if (!isOwn || hasDataFile || isBeyond || depth === CHAIN_MAX)
+    throw new GodwitError({
+      code: 'DATA_CORRUPT',
+      what: path,
+      why: `it refers to another file than the raw base ${base}`,
+    })
+  if (name !== undefined && format === 'qcow2')
+    await checkBacking(resolve(dirname(path), name), base, layers, depth + 1)
+}
+
+/**
+ * Has an overlay that no program writes name another raw file. qemu-img would write over the old name, which a power cut can tear. Here
+ * the new one is synced beside it, and one sector then changes from one to the other.
+ */
+export async function setRawBacking(path: string, base: string): Promise<void> {
+  const { formatAt = 0 } = (await headerOf(path)) ?? {}
+  if (formatAt === 0 || formatAt + 16 > SECTOR_BYTES)
+    throw new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it names no base' })
+  await using file = await open(path, 'r+')
+  const sector = Buffer.alloc(SECTOR_BYTES)
+  await file.read(sector, 0, SECTOR_BYTES, 0)
+  const place = NAME_PLACES.find((each) => BigInt(each) !== sector.readBigUInt64BE(AT.baseOffset)) as number
+  await file.write(base, place)
+  await file.datasync()
+  sector.writeBigUInt64BE(BigInt(place), AT.baseOffset)
+  sector.writeUInt32BE(Buffer.byteLength(base), AT.baseLength)
+  // Both formats take 8 bytes with their padding.
+  sector.writeUInt32BE('raw'.length, formatAt + 4)
+  sector.fill(0, formatAt + 8, formatAt + 16).write('raw', formatAt + 8)
+  await file.write(sector, 0, SECTOR_BYTES, 0)
+  await file.datasync()
+}
+
+/** Undefined for a file that QEMU will refuse: one that is missing, or is not a qcow2 file. */
+async function headerOf(path: string): Promise<Header | undefined> {
+  await using file = await open(path, 'r').catch((error: NodeJS.ErrnoException): undefined => {
+    if (error.code !== 'ENOENT') throw error
+  })
+  if (file === undefined) return undefined
+  const buffer = Buffer.alloc(CLUSTER_BYTES)
+  await file.read(buffer, 0, CLUSTER_BYTES, 0)
+  if (buffer.readUInt32BE(0) !== MAGIC) return undefined
+  const isOld = buffer.readUInt32BE(AT.version) < 3
+  const from = Number(buffer.readBigUInt64BE(AT.baseOffset))
+  const formats: string[] = []
+  let formatAt = 0
+  // QEMU reads extensions up to the name of the base.
+  let at = isOld ? VERSION_2_BYTES : buffer.readUInt32BE(AT.headerLength)
+  while (at + 8 <= Math.min(from, CLUSTER_BYTES) && buffer.readUInt32BE(at) !== 0) {
+    const length = buffer.readUInt32BE(at + 4)
+    if (buffer.readUInt32BE(at) === EXTENSION_BASE_FORMAT) {
+      formats.push(buffer.toString('utf8', at + 8, at + 8 + length))
+      formatAt = at
+    }
+    at += 8 + Math.ceil(length / 8) * 8
+  }
+  return {
+    base: from === 0 ? undefined : buffer.toString('utf8', from, from + buffer.readUInt32BE(AT.baseLength)),
+    formats,
+    formatAt,
+    isBeyond: from + buffer.readUInt32BE(AT.baseLength) > CLUSTER_BYTES,
+    snapshots: buffer.readUInt32BE(AT.snapshots),
+    hasDataFile: !isOld && (buffer.readBigUInt64BE(AT.features) & FEATURE_DATA_FILE) !== 0n,
+  }
+}

@@ -1,0 +1,87 @@
+/** Background work on this host's disks: merging overlays, letting the store refer to bases, and moving disks to another pool. */
+import { join } from 'node:path'
+import { failureOf } from '../../../../../protocols/errors.ts'
+import type { VmId } from '../../../../../protocols/ids.ts'
+import { exists } from '../../../../../storage/files/system/durable.ts'
+import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
+import { baseName, baseOf } from '../files/layers.ts'
+import type { DiskFolders } from './folders.ts'
+import type { Inventory } from './inventory.ts'
+import { basesIn } from './pool-change.ts'
+
+export class Background {
+  readonly #folders: DiskFolders
+  readonly #settle: (vm: VmId) => Promise<void>
+  /** The bases that are ready in the next pool of a VM whose guest still runs. */
+  readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
+
+  /** @param settle Brings the disks of a VM whose guest is off into the pool of its spec. */
+  constructor(folders: DiskFolders, settle: (vm: VmId) => Promise<void>) {
+    this.#folders = folders
+    this.#settle = settle
+  }
+
+  async mergeNext(vms: readonly VmId[], leaving: readonly VmId[]): Promise<boolean> {
+    // A merge would outdate the base that is ready in the next pool.
+    const waiting = new Set([...leaving, ...this.#ready.keys()])
+    const merged = await this.#inEach((here) => {
+      const own = vms.filter((vm) => here.vms.has(vm)).map((vm) => here.setOf('vms', vm))
+      const copies = [...here.copies.keys()].map((name) => here.setOf('copies', name))
+      return here.upkeep.mergeNext([...own, ...copies], waiting)
+    })
+    return merged.includes(true)
+  }
+
+  async holdBases(): Promise<void> {
+    await this.#inEach(async (here) => {
+      for (const { disks, folder } of here.held.isInPlace ? here.allSets() : [])
+        for (const [slot, disk] of disks().slice().entries()) {
+          const [image, path] = [baseOf(disk), join(folder, baseName(slot, disk))]
+          const isBase = (): boolean =>
+            disks()[slot]?.image === disk.image && disks()[slot]?.layers === disk.layers
+          if (image !== undefined && (await exists(path))) await here.held.hold(image, path, isBase)
+        }
+    })
+  }
+
+  async changePools(vms: readonly VmId[]): Promise<void> {
+    const folders = this.#folders
+    const changes = vms.flatMap((vm) => {
+      const from = folders.present().find((here) => here.vms.has(vm))
+      const to = folders.present().find((here) => here === folders.wished(vm))
+      return from && to && from !== to
+        ? { vm, from, to, key: `${to.folder} ${basesIn(from, vm).join()}` }
+        : []
+    })
+    for (const [vm, { bases, key }] of this.#ready) {
+      if (changes.some((each) => each.vm === vm && each.key === key)) continue
+      this.#ready.delete(vm)
+      // Its pool may hang.
+      void Promise.resolve(bases[Symbol.asyncDispose]()).catch(() => {})
+    }
+    await oneByOne(changes, async ({ from, key, to, vm }) => {
+      await (to.pool ?? ALWAYS_THERE).guard(async () => {
+        if (!this.#ready.has(vm)) this.#ready.set(vm, { key, bases: await to.expect(basesIn(from, vm)) })
+        await to.completeBases(vm, basesIn(from, vm))
+      })
+      if ((await from.runningGuest?.(vm)) !== undefined) return
+      await this.#settle(vm).catch((error: unknown) => {
+        if (failureOf(error).code !== 'ILLEGAL_STATE') throw error
+      })
+    })
+  }
+
+  #inEach<T>(work: (here: Inventory) => Promise<T>): Promise<T[]> {
+    return oneByOne(this.#folders.present(), (here) => (here.pool ?? ALWAYS_THERE).guard(() => work(here)))
+  }
+}
+
+/** A failure holds up none of the others, and is thrown at the end. */
+async function oneByOne<I, T>(items: readonly I[], work: (item: I) => Promise<T>): Promise<T[]> {
+  const results: Promise<T>[] = []
+  for (const item of items) {
+    results.push(work(item))
+    await results.at(-1)?.catch(() => {})
+  }
+  return Promise.all(results)
+}

@@ -1,0 +1,81 @@
+/**
+ * Brings the disks of a VM into another folder:
+ *
+ *   while the guest runs: write the bases there, from the store ─▶ once it is off: copy the other files ─▶ rename ─▶ delete the old ones
+ *
+ * Invariant: no guest starts between the last two steps. So if a crash leaves the disks in both folders, they are equal.
+ */
+import { link, mkdir, readdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
+import { GodwitError } from '../../../../../protocols/errors.ts'
+import { PARTIAL, syncFolder } from '../../../../../storage/files/system/durable.ts'
+import { copySparse } from '../../../../../storage/files/system/sparse-files.ts'
+import { allocatedBytes, spareBytes } from '../../../common/host-files.ts'
+import { idle } from '../../../common/waits.ts'
+import { baseName, baseOf, deleteLent } from '../files/layers.ts'
+import type { Inventory } from './inventory.ts'
+import { readyToOpen, refuseInUse } from './records.ts'
+import { adopt } from './vm-disks.ts'
+
+const PROGRESS_MS = 1_000
+
+export const basesIn = (here: Inventory, vm: VmId): ImageId[] =>
+  (here.vms.get(vm) ?? []).flatMap((disk) => baseOf(disk) ?? [])
+
+/** Nothing else may work on the disks meanwhile. @throws GodwitError ILLEGAL_STATE while the guest runs; DISK_FULL */
+export async function changePool(from: Inventory, to: Inventory, vm: VmId): Promise<void> {
+  const [disks, folder, partial] = [
+    from.vms.get(vm),
+    from.pathOf('vms', vm),
+    to.pathOf('vms', `${vm}${PARTIAL}`),
+  ]
+  if (disks === undefined) return
+  for (const { id } of [from, to]) await id.check()
+  await refuseInUse(vm, folder, disks, 'moved to another pool')
+  await readyToOpen(vm, folder, disks)
+  await deleteLent(folder)
+  await using _bases = await to.expect(basesIn(from, vm))
+  await to.completeBases(vm, basesIn(from, vm))
+  await rm(partial, { recursive: true, force: true })
+  await mkdir(partial, { mode: 0o700 })
+  try {
+    for (const [slot, disk] of disks.entries()) {
+      const image = disk.layers?.own === undefined ? undefined : baseOf(disk)
+      if (image !== undefined) await link(to.bases.path(image), join(partial, baseName(slot, disk)))
+    }
+    await to.work.track(vm, 'writing', (onProgress) => copyRest(folder, partial, onProgress))
+    await to.inTurn(() => adopt(to, vm, partial, [...disks], from.origins.get(vm)))
+  } finally {
+    await rm(partial, { recursive: true, force: true })
+  }
+  await from.inTurn(() => from.delete('vms', vm))
+}
+
+/** Copies the files that `to` lacks, synced. */
+async function copyRest(
+  from: string,
+  to: string,
+  onProgress: (done: number, total: number) => void,
+): Promise<void> {
+  const present = await readdir(to)
+  const names = (await readdir(from)).filter((name) => !present.includes(name))
+  const bytesIn = async (folder: string): Promise<number> =>
+    (await Promise.all(names.map((name) => allocatedBytes(join(folder, name))))).reduce((a, b) => a + b, 0)
+  const totalBytes = await bytesIn(from)
+  // The top overlay has two names, and counts twice.
+  if (totalBytes / 2 > (await spareBytes(to))) throw new GodwitError({ code: 'DISK_FULL', path: to })
+  const ended = new AbortController()
+  const copied = copySparse(
+    names.map((name) => join(from, name)),
+    to,
+  ).finally(() => ended.abort())
+  copied.catch(() => {})
+  while (!ended.signal.aborted) {
+    onProgress(Math.min(totalBytes, await bytesIn(to)), totalBytes)
+    await idle(PROGRESS_MS, ended.signal)
+  }
+  await copied
+  for (const name of await readdir(to, { recursive: true })) await syncFolder(join(to, name))
+  await syncFolder(to)
+}

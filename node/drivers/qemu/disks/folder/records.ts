@@ -1,0 +1,109 @@
+/** disks.json in the folder of a VM's disks, of a kept copy or of a synchronous copy, and what is checked before these are opened. */
+import { join } from 'node:path'
+import { z } from 'zod'
+import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
+import { DISKS_MAX } from '../../../../../protocols/limits.ts'
+import { jsonWithSum, readJsonWithSum } from '../../../../../storage/checksums.ts'
+import { writeWhole } from '../../../../../storage/files/system/durable.ts'
+import { wrongState } from '../../../common/failures.ts'
+import { readJson } from '../../../common/host-files.ts'
+import { qemuImg } from '../../../common/tools.ts'
+import { baseOf, contentOf, isHalfFrozen, layerName, layersSchema, raiseTop } from '../files/layers.ts'
+import { checkBacking } from '../files/overlay-header.ts'
+import { backingName, diskPath } from '../files/overlays.ts'
+import type { Disk } from './staged-disks.ts'
+
+const recordSchema = z.object({
+  version: z.literal(1),
+  disks: z
+    .array(
+      z.object({
+        image: z.string(),
+        bytes: z.int().min(1),
+        madeFrom: z.string().optional(),
+        later: z.enum(['added', 'replaced']).optional(),
+        renewal: z.string().optional(),
+        layers: layersSchema.optional(),
+      }),
+    )
+    .max(DISKS_MAX),
+  /** Written just before the folder moves to `kept/`. Older versions did not write it. */
+  kept: z
+    .object({
+      atMs: z.number().min(0),
+      content: z.array(z.string()).max(DISKS_MAX),
+      point: z
+        .object({
+          cause: z.string(),
+          guest: z.literal('off').exactOptional(),
+          atMs: z.number().min(0).optional(),
+          name: z.string(),
+          spec: z.string(),
+          epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
+        })
+        .optional(),
+    })
+    .optional(),
+  origin: z.string().optional(),
+  /** Of overlays that may still have to be renamed (../files/changed-overlays.ts). */
+  swap: z.string().optional(),
+})
+
+/** Older versions wrote disks.json without a checksum. */
+const KEYS_WITHOUT_SUM = Object.keys(recordSchema.shape)
+
+export type DiskRecord = z.infer<typeof recordSchema>
+export type Kept = NonNullable<DiskRecord['kept']>
+
+/** The image of its file in `bases/`; undefined for a disk that has a base of its own. */
+export const sharedBaseOf = (disk: Disk): ImageId | undefined =>
+  disk.layers?.own === undefined ? baseOf(disk) : undefined
+
+export const neededBy = (disks: readonly Disk[]): ImageId[] => [
+  ...new Set(disks.flatMap((disk) => [contentOf(disk), baseOf(disk) ?? []].flat())),
+]
+
+export const madeFrom = (disk: Disk): ImageId => disk.madeFrom ?? disk.image
+
+export const readRecord = (folder: string): Promise<DiskRecord | undefined> =>
+  readJson(join(folder, 'disks.json'), recordSchema, (text) => readJsonWithSum(text, KEYS_WITHOUT_SUM))
+
+export const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
+  writeWhole(join(folder, 'disks.json'), (file) => file.writeFile(jsonWithSum(record)))
+
+/** The QEMU of a running guest locks the disks. */
+export async function refuseInUse(
+  vm: VmId,
+  folder: string,
+  disks: readonly Disk[],
+  wanted = 'set aside or deleted',
+): Promise<void> {
+  const frozen = disks.flatMap(({ layers }, slot) =>
+    layers?.state === 'frozen' ? join(folder, layerName(slot, layers.number + 1)) : [],
+  )
+  for (const path of [...disks.map((_, slot) => diskPath(folder, slot)), ...frozen]) {
+    const { stderr } = await qemuImg('info', '-f', 'qcow2', path)
+    if (/Failed to get .* lock/.test(stderr)) throw wrongState(vm, 'running', wanted)
+  }
+}
+
+export async function readyToOpen(name: string, folder: string, disks: readonly Disk[]): Promise<void> {
+  await finishFreezes(name, folder, disks)
+  await checkHeaders(folder, disks)
+}
+
+/** After a crash the guest's last writes may be in an overlay that does not have its name yet (../files/layers.ts). */
+export async function finishFreezes(name: string, folder: string, disks: readonly Disk[]): Promise<void> {
+  for (const [slot, { layers }] of disks.entries()) {
+    if (layers === undefined || !(await isHalfFrozen(folder, slot, layers))) continue
+    await refuseInUse(name, folder, disks, 'changed during a merge')
+    await raiseTop(folder, slot, layers)
+  }
+}
+
+export async function checkHeaders(folder: string, disks: readonly Disk[]): Promise<void> {
+  for (const [slot, disk] of disks.entries()) {
+    const layers = disk.layers && new RegExp(`^disk${slot}\\.\\d+\\.(qcow2|raw)$`)
+    await checkBacking(diskPath(folder, slot), backingName(baseOf(disk) ?? contentOf(disk)), layers)
+  }
+}

@@ -1,0 +1,198 @@
+/** Makes, changes and sets aside the disks of VMs in one folder. Call each in `inTurn` of that folder. */
+import { randomUUID } from 'node:crypto'
+import { mkdir, rename, rm } from 'node:fs/promises'
+import { type DiskState, imagesOf } from '../../../../../protocols/disk-state.ts'
+import { GodwitError } from '../../../../../protocols/errors.ts'
+import type { VmId } from '../../../../../protocols/ids.ts'
+import { exists, PARTIAL, syncFolder } from '../../../../../storage/files/system/durable.ts'
+import type { DiskChange } from '../../../../vm/disk-slots.ts'
+import { addedDisks } from '../../../../vm/disk-state.ts'
+import { manifestOf } from '../../../common/host-files.ts'
+import type { KeptCopyDetails } from '../../../disks.ts'
+import { finishSwap, growOverlay, nextPath } from '../files/changed-overlays.ts'
+import { putVariables } from '../../firmware-files.ts'
+import type { DiskFile } from '../../machine.ts'
+import { deleteOthers } from '../files/layers.ts'
+import { createOverlay, diskPath, overlayBytes } from '../files/overlays.ts'
+import type { Disk } from './staged-disks.ts'
+import type { Inventory } from './inventory.ts'
+import { finishFreezes, madeFrom, readyToOpen, refuseInUse, writeRecord } from './records.ts'
+
+export type Extras = { readonly variables: Uint8Array | undefined; readonly origin: string | undefined }
+
+/** Changes the disks that the QEMU of a running guest has open (../../hot-plug.ts). */
+export type OpenDisks = {
+  /** Returns the size that it has afterwards. */
+  grow(slot: number, bytes: number): Promise<number>
+  replace(slot: number, overlay: string, base: string): Promise<void>
+}
+
+export async function prepare(
+  here: Inventory,
+  vm: VmId,
+  sources: DiskState,
+  extras: Extras,
+): Promise<DiskFile[]> {
+  await here.id.check()
+  const [folder, existing] = [here.pathOf('vms', vm), here.vms.get(vm)]
+  await readyToOpen(vm, folder, existing ?? [])
+  // A restore is the way out for a folder whose disks.json is lost. Its files may still be of use.
+  if (existing === undefined && extras.origin !== undefined && (await exists(folder))) {
+    here.hasUnreadable = true
+    await rename(folder, here.pathOf('kept', `${vm}.unread-${randomUUID()}`))
+  }
+  const staged = existing === undefined ? here.staged.find(vm, sources) : undefined
+  const added = existing === undefined ? [] : addedDisks(existing.map(madeFrom), sources)
+  const sockets = await here.sockets([...(existing ?? staged ?? sources), ...added])
+  if (staged !== undefined) {
+    await putVariables(here.staged.folder(vm), extras.variables)
+    await writeRecord(here.staged.folder(vm), { version: 1, disks: staged, origin: extras.origin })
+    await adopt(here, vm, here.staged.folder(vm), staged, extras.origin, () => here.staged.release(vm))
+  } else if (existing === undefined) {
+    await inNewFolder(here, vm, extras.origin, async (partial) => {
+      await putVariables(partial, extras.variables)
+      return createOverlays(here, partial, [], sources, extras.origin)
+    })
+    // Other disks were made ready. They are deleted in another turn.
+    void here.staged.drop(vm).catch(() => {})
+  } else {
+    await putVariables(folder, extras.variables)
+    if (added.length > 0)
+      await here.writing(folder, async () =>
+        here.vms.set(
+          vm,
+          await createOverlays(here, folder, here.vms.get(vm) ?? [], added, here.origins.get(vm)),
+        ),
+      )
+  }
+  await here.upkeep.measure(here.setOf('vms', vm))
+  return (here.vms.get(vm) ?? []).map(({ image }, index) => {
+    const socket = sockets[index]
+    const served = socket === undefined ? {} : { served: { socket, base: here.bases.path(image) } }
+    return { path: diskPath(folder, index), format: 'qcow2', ...served }
+  })
+}
+
+/** Makes a complete folder that of the VM's disks. @param renamed Is called in the same turn of the event loop as that. */
+export async function adopt(
+  here: Inventory,
+  vm: VmId,
+  folder: string,
+  disks: Disk[],
+  origin: string | undefined,
+  renamed = (): void => {},
+): Promise<void> {
+  await rename(folder, here.pathOf('vms', vm))
+  here.origins.set(vm, origin)
+  here.vms.set(vm, disks)
+  renamed()
+  await syncFolder(here.pathOf('vms'))
+}
+
+async function inNewFolder(
+  here: Inventory,
+  vm: VmId,
+  origin: string | undefined,
+  fill: (folder: string) => Promise<Disk[]>,
+): Promise<void> {
+  const partial = here.pathOf('vms', `${vm}${PARTIAL}`)
+  await rm(partial, { recursive: true, force: true })
+  await mkdir(partial, { mode: 0o700 })
+  try {
+    await adopt(here, vm, partial, await fill(partial), origin)
+  } finally {
+    await rm(partial, { recursive: true, force: true })
+  }
+}
+
+/** The record is written last. An overlay that it does not name was left by a crash, and is replaced. */
+async function createOverlays(
+  { stores }: Inventory,
+  folder: string,
+  existing: readonly Disk[],
+  added: DiskState,
+  origin: string | undefined,
+): Promise<Disk[]> {
+  const disks = [...existing]
+  for (const { image, bytes } of added) {
+    const size = overlayBytes(bytes, (await manifestOf(image, stores)).bytes)
+    await createOverlay(diskPath(folder, disks.length), image, size)
+    disks.push({ image, bytes: size })
+  }
+  await writeRecord(folder, { version: 1, disks, origin })
+  return disks
+}
+
+/** @param open Absent while the guest is off. */
+export async function change(
+  here: Inventory,
+  vm: VmId,
+  changes: readonly DiskChange[],
+  open?: OpenDisks,
+  renewal?: string,
+): Promise<void> {
+  const [folder, old] = [here.pathOf('vms', vm), here.vms.get(vm)]
+  if (old === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+  await here.id.check()
+  if (open === undefined) await refuseInUse(vm, folder, old, 'changed')
+  await finishFreezes(vm, folder, old)
+  const [disks, swap] = [[...old], randomUUID()]
+  for (const { bytes: wanted, image, slot } of changes) {
+    const [path, before] = [diskPath(folder, slot), old[slot]]
+    if (image === undefined) {
+      if (before !== undefined)
+        disks[slot] = { ...before, bytes: await (open?.grow(slot, wanted) ?? growOverlay(path, wanted)) }
+      continue
+    }
+    const bytes = overlayBytes(wanted, (await manifestOf(image, here.stores)).bytes)
+    await createOverlay(nextPath(path, swap), image, bytes)
+    await open?.replace(slot, nextPath(path, swap), here.bases.path(image))
+    const isAdded = before === undefined || before.later === 'added'
+    disks[slot] = {
+      image,
+      bytes,
+      ...(isAdded ? { later: 'added' } : { later: 'replaced', madeFrom: madeFrom(before) }),
+    }
+  }
+  if (renewal !== undefined) for (const [slot, disk] of disks.entries()) disks[slot] = { ...disk, renewal }
+  await syncFolder(folder)
+  await writeRecord(folder, { version: 1, disks, origin: here.origins.get(vm), swap })
+  here.vms.set(vm, disks)
+  await finishSwap(folder, swap)
+  for (const { image, slot } of changes) if (image !== undefined) await deleteOthers(folder, slot, undefined)
+  await here.deleteUnusedBases(old)
+}
+
+export async function archive(
+  here: Inventory,
+  vm: VmId,
+  label: string,
+  { atMs, content, point }: KeptCopyDetails,
+  isTaken: (name: string) => boolean,
+): Promise<void> {
+  const disks = here.vms.get(vm)
+  if (disks === undefined) return
+  await refuseInUse(vm, here.pathOf('vms', vm), disks)
+  await here.id.check()
+  const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
+  let name = plain
+  for (let number = 2; isTaken(name); number++) name = `${plain}.${number}`
+  const details = { atMs, content: imagesOf(content), ...(point && { point }) }
+  // On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
+  await writeRecord(here.pathOf('vms', vm), { version: 1, disks, kept: details }).catch(
+    () => (details.content = []),
+  )
+  await rename(here.pathOf('vms', vm), here.pathOf('kept', name))
+  here.vms.delete(vm)
+  here.kept.set(name, disks)
+  here.keptDetails.set(name, details)
+  await syncFolder(here.pathOf('kept'))
+  await syncFolder(here.pathOf('vms'))
+}
+
+export async function remove(here: Inventory, vm: VmId): Promise<void> {
+  const disks = here.vms.get(vm)
+  if (disks === undefined) return
+  await refuseInUse(vm, here.pathOf('vms', vm), disks)
+  await here.delete('vms', vm)
+}

@@ -1,0 +1,105 @@
+/**
+ * What a running QEMU is told when the files of a disk change (../files/layers.ts). QEMU cannot rename a node, so the top one has a new name after
+ * each freeze, and everyone finds it with `topOf`:
+ *
+ *   disk0 ─▶ base      ──freeze──▶      disk0-top1 ─▶ disk0 ─▶ base      ──relink──▶      disk0-top1 ─▶ disk0-under<…> ─▶ base
+ *
+ * Both steps may be repeated. Each holds the guest's requests for some milliseconds.
+ */
+import { randomBytes } from 'node:crypto'
+import { nextPath } from '../files/changed-overlays.ts'
+import { type Action, bitmapAction, type DiskNode, nodesOf, topOf } from '../captures/dirty-bitmaps.ts'
+import { NEXT, type RunningGuest, SENT, SINCE } from '../captures/frozen-disks.ts'
+import { hasDirectIo } from '../../launch.ts'
+import { fileNode, overlayNode } from '../../layouts/parts.ts'
+import { IS_NOTED } from '../../pairing/noted-blocks.ts'
+
+/** A guest, a container or the daemon of a copy. `options`: of its top nodes, beyond the usual ones. */
+export type Writer = Pick<RunningGuest, 'lend' | 'qmp'> & { readonly options?: object }
+
+/** Has QEMU write to the new top file, whose header names `frozen`. */
+export async function freeze(
+  { lend, options, qmp }: Writer,
+  slot: number,
+  path: string,
+  frozen: string,
+): Promise<void> {
+  const nodes = await nodesOf(qmp)
+  const old = topOf(nodes, slot)
+  if (old.image['backing-filename'] === frozen) return
+  const name = `disk${slot}-top${/\.(\d+)\./.exec(frozen)?.[1]}`
+  if (!nodes.some((node) => node['node-name'] === name)) {
+    const isDirect = await hasDirectIo(path)
+    await lend(
+      path,
+      (filename) =>
+        qmp.execute('blockdev-add', {
+          ...overlayNode(name, fileNode(name, filename, isDirect)),
+          ...options,
+          backing: null,
+        }),
+      'to keep',
+    )
+  }
+  const snapshot = { type: 'blockdev-snapshot', data: { node: old['node-name'], overlay: name } }
+  await qmp.execute('transaction', { actions: [...carrying(old, name), snapshot] })
+}
+
+/**
+ * A standby needs its bitmaps, and a move the changes since the image that it has sent. The next capture needs none: the new overlay has
+ * only what was written since the frozen one.
+ */
+function carrying({ 'node-name': node, 'dirty-bitmaps': all }: DiskNode, top: string): Action[] {
+  const names = all.filter(({ inconsistent }) => !inconsistent).map(({ name }) => name)
+  const sources = new Map<string, string[]>()
+  for (const name of names) {
+    if (IS_NOTED.test(name) || name.startsWith(SENT)) sources.set(name, [name])
+    if (name.startsWith(SINCE))
+      sources.set(SENT + name.slice(SINCE.length), [name, ...names.filter((each) => each === NEXT)])
+  }
+  return [...sources].flatMap(([target, from]) => [
+    bitmapAction('add', top, target, { persistent: IS_NOTED.test(target) }),
+    {
+      type: 'block-dirty-bitmap-merge',
+      data: { node: top, target, bitmaps: from.map((name) => ({ node, name })) },
+    },
+  ])
+}
+
+/** Has QEMU open the files under the top overlay again, and close those that it had. @param frozen Undefined once it is merged. */
+export async function relink(
+  { lend, options, qmp }: Writer,
+  slot: number,
+  frozen: string | undefined,
+  base: string,
+): Promise<void> {
+  const under = `disk${slot}-under${randomBytes(4).toString('hex')}`
+  const add = (node: object): Promise<unknown> =>
+    qmp.execute('blockdev-add', { ...node, 'node-name': under, 'read-only': true })
+  const open = (baseFile: string): Promise<unknown> => {
+    const backing = { driver: 'raw', file: { driver: 'file', filename: baseFile } }
+    if (frozen === undefined) return add(backing)
+    // On a full disk the earlier top cannot store its bitmaps, and keeps its lock for writing until it is closed below.
+    const shared = { driver: 'qcow2', 'force-share': true, backing }
+    return lend(frozen, (filename) => add({ ...shared, file: { driver: 'file', filename } }), 'to read')
+  }
+  await lend(base, open, 'to read')
+  const nodes = await nodesOf(qmp)
+  const top = topOf(nodes, slot)['node-name']
+  await qmp.execute('blockdev-reopen', {
+    options: [{ ...overlayNode(top, `${top}-file`), ...options, backing: under }],
+  })
+  // An earlier top comes first, because it holds the others.
+  for (const unused of [`^disk${slot}(-top\\d+)?$`, `^disk${slot}-(under\\w+|base)$`])
+    for (const { 'node-name': name } of nodes)
+      if (new RegExp(unused).test(name) && name !== top && name !== under)
+        await qmp.execute('blockdev-del', { 'node-name': name })
+}
+
+/** Whether its files can be changed: it reads no base from a process, is no daemon of an earlier version, and can open its file again. */
+export async function isReady({ qmp }: Writer, slot: number): Promise<boolean> {
+  const nodes = await nodesOf(qmp)
+  const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)
+  const top = topOf(nodes, slot)
+  return has(`${top['node-name']}-file`) && !has(`disk${slot}-served`) && !top.file.includes(nextPath('', ''))
+}

@@ -1,0 +1,212 @@
+/**
+ * Has the chunk store hold the chunks of bases in place (storage/files/in-place/in-place.ts), so that their frames become garbage. The same
+ * writes a base where there is no room for both: it goes through the store a segment at a time, and each is deleted once the base has it.
+ */
+import { open, rename, rm, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { GodwitError } from '../../../../../protocols/errors.ts'
+import type { ChunkId, ImageId } from '../../../../../protocols/ids.ts'
+import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
+import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
+import { fileFailure, syncFolder } from '../../../../../storage/files/system/durable.ts'
+import type { HeldFile, Pinned } from '../../../../../storage/files/in-place/held-files.ts'
+import type { Stores } from '../../../../../storage/files/import/ingest.ts'
+import { fileOf } from '../../../../../storage/files/chunks/segment-frame.ts'
+import { toPromise } from '../../../../../storage/images/answer-promise.ts'
+import type { ChunkNames } from '../../../../../storage/images/chunk-names.ts'
+import {
+  chunkAt,
+  chunkCount,
+  dataBytesOf,
+  type Manifest,
+  nextContent,
+} from '../../../../../storage/images/manifest.ts'
+import { keepReserve, manifestOf, spareBytes } from '../../../common/host-files.ts'
+import { turnsByKey } from '../../../common/waits.ts'
+import type { OnProgress } from '../../../common/work.ts'
+import type { StoreAccess } from '../../../disks.ts'
+
+/** A smaller base keeps its frames: they cost little, and are served without being packed again. */
+const HELD_BYTES_MIN = 32 * 1024 ** 2
+/** Chunks that are looked up together, and synced together: 256 MiB. */
+const BATCH_CHUNKS = 1_024
+/** Chunks that are written before the room is looked at again. */
+const GROUP_CHUNKS = 64
+/** After this a base is looked at again whose damage no chunk could mend: the store may have fetched it meanwhile. */
+const DAMAGED_MS = 60_000
+/** The same for any base: a merge of another disk may have turned chunks that both had into frames. */
+const SOUND_MS = 24 * 3_600_000
+
+export class HeldBases {
+  readonly stores: Stores & { readonly chunks: FileChunkStore }
+  readonly folder: string
+  #access: StoreAccess | undefined
+  /** By path, when each base is due again. */
+  readonly #dueMs = new Map<string, number>()
+  #damage = 0
+  readonly #inTurn = turnsByKey<ImageId>()
+
+  /** @param folder For the store's links, on the file system of the disks. */
+  constructor(folder: string, stores: HeldBases['stores']) {
+    this.folder = folder
+    this.stores = stores
+  }
+
+  follow(access: StoreAccess): void {
+    this.#access = access
+  }
+
+  /** Whether disks may be merged. */
+  get isOn(): boolean {
+    return this.#access !== undefined && this.stores.chunks.mayLink()
+  }
+
+  /** An encrypted store keeps its frames. */
+  get isInPlace(): boolean {
+    return this.isOn && this.stores.chunks.segmentFiles.keys.writing === undefined
+  }
+
+  pin(path: string, under?: HeldFile): Promise<Pinned> {
+    return this.stores.chunks.files.pin(this.folder, path, under)
+  }
+
+  readonly mark = (): Promise<ChunkNames> => toPromise((done) => this.#access?.mark(done))
+
+  freeSpace(): Promise<void> {
+    return new Promise((resolve) =>
+      this.#access === undefined ? resolve() : this.#access.freeSpace(resolve),
+    )
+  }
+
+  discard(images: readonly ImageId[]): void {
+    this.#access?.discard(images)
+  }
+
+  /** No base of this image is read back or mended meanwhile. */
+  withoutHolding(image: ImageId, work: () => Promise<void>): Promise<void> {
+    return this.#inTurn(image, work)
+  }
+
+  /** A base has lost its last disk. Others may have the chunks that the store held in it. */
+  lookAgain(): void {
+    this.#dueMs.clear()
+  }
+
+  /** @param isBase Whether the file still has this image. */
+  hold(image: ImageId, path: string, isBase: () => boolean): Promise<void> {
+    const { chunks } = this.stores
+    if (this.#damage !== chunks.damagedInPlace) this.lookAgain()
+    this.#damage = chunks.damagedInPlace
+    if (!this.isInPlace || performance.now() < (this.#dueMs.get(path) ?? 0)) return Promise.resolve()
+    return this.#inTurn(image, async () => {
+      // An earlier version may have deleted the manifest of a base.
+      if (!isBase() || !this.stores.manifests.has(image)) return
+      const manifest = await manifestOf(image, this.stores)
+      const isLarge = dataBytesOf(manifest) >= HELD_BYTES_MIN
+      const { damaged, held } = isLarge
+        ? await this.#holdAll(manifest, path, isBase)
+        : { damaged: 0, held: 0 }
+      this.#dueMs.set(path, performance.now() + (damaged > 0 ? DAMAGED_MS : SOUND_MS))
+      if (held > 0) await this.freeSpace()
+    })
+  }
+
+  async #holdAll(
+    manifest: Manifest,
+    path: string,
+    isBase: () => boolean,
+  ): Promise<{ damaged: number; held: number }> {
+    const { files, inPlace } = this.stores.chunks
+    using base = await this.pin(path)
+    const orphans = new Set((await files.orphans()).map(({ number }) => number))
+    const isKept = (file: number): boolean => files.has(file) && !orphans.has(file)
+    const sum = { damaged: 0, held: 0 }
+    for await (const indexes of batchesOf(manifest)) {
+      if (!isBase()) break
+      const { damaged, held } = await inPlace.hold(base, manifest, indexes, isKept)
+      sum.damaged += damaged
+      sum.held += held
+    }
+    return sum
+  }
+
+  /** Writes a base out of the room that its chunks take in the store. @throws GodwitError DISK_FULL, at once if that is too little. */
+  async convert(manifest: Manifest, partial: string, path: string, onProgress: OnProgress): Promise<void> {
+    const folder = dirname(path)
+    // An attempt that a crash has ended leaves chunks twice.
+    await this.freeSpace()
+    const { groups, freedBytes } = await this.#groupsOf(manifest, folder)
+    const dataBytes = dataBytesOf(manifest)
+    const full = new GodwitError({ code: 'DISK_FULL', path: folder })
+    const atFirst = await spareBytes(folder)
+    if (dataBytes - freedBytes > atFirst) throw full
+    const batchChunks = Math.min(GROUP_CHUNKS, Math.ceil(Math.max(1, atFirst) / 8 / manifest.chunkBytes))
+    let collectBelow = atFirst / 2
+    try {
+      await using file = await open(partial, 'wx', 0o600)
+      await file.truncate(manifest.bytes)
+      await file.sync()
+      using base = await this.pin(partial)
+      let doneBytes = 0
+      for (const indexes of inBatches(groups.flat(), batchChunks)) {
+        const bytes = indexes.length * manifest.chunkBytes
+        // Guests keep half of what is spare.
+        if ((await spareBytes(folder)) < collectBelow) {
+          await this.freeSpace()
+          collectBelow = Math.max(0, await spareBytes(folder)) / 2
+        }
+        await keepReserve(folder, DISK_RESERVE_SHARE / 2)
+        const { damaged } = await this.stores.chunks.inPlace.hold(base, manifest, indexes, () => false)
+        if (damaged > 0)
+          throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: damaged })
+        onProgress(Math.min(dataBytes, (doneBytes += bytes)), dataBytes)
+      }
+      await rename(partial, path)
+      await syncFolder(folder)
+    } catch (error) {
+      throw new GodwitError(fileFailure(error, folder))
+    } finally {
+      await rm(partial, { force: true })
+    }
+    await this.freeSpace()
+  }
+
+  /** The chunks of an image by the segment that has them, and about what the store gives back on the file system of `folder`. */
+  async #groupsOf(manifest: Manifest, folder: string): Promise<{ groups: number[][]; freedBytes: number }> {
+    const { chunks } = this.stores
+    const isBeside = (await stat(chunks.segmentFiles.home)).dev === (await stat(folder)).dev
+    const orphans = new Set(
+      (await chunks.files.orphans()).flatMap((each) => (each.folder === this.folder ? each.number : [])),
+    )
+    const groups = new Map<number, number[]>()
+    let freedBytes = 0
+    for await (const indexes of batchesOf(manifest)) {
+      const places = await chunks.places(indexes.map((index) => chunkAt(manifest, index) as ChunkId))
+      for (const [at, place] of places.entries()) {
+        const isFrame = place !== undefined && place.link === undefined
+        if (isFrame && isBeside) freedBytes += place.frameBytes
+        else if (orphans.has(fileOf(place) ?? 0)) freedBytes += manifest.chunkBytes
+        const key = isFrame ? place.segment : -1
+        if (!groups.get(key)?.push(indexes[at] as number)) groups.set(key, [indexes[at] as number])
+      }
+    }
+    return { groups: [...groups.values()], freedBytes }
+  }
+}
+
+function* inBatches(indexes: readonly number[], count: number): Generator<number[]> {
+  for (let at = 0; at < indexes.length; at += count) yield indexes.slice(at, at + count)
+}
+
+/** The indexes of the chunks with content. */
+async function* batchesOf(manifest: Manifest): AsyncGenerator<number[]> {
+  const count = chunkCount(manifest)
+  for (let index = nextContent(manifest, 0); index < count;) {
+    const batch: number[] = []
+    for (; index < count && batch.length < BATCH_CHUNKS; index = nextContent(manifest, index + 1))
+      batch.push(index)
+    yield batch
+    await setImmediate()
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * Decides when the disks of one folder are merged (policy.ts, merges.ts), and keeps that apart from what else is done to them:
+ *
+ *   a capture            seals a large overlay first, so that it is read in place. Meanwhile no file of the disks changes
+ *   a start              waits for a change of files in progress
+ *   a rename, deletion   ends the merge first. It goes on later, under the new name
+ */
+import { stat } from 'node:fs/promises'
+import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import { allocatedBytes, spareBytes } from '../../../common/host-files.ts'
+import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
+import type { WorkInProgress } from '../../../common/work.ts'
+import { diskPath } from '../files/overlays.ts'
+import type { Disk } from '../folder/staged-disks.ts'
+import type { Writer } from './graph.ts'
+import type { Layers } from '../files/layers.ts'
+import { Merge, type MergePorts } from './merges.ts'
+import { LEAST_BYTES, mayCopy, needOf } from './policy.ts'
+
+/** The tables of an overlay that changes are read for this share of the time at most. Only they show a TRIM. */
+const READING_SHARE = 1 / 200
+/** An overlay that grows by less between two looks is at rest. */
+const BUSY_BYTES = 1024 ** 2
+
+/** The disks of a VM, of a kept copy or of a synchronous copy. */
+export type DiskSet = {
+  readonly name: string
+  readonly folder: string
+  readonly disks: () => readonly Disk[]
+  readonly save: (slot: number, layers: Layers) => Promise<void>
+  /** Runs `work` while nothing opens the disks. */
+  readonly withWriter: (work: (writer: Writer | undefined) => Promise<void>) => Promise<void>
+}
+
+/** Of a top overlay. `coveredBytes` is as of `readAt`, its time of change. */
+type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
+
+export class DiskUpkeep {
+  readonly #ports: MergePorts
+  readonly #work: WorkInProgress
+  /** Seals and merges, by the name of their disks. */
+  readonly #merging = turnsByKey<string>()
+  /** Captures, and changes of files. */
+  readonly #reading = turnsByKey<string>()
+  readonly #runs = new Set<{ readonly name: string; readonly stopping: AbortController }>()
+  /** By the path of the overlay. */
+  readonly #seen = new Map<string, Seen>()
+
+  constructor(ports: MergePorts, work: WorkInProgress) {
+    this.#ports = ports
+    this.#work = work
+  }
+
+  /** Ends a merge of these disks, and lets none begin until `work` has ended. */
+  without<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const reason = new GodwitError({ code: 'BUSY', vm: name, by: 'a change of its disks' })
+    for (const run of this.#runs) if (run.name === name) run.stopping.abort(reason)
+    return this.#merging(name, work)
+  }
+
+  /** Whether the images that the disks were made from have much that the guest has overwritten. */
+  hasMovedOn({ disks, folder }: DiskSet): boolean {
+    const isLarge = (slot: number): boolean =>
+      (this.#seen.get(diskPath(folder, slot))?.bytes ?? 0) >= LEAST_BYTES
+    return disks().some(({ layers }, slot) => layers !== undefined || isLarge(slot))
+  }
+
+  /** Notes the sizes of the overlays. @returns By how much each has grown. */
+  measure({ disks, folder }: DiskSet): Promise<number[]> {
+    const grown = disks().map(async (_, slot) => {
+      const path = diskPath(folder, slot)
+      const seen = this.#seen.get(path) ?? { bytes: 0, coveredBytes: 0, readAt: 0, nextReadMs: 0 }
+      const bytes = await allocatedBytes(path)
+      this.#seen.set(path, { ...seen, bytes })
+      return bytes - seen.bytes
+    })
+    return Promise.all(grown)
+  }
+
+  /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
+  async capturing<T>(
+    set: DiskSet,
+    signal: AbortSignal | undefined,
+    capture: (newBytes: readonly number[]) => Promise<T>,
+  ): Promise<T> {
+    const newBytes: number[] = []
+    for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
+      // Without it the capture stores frames, or says why it cannot.
+      const sealed = this.#sealForCapture(set, slot).catch(() => 0)
+      newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
+    }
+    return this.#reading(set.name, () => capture(newBytes))
+  }
+
+  async #sealForCapture(set: DiskSet, slot: number): Promise<number> {
+    const state = set.disks()[slot]?.layers?.state ?? 'merged'
+    if (state === 'frozen') return this.#run(set, slot, (merge) => merge.seal())
+    const idle = this.#merge(set, slot, AbortSignal.abort())
+    const facts = await idle.facts(await allocatedBytes(diskPath(set.folder, slot)))
+    // The store may be in another pool.
+    const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
+    const need = needOf({ ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: false })
+    const canMerge = state === 'merged' && (!facts.isShared || mayCopy(facts))
+    if (need === undefined || (need === 'due' && !canMerge)) return 0
+    return this.#run(set, slot, async (merge) => {
+      if (merge.state === 'hashed' || merge.state === 'taken') await merge.complete()
+      return merge.seal()
+    })
+  }
+
+  /**
+   * Merges the overlay that needs it most.
+   *
+   * @param leaving Those that are merged only if room is short.
+   * @returns Whether there was one.
+   */
+  async mergeNext(sets: readonly DiskSet[], leaving: ReadonlySet<string>): Promise<boolean> {
+    const paths = new Set(
+      sets.flatMap(({ disks, folder }) => disks().map((_, slot) => diskPath(folder, slot))),
+    )
+    for (const path of this.#seen.keys()) if (!paths.has(path)) this.#seen.delete(path)
+    const due: { set: DiskSet; slot: number; isUrgent: boolean }[] = []
+    for (const set of sets)
+      for (const [slot, grownBytes] of (await this.measure(set)).entries()) {
+        // Disks that cannot be read are left to their next start, which says why.
+        const need = this.#ports.held.isOn
+          ? await this.#needOf(set, slot, grownBytes).catch(() => undefined)
+          : undefined
+        if (need === 'urgent' || (need === 'due' && !leaving.has(set.name)))
+          due.push({ set, slot, isUrgent: need === 'urgent' })
+      }
+    let failure: unknown
+    for (const { set, slot } of due.toSorted((a, b) => Number(b.isUrgent) - Number(a.isUrgent)))
+      try {
+        await this.#run(set, slot, (merge) => merge.seal())
+        if (await this.#run(set, slot, (merge) => merge.complete())) return true
+      } catch (error) {
+        if (failureOf(error).code !== 'BUSY') failure ??= error
+      }
+    if (failure !== undefined) throw failure
+    return false
+  }
+
+  async #needOf(set: DiskSet, slot: number, grownBytes: number): Promise<ReturnType<typeof needOf>> {
+    const path = diskPath(set.folder, slot)
+    const merge = this.#merge(set, slot, AbortSignal.abort())
+    const seen = this.#seen.get(path) as Seen
+    const { mtimeMs } = await stat(path)
+    if (mtimeMs !== seen.readAt && performance.now() >= seen.nextReadMs) {
+      const startedMs = performance.now()
+      seen.coveredBytes = await merge.coveredBytes(path)
+      seen.readAt = mtimeMs
+      seen.nextReadMs = startedMs + (performance.now() - startedMs) / READING_SHARE
+    }
+    const facts = await merge.facts(Math.max(seen.bytes, seen.coveredBytes))
+    const need = needOf({ ...facts, isBusy: grownBytes > BUSY_BYTES })
+    if (merge.state !== 'merged') return need ?? 'due'
+    return facts.isShared && !mayCopy(facts) ? undefined : need
+  }
+
+  #run<T>(set: DiskSet, slot: number, work: (merge: Merge) => Promise<T>): Promise<T> {
+    const run = { name: set.name, stopping: new AbortController() }
+    const { signal } = run.stopping
+    this.#runs.add(run)
+    return this.#merging(set.name, async () => {
+      signal.throwIfAborted()
+      if (set.disks()[slot] === undefined)
+        throw new GodwitError({ code: 'BUSY', vm: set.name, by: 'a change of its disks' })
+      return this.#work.track(set.name, 'reading', (onProgress) =>
+        work(this.#merge(set, slot, signal, onProgress)),
+      )
+    }).finally(() => {
+      this.#runs.delete(run)
+      this.#seen.delete(diskPath(set.folder, slot))
+    })
+  }
+
+  #merge(
+    set: DiskSet,
+    slot: number,
+    signal: AbortSignal,
+    onProgress: (done: number, total: number) => void = () => {},
+  ): Merge {
+    const { folder, name } = set
+    const alone = async (work: (writer: Writer | undefined) => Promise<void>): Promise<void> => {
+      let begun: Promise<void> | undefined
+      const inTurn = this.#reading(name, () =>
+        set.withWriter(async (writer) => {
+          signal.throwIfAborted()
+          return (begun = work(writer))
+        }),
+      )
+      // Whoever ends a merge may hold one of these turns.
+      try {
+        await unlessAborted(signal, inTurn)
+      } finally {
+        await begun?.catch(() => {})
+      }
+    }
+    const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
+    return new Merge({ name, folder, slot, read, save, alone, signal, onProgress }, this.#ports)
+  }
+}

@@ -1,0 +1,41 @@
+/** One NBD client of a base: of the process that writes it, or of the peer that serves its complete file. */
+import type { Socket } from 'node:net'
+import { ParserInput } from '../../nbd/parser-input.ts'
+import { readReply, type ReadRequest, session } from '../../nbd/session.ts'
+
+/** QEMU reads whole sectors. */
+const SECTOR_BYTES = 512
+
+type Base = {
+  readonly path: string
+  readonly bytes: number
+  read(position: number, length: number): Promise<Uint8Array>
+  /** A read has failed, and is not answered. */
+  failed(error: unknown): void
+}
+
+/** A client that breaks the protocol is disconnected. */
+export function answerReads(socket: Socket, base: Base): void {
+  const answer = async ({ cookie, position, length }: ReadRequest): Promise<void> => {
+    const content = await base.read(position, length)
+    if (!socket.writable) return
+    socket.write(readReply(cookie))
+    socket.write(content)
+  }
+  const input = new ParserInput(
+    session({
+      at: base.path,
+      bytes: Math.ceil(base.bytes / SECTOR_BYTES) * SECTOR_BYTES,
+      send: (data) => void socket.write(data),
+      read: (request) => void answer(request).catch((error: unknown) => base.failed(error)),
+    }),
+  )
+  socket.on('data', (data) => {
+    try {
+      input.feed(data)
+    } catch {
+      socket.destroy()
+    }
+  })
+  socket.on('error', () => {})
+}

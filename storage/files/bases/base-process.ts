@@ -1,0 +1,87 @@
+/**
+ * A process that writes the base file of an image and serves the disk to guests meanwhile (base-writer.ts), over NBD on a
+ * unix socket. Standard input has an `Order`, one line of JSON, and then the records of ../chunks/frame-places.ts. With the last of
+ * them the process needs the peer no more. It ends
+ *
+ *   - when the file was deleted: no disk needs it
+ *   - when the file is written, and no guest has been connected for LINGER_MS
+ *   - with a message, when the peer ends before that, or a frame is damaged; then the peer starts another process
+ */
+import { open, rename } from 'node:fs/promises'
+import { createServer, type Socket } from 'node:net'
+import { failureOf } from '../../../protocols/errors.ts'
+import { exit } from '../../../protocols/exit.ts'
+import { answerReads } from './base-connection.ts'
+import { type BaseOrder, BaseWriter } from './base-writer.ts'
+
+export type Order = BaseOrder & { readonly socket: string }
+
+const CHECK_MS = 1_000
+/** Longer than a guest takes from its preparation to its first read. */
+const LINGER_MS = 60_000
+
+const sockets = new Set<Socket>()
+let usedAtMs = performance.now()
+
+/** The whole process ends, so that guests connect to the next one. */
+function fail(error: unknown): never {
+  process.stderr.write(`${JSON.stringify(failureOf(error))}\n`)
+  exit(1)
+}
+
+async function* input(): AsyncGenerator<Buffer> {
+  yield* process.stdin as AsyncIterable<Buffer>
+}
+
+async function readOrder(records: AsyncGenerator<Buffer>): Promise<{ order: Order; rest: Buffer }> {
+  let text = Buffer.alloc(0)
+  for (;;) {
+    const { done, value } = await records.next()
+    if (done === true) throw new Error('there is no order')
+    text = Buffer.concat([text, value])
+    const end = text.indexOf('\n')
+    if (end !== -1)
+      return { order: JSON.parse(text.toString('utf8', 0, end)) as Order, rest: text.subarray(end + 1) }
+  }
+}
+
+async function* startingWith(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  yield first
+  yield* rest
+}
+
+function serve(socket: Socket, writer: BaseWriter, { path, bytes }: Order): void {
+  answerReads(socket, {
+    path,
+    bytes,
+    read: (position, length) => writer.read(position, length),
+    failed: fail,
+  })
+  sockets.add(socket)
+  socket.on('close', () => {
+    sockets.delete(socket)
+    usedAtMs = performance.now()
+  })
+}
+
+async function main(): Promise<void> {
+  const records = input()
+  const { order, rest } = await readOrder(records)
+  const { partial, socket } = order
+  const writer = new BaseWriter(order, await open(partial, 'wx+', 0o600))
+  const server = createServer((each) => serve(each, writer, order))
+  // Renamed at once, so that it replaces the socket of an earlier process, and no earlier process removes it.
+  const own = `${socket}.${process.pid}`
+  await new Promise<void>((resolve) => server.listen(own, resolve))
+  await rename(own, socket)
+  setInterval(() => {
+    const isUnused = writer.isWhole && sockets.size === 0 && performance.now() > usedAtMs + LINGER_MS
+    void writer.isDeleted().then((isDeleted) => {
+      if (isUnused || isDeleted) exit(0)
+    }, fail)
+  }, CHECK_MS)
+  writer.learn(startingWith(rest, records)).catch(fail)
+  await writer.write()
+}
+
+main().catch(fail)

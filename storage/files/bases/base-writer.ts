@@ -1,0 +1,199 @@
+/**
+ * Writes the raw file of an image while guests read the disk from here. A read of a chunk that is not in the file yet writes
+ * it first. base-process.ts runs this in a process of its own.
+ *
+ * It depends on nobody once it knows where the frames are (../chunks/frame-places.ts): it keeps the segments open, so a collection of
+ * garbage may delete them. Only a chunk in a held file can go away meanwhile; it then ends, and is started again. On a full disk reads go on, and the file is finished when there is room.
+ *
+ * Invariant: `path` is complete and on disk, or does not exist. No other process writes `partial`.
+ */
+import { open, rename, statfs, type FileHandle } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
+import { unpack } from '../../images/chunk-content.ts'
+import { chunkCount, chunkLength } from '../../images/manifest.ts'
+import type { DiskSize } from '../../images/merkle.ts'
+import { rebuilt } from '../../images/patch.ts'
+import { rawFrame } from '../../images/raw-frame.ts'
+import { syncFolder } from '../system/durable.ts'
+import { writeAt } from '../export/export.ts'
+import { type FrameKeys, frameKeys } from '../chunks/frame-keys.ts'
+import { type FramePlace, FramePlaces, IN_FILE, POSITION_BYTES } from '../chunks/frame-places.ts'
+import { HeldFiles } from '../in-place/held-files.ts'
+import { frameIn, HEADER_BYTES } from '../chunks/segment-frame.ts'
+import { pathOf } from '../chunks/segment-homes.ts'
+
+export type BaseOrder = DiskSize & {
+  /** Number of chunks with content. */
+  readonly content: number
+  /** Folder of the segments. */
+  readonly segments: string
+  /** Folders of held files. */
+  readonly held: readonly string[]
+  /** Keys of encrypted frames, in hexadecimal digits. */
+  readonly keys: readonly { readonly id: number; readonly key: string }[]
+  /** The file while it is written. */
+  readonly partial: string
+  readonly path: string
+}
+
+/** Chunks written at once, beside those that guests read. */
+const PARALLEL_CHUNKS = 2
+/** Chunks written between two looks at the room on the disk: 16 MiB. */
+const ROOM_CHUNKS = 64
+const ROOM_MS = 3_000
+
+export class BaseWriter {
+  readonly #order: BaseOrder
+  readonly #places: FramePlaces
+  readonly #keys: FrameKeys
+  readonly #file: FileHandle
+  readonly #held = new HeldFiles()
+  /** One bit for each chunk: it is in the file. */
+  readonly #written: Uint8Array
+  /** Content of the chunks that are being written. */
+  readonly #writing = new Map<number, Promise<Uint8Array>>()
+  readonly #segments = new Map<number, Promise<FileHandle>>()
+  /** Called when more places are known. */
+  #waiting: (() => void)[] = []
+  isWhole = false
+
+  constructor(order: BaseOrder, file: FileHandle) {
+    this.#order = order
+    this.#file = file
+    this.#places = new FramePlaces(order.content)
+    this.#keys = frameKeys(order.keys.map(({ id, key }) => ({ id, key: Buffer.from(key, 'hex') })))
+    this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
+  }
+
+  /** Opens the segments that hold frames, because they may be deleted later. */
+  async learn(records: AsyncIterable<Buffer>): Promise<void> {
+    let learned = 0
+    for (const folder of this.#order.held) await this.#held.attach(folder)
+    for await (const data of records) {
+      this.#places.add(data)
+      // In the same turn of the event loop, so that whoever finds a place finds its segment.
+      for (; learned < this.#places.count; learned++) {
+        const place = this.#places.at(learned)
+        for (const { segment } of [place, ...place.chain])
+          if (segment !== IN_FILE && !this.#segments.has(segment))
+            this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
+      }
+      await Promise.all(this.#segments.values())
+      for (const resume of this.#waiting.splice(0)) resume()
+    }
+    if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
+  }
+
+  /** Writes the whole file. */
+  async write(): Promise<void> {
+    await this.#file.truncate(this.#order.bytes)
+    let next = 0
+    const work = async (): Promise<void> => {
+      while (next < this.#order.content) {
+        const at = next++
+        while (at >= this.#places.count) await this.#moreKnown()
+        const { index } = this.#places.at(at)
+        if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
+        for (;;) {
+          await this.#contentOf(index)
+          if (this.#isWritten(index)) break
+          await sleep(ROOM_MS)
+        }
+      }
+    }
+    await Promise.all(Array.from({ length: PARALLEL_CHUNKS }, work))
+    await this.#file.sync()
+    await rename(this.#order.partial, this.#order.path)
+    await syncFolder(dirname(this.#order.path))
+    this.isWhole = true
+    // They may have been deleted, and guests may stay connected for long.
+    for (const segment of this.#segments.values()) await (await segment).close()
+  }
+
+  async read(position: number, length: number): Promise<Buffer> {
+    const { chunkBytes } = this.#order
+    const into = Buffer.alloc(length)
+    for (let at = position; at < position + length;) {
+      const index = Math.floor(at / chunkBytes)
+      const end = Math.min(position + length, (index + 1) * chunkBytes)
+      const content = await this.#contentOf(index)
+      const part = into.subarray(at - position, end - position)
+      // The last sector may be longer than the disk.
+      if (content === undefined) await this.#file.read(part, 0, part.length, at)
+      else part.set(content.subarray(at - index * chunkBytes, end - index * chunkBytes))
+      at = end
+    }
+    return into
+  }
+
+  async isDeleted(): Promise<boolean> {
+    return (await this.#file.stat()).nlink === 0
+  }
+
+  /** Writes a chunk. Undefined: it is in the file already, or consists of zeros. */
+  async #contentOf(index: number): Promise<Uint8Array | undefined> {
+    if (this.#isWritten(index)) return undefined
+    let place = this.#places.find(index)
+    for (; place === 'unknown'; place = this.#places.find(index)) await this.#moreKnown()
+    if (place === undefined) return undefined
+    const running = this.#writing.get(index)
+    if (running !== undefined) return running
+    const writing = this.#writeChunk(place)
+    this.#writing.set(index, writing)
+    try {
+      return await writing
+    } finally {
+      this.#writing.delete(index)
+    }
+  }
+
+  async #frameAt(
+    { segment, offset, frameBytes, id }: FramePlace,
+    chunkBytes: number,
+  ): Promise<Uint8Array | undefined> {
+    if (segment === IN_FILE)
+      return rawFrame(await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes))
+    const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
+    const file = await this.#segments.get(segment)
+    const { bytesRead = 0 } = (await file?.read(record, 0, record.length, offset)) ?? {}
+    return frameIn(record.subarray(0, bytesRead), id, this.#keys)
+  }
+
+  async #writeChunk(place: FramePlace): Promise<Uint8Array> {
+    const { chain, id, index } = place
+    const chunkBytes = chunkLength(this.#order, index)
+    const frames = await Promise.all([...chain, place].map((each) => this.#frameAt(each, chunkBytes)))
+    const [first] = frames.every((frame) => frame !== undefined) ? frames : []
+    const content =
+      first &&
+      (chain.length === 0 ? await unpack(id, first, chunkBytes) : rebuilt(id, frames as Uint8Array[]))
+    if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
+    try {
+      await writeAt(this.#file, content, index * this.#order.chunkBytes)
+      this.#written[index >> 3] = (this.#written[index >> 3] ?? 0) | (1 << (index & 7))
+    } catch (error) {
+      // Guests do not need the file, and there may be room later.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
+    }
+    return content
+  }
+
+  #moreKnown(): Promise<void> {
+    return new Promise((resolve) => this.#waiting.push(resolve))
+  }
+
+  async #waitForRoom(): Promise<void> {
+    for (;;) {
+      const { bavail, blocks } = await statfs(dirname(this.#order.path))
+      if (bavail >= blocks * DISK_RESERVE_SHARE) return
+      await sleep(ROOM_MS)
+    }
+  }
+
+  #isWritten(index: number): boolean {
+    return ((this.#written[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
+  }
+}

@@ -1,0 +1,225 @@
+/**
+ * Reads and makes the records of chunks that are not whole frames (segment-frame.ts). A patch names its base by id, and that may be a patch
+ * again. The chain ends at a frame, or at a reference into a held file:
+ *
+ *   patch ─▶ patch ─▶ frame          a later point, on the chunks of earlier ones
+ *   patch ─▶ reference               an earlier point, on a base that has been merged forward
+ *
+ * Invariants: a chunk counts as stored only while its whole chain is. There is no cycle: a new chunk has no patch on it yet, a collection
+ * gives a patch only a base from its own chain, and a merge only a reference.
+ */
+import { free, giveBack } from '../../../protocols/buffers.ts'
+import { noteBulk } from '../../../protocols/engine-flags.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import type { ChunksInUse } from '../../images/chunks-in-use.ts'
+import type { NewBase, StoredPatch } from '../../images/chunk-store.ts'
+import { rawFrame } from '../../images/raw-frame.ts'
+import type { HeldFiles } from '../in-place/held-files.ts'
+import { inWorker } from '../workers/pack-pool.ts'
+import { baseOf, fileOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
+import type { Segments } from './segments.ts'
+
+/** A chain has a link for each point in which its chunk has changed, and some hundred at most. This only ends a walk in a damaged index. */
+const LINKS_MAX = 8_192
+/** Of a new chunk. Reading it takes a look-up and a small read for each. */
+const PATCHES_MAX = 64
+/** A smaller frame is not worth reading its base. */
+const FRAME_BYTES_MIN = 8 * 1024
+
+export type Entry = readonly [ChunkId, Place]
+export type NewRecord = { readonly frame: Uint8Array; readonly chunkBytes: number; readonly link?: Link }
+
+type Ports = {
+  readonly segments: Pick<Segments, 'frameBytes' | 'read'>
+  readonly files: Pick<HeldFiles, 'has' | 'read'>
+  readonly inUse: Pick<ChunksInUse, 'markUsed'>
+  readonly places: (ids: readonly ChunkId[]) => Promise<(Place | undefined)[]>
+  readonly placeOf: (id: ChunkId) => Promise<Place | undefined>
+}
+
+/** `frames`: as in storage/images/patch.ts, each in a buffer of its own; undefined if one of them has changed on disk. */
+type Chain = { readonly entries: readonly Entry[]; readonly frames: Uint8Array[] | undefined }
+
+export class ChunkChains {
+  readonly #ports: Ports
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+  }
+
+  /** Whether each chunk is stored with its whole chain, which counts as used from now on. */
+  async areWhole(ids: readonly ChunkId[], isLastTry = false): Promise<boolean[]> {
+    const { inUse, places } = this.#ports
+    const whole = ids.map(() => false)
+    const broken: number[] = []
+    let open = ids.map((id, at) => ({ id, at }))
+    for (let depth = 0; open.length > 0 && depth < LINKS_MAX; depth++) {
+      for (const { id } of open) inUse.markUsed(id)
+      const found = await places(open.map(({ id }) => id))
+      open = open.flatMap(({ at }, each) => {
+        const id = baseOf(found[each])
+        whole[at] = id === undefined && this.#isRoot(found[each])
+        if (depth > 0 && found[each] === undefined) broken.push(at)
+        return id === undefined ? [] : { id, at }
+      })
+    }
+    if (isLastTry || broken.length === 0) return whole
+    // A collection may have given the patch another base, and removed the earlier one.
+    const again = await this.areWhole(
+      broken.map((at) => ids[at] as ChunkId),
+      true,
+    )
+    for (const [each, at] of broken.entries()) whole[at] = again[each] === true
+    return whole
+  }
+
+  /** From the chunk to the end of its chain; undefined if that is broken, or ends in a file that is absent. */
+  async entriesOf(id: ChunkId, files: 'present' | 'also absent' = 'present'): Promise<Entry[] | undefined> {
+    const entries: Entry[] = []
+    for (let next: ChunkId | undefined = id; next !== undefined && entries.length < LINKS_MAX;) {
+      const place = await this.#ports.placeOf(next)
+      if (place === undefined) return undefined
+      entries.push([next, place])
+      next = baseOf(place)
+    }
+    return files === 'also absent' || this.#isRoot(entries.at(-1)?.[1]) ? entries : undefined
+  }
+
+  #isRoot(place: Place | undefined): boolean {
+    const file = fileOf(place)
+    return (
+      place !== undefined &&
+      baseOf(place) === undefined &&
+      (file === undefined || this.#ports.files.has(file))
+    )
+  }
+
+  /** The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk. */
+  async read(id: ChunkId): Promise<Uint8Array | 'missing' | undefined> {
+    const chain = await this.#chainOf(id)
+    if (chain === undefined) return 'missing'
+    const { frames } = chain
+    const [frame] = frames
+      ? await inWorker('rebuild', { id, chain: frames, packs: true }, buffersOf(frames))
+      : []
+    return frame
+  }
+
+  /** Verified; undefined if it is missing or damaged. */
+  async contentOf(id: ChunkId): Promise<Uint8Array | undefined> {
+    const chain = (await this.#chainOf(id))?.frames
+    const content = chain && (await inWorker('content', { id, chain }, buffersOf(chain)))
+    return content?.length ? content : undefined
+  }
+
+  /** What a new chunk may be patched on. Its chain stays smaller than the chunk. */
+  async baseOf(like: ChunkId): Promise<NewBase | undefined> {
+    if (!(await this.areWhole([like]))[0]) return undefined
+    const { entries = [], frames } = (await this.#chainOf(like)) ?? {}
+    const [own, root] = [entries[0]?.[1], entries.at(-1)?.[1]]
+    if (frames === undefined || own === undefined || entries.length > PATCHES_MAX) return undefined
+    const wholeBytes = this.#ports.segments.frameBytes(own)
+    const bytesMax = frames.slice(1).reduce((rest, { length }) => rest - length, wholeBytes)
+    const id = fileOf(root) === undefined ? undefined : like
+    return wholeBytes < FRAME_BYTES_MIN
+      ? undefined
+      : { chain: frames, id, bytesMax, link: { base: like, wholeBytes } }
+  }
+
+  /** The record of a chunk that the store lacks: a patch on `like`, if that pays. */
+  async recordOfNew(whole: NewRecord, like: ChunkId): Promise<NewRecord> {
+    const base = whole.frame.length < FRAME_BYTES_MIN ? undefined : await this.baseOf(like)
+    return base
+      ? patched(whole, like, base.chain, Math.min(base.bytesMax, whole.frame.length), base.id)
+      : whole
+  }
+
+  /** The patches between a chunk and one further down its chain, as one. Reads neither of the two. */
+  async patchSince(id: ChunkId, base: ChunkId): Promise<StoredPatch | undefined> {
+    const entries = (await this.entriesOf(id)) ?? []
+    const patches = entries.slice(
+      0,
+      Math.max(
+        0,
+        entries.findIndex(([each]) => each === base),
+      ),
+    )
+    const read = await Promise.all(patches.toReversed().map((each) => this.#frameOf(each)))
+    const [own, frames] = [patches[0]?.[1], read.filter((frame) => frame !== undefined)]
+    if (own === undefined || frames.length < read.length) return undefined
+    const frame =
+      frames.length === 1
+        ? (frames[0] as Uint8Array)
+        : await inWorker('join', { patches: frames, chunkBytes: own.chunkBytes })
+    return frame.length === 0 ? undefined : { frame, wholeBytes: this.#ports.segments.frameBytes(own) }
+  }
+
+  /** The record of a stored chunk as a patch on `base` of at most this share of its size, or else whole. */
+  async recordOn([id, { chunkBytes }]: Entry, base: ChunkId, share: number): Promise<NewRecord | undefined> {
+    const frame = await this.read(id)
+    if (!(frame instanceof Uint8Array)) return undefined
+    const frames = (await this.#chainOf(base))?.frames
+    return frames
+      ? patched({ frame, chunkBytes }, base, frames, frame.length * share, base)
+      : { frame, chunkBytes }
+  }
+
+  /** A merge changes a chunk's record before it overwrites its place. So what was read between two equal look-ups is that chunk. */
+  async #chainOf(id: ChunkId): Promise<Chain | undefined> {
+    for (let entries = await this.entriesOf(id); ;) {
+      const frames = entries && (await Promise.allSettled(entries.map((each) => this.#frameOf(each))))
+      const now = await this.entriesOf(id)
+      if (now === undefined) return undefined
+      if (frames === undefined || now.some(([, place], at) => !isSamePlace(entries?.[at]?.[1], place))) {
+        entries = now
+        continue
+      }
+      const read = frames.map((each) => (each.status === 'fulfilled' ? each.value : thrown(each.reason)))
+      return {
+        entries: now,
+        frames: read.every((each) => each !== undefined) ? read.toReversed() : undefined,
+      }
+    }
+  }
+
+  async #frameOf([id, place]: Entry): Promise<Uint8Array | undefined> {
+    const { link } = place
+    noteBulk(place.chunkBytes)
+    if (link !== undefined && 'file' in link) {
+      const content = await this.#ports.files.read(link.file, link.position, place.chunkBytes)
+      const frame = rawFrame(content)
+      free(content)
+      return frame
+    }
+    const borrowed = await this.#ports.segments.read(id, place)
+    if (borrowed === undefined) return undefined
+    const frame = new Uint8Array(borrowed)
+    giveBack(borrowed)
+    return frame
+  }
+}
+
+/** @param chain Of `base`; its buffers are used up. `id`: as in a `PatchBase`. */
+export async function patched(
+  whole: NewRecord,
+  base: ChunkId,
+  chain: readonly Uint8Array[],
+  bytesMax: number,
+  id?: ChunkId,
+): Promise<NewRecord> {
+  const frames = [...chain, new Uint8Array(whole.frame)]
+  const frame = await inWorker(
+    'patchOn',
+    { base: { chain, id }, frame: frames.at(-1) as Uint8Array },
+    buffersOf(frames),
+  )
+  if (frame.length === 0 || frame.length > bytesMax) return whole
+  return { frame, chunkBytes: whole.chunkBytes, link: { base, wholeBytes: whole.frame.length } }
+}
+
+const buffersOf = (frames: readonly Uint8Array[]): ArrayBuffer[] =>
+  frames.map(({ buffer }) => buffer as ArrayBuffer)
+
+function thrown(error: unknown): never {
+  throw error
+}

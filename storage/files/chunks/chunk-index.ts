@@ -1,0 +1,170 @@
+/**
+ * The index of the chunk store: id (32 bytes) -> u32 segment, offset, frameBytes, chunkBytes, and the link of a record that has one.
+ * It includes a checkpoint:
+ * every frame before that position is in the index, and was synced first; later frames are found by scanning the
+ * segments. So a lost index is rebuilt from the segments.
+ */
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { ok, type Outcome } from '../../../protocols/outcome.ts'
+import { decodeLink, encodeLink, type Place, type Position } from './segment-frame.ts'
+import { openDatabase, type Change, type Database } from '../../level/database.ts'
+
+export type ChunkIndex = {
+  readonly checkpoint: Position
+  get(id: ChunkId): Promise<Place | undefined>
+  /** The place of each chunk, in the order of `ids`. */
+  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
+  /** Synced. One change at a time. @throws GodwitError DISK_FULL, IO */
+  add(places: ReadonlyMap<ChunkId, Place>, checkpoint: Position): Promise<void>
+  /** Removes a few thousand chunks at most. A power cut may restore them unless `synced`. */
+  drop(ids: readonly ChunkId[], synced: boolean): Promise<void>
+  /** The first `count` chunks after an id, in order; '' starts with the first. Returns fewer only at the end. */
+  page(past: ChunkId | '', count: number): Promise<(readonly [ChunkId, Place])[]>
+  /** The last chunk that was scrubbed. A power cut may reset it. */
+  scrubbed(): Promise<ChunkId | ''>
+  setScrubbed(upTo: ChunkId | ''): Promise<void>
+  /** Whether the segments may contain such records. */
+  mayHave(records: keyof typeof VERSIONS): boolean
+  /** Keeps versions that cannot read such records from opening the folder. They would take them for damage, and forget them. */
+  allow(records: keyof typeof VERSIONS): Promise<void>
+  close(): Promise<void>
+}
+
+/** The version of the folder from which its segments may contain each kind of record. */
+const VERSIONS = { plain: 1, encrypted: 2, linked: 3 }
+// Shorter than a chunk's key, so they never collide.
+const VERSION_KEY = Buffer.from('format')
+const CHECKPOINT_KEY = Buffer.from('checkpoint')
+const SCRUBBED_KEY = Buffer.from('scrubbed')
+const OWN_KEYS = 3
+const KEY_BYTES = 32
+const PLACE_BYTES = 16
+/** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */
+const KEYS_MAX = 4_096
+/** A scrub takes a step each minute, also on an idle host. After a crash it repeats at most this many. */
+const SCRUB_STEPS_PER_WRITE = 30
+
+export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex>> {
+  const opened = await openDatabase<Uint8Array>(folder, {
+    keyEncoding: 'view',
+    versionKey: VERSION_KEY,
+    version: VERSIONS.linked,
+    created: VERSIONS.plain,
+  })
+  if (!opened.ok) return opened
+  const [found, version = []] = await opened.value.getMany([CHECKPOINT_KEY, VERSION_KEY])
+  const checkpoint = found === undefined ? { segment: 0, offset: 0 } : decode(found)
+  return ok(indexOn(opened.value, checkpoint, Number(Buffer.from(version).toString())))
+}
+
+function indexOn(database: Database<Uint8Array>, checkpoint: Position, openedAt: number): ChunkIndex {
+  let version = openedAt
+  let scrub: { readonly upTo: ChunkId | ''; readonly steps: number } | undefined
+  const writeScrubbed = async (): Promise<void> => {
+    if (scrub !== undefined)
+      await database.batch([{ type: 'put', key: SCRUBBED_KEY, value: keyOf(scrub.upTo) }], false)
+  }
+  const places = combineLookups((ids: readonly ChunkId[]) => database.getMany(ids.map(keyOf)))
+  return {
+    checkpoint,
+    async get(id) {
+      const found = await places(id)
+      return found === undefined ? undefined : decode(found)
+    },
+    async places(ids) {
+      const found: (Place | undefined)[] = []
+      for (let at = 0; at < ids.length; at += KEYS_MAX)
+        for (const value of await database.getMany(ids.slice(at, at + KEYS_MAX).map(keyOf)))
+          found.push(value === undefined ? undefined : decode(value))
+      return found
+    },
+    async add(places, checkpoint) {
+      const changes: Change<Uint8Array>[] = []
+      for (const [id, place] of places) changes.push({ type: 'put', key: keyOf(id), value: encode(place) })
+      const value = encode({ ...checkpoint, frameBytes: 0, chunkBytes: 0 })
+      await database.batch([...changes, { type: 'put', key: CHECKPOINT_KEY, value }], true)
+    },
+    drop: (ids, synced) =>
+      database.batch(
+        ids.map((id) => ({ type: 'del', key: keyOf(id) })),
+        synced,
+      ),
+    async page(past, count) {
+      // A single zero byte sorts before any chunk's key.
+      const entries = await database.page(past === '' ? Buffer.alloc(1) : keyOf(past), count + OWN_KEYS)
+      return entries
+        .filter(([key]) => key.length === KEY_BYTES)
+        .slice(0, count)
+        .map(([key, value]) => [idOf(key), decode(value)])
+    },
+    async scrubbed() {
+      if (scrub !== undefined) return scrub.upTo
+      const [found] = await database.getMany([SCRUBBED_KEY])
+      return found?.length === KEY_BYTES ? idOf(found) : ''
+    },
+    async setScrubbed(upTo) {
+      scrub = { upTo, steps: (scrub?.steps ?? 0) + 1 }
+      if (scrub.steps % SCRUB_STEPS_PER_WRITE === 0) await writeScrubbed()
+    },
+    mayHave: (records) => version >= VERSIONS[records],
+    async allow(records) {
+      if (version >= VERSIONS[records]) return
+      const value = Buffer.from(String(VERSIONS[records]))
+      await database.batch([{ type: 'put', key: VERSION_KEY, value }], true)
+      version = VERSIONS[records]
+    },
+    async close() {
+      await writeScrubbed().catch(() => {})
+      await database.close()
+    },
+  }
+}
+
+/**
+ * Combines look-ups: those that arrive while one is running go into the next. A look-up takes 0.1 ms of the main thread
+ * and a thread switch, whether for one key or a hundred.
+ */
+function combineLookups<K, V>(lookUp: (keys: readonly K[]) => Promise<V[]>): (key: K) => Promise<V> {
+  type Lookup = { key: K; resolve: (value: V) => void; reject: (error: unknown) => void }
+  const waiting: Lookup[] = []
+  let isRunning = false
+  const run = async (): Promise<void> => {
+    isRunning = true
+    // Includes look-ups of the same turn of the event loop.
+    await Promise.resolve()
+    while (waiting.length > 0) {
+      const batch = waiting.splice(0, KEYS_MAX)
+      try {
+        const values = await lookUp(batch.map(({ key }) => key))
+        batch.forEach(({ resolve }, i) => resolve(values[i] as V))
+      } catch (error) {
+        batch.forEach(({ reject }) => reject(error))
+      }
+    }
+    isRunning = false
+  }
+  return (key) =>
+    new Promise((resolve, reject) => {
+      waiting.push({ key, resolve, reject })
+      if (!isRunning) void run()
+    })
+}
+
+const keyOf = (id: ChunkId): Buffer => Buffer.from(id, 'hex')
+const idOf = (key: Uint8Array): ChunkId => Buffer.from(key).toString('hex')
+
+function encode({ segment, offset, frameBytes, chunkBytes, link }: Place): Buffer {
+  const value = Buffer.alloc(PLACE_BYTES)
+  for (const [i, number] of [segment, offset, frameBytes, chunkBytes].entries())
+    value.writeUInt32BE(number, i * 4)
+  return link === undefined ? value : Buffer.concat([value, encodeLink(link)])
+}
+
+function decode(value: Uint8Array): Place {
+  const view = Buffer.from(value.buffer, value.byteOffset, value.length)
+  const [segment = 0, offset = 0, frameBytes = 0, chunkBytes = 0] = [0, 4, 8, 12].map((at) =>
+    view.readUInt32BE(at),
+  )
+  const place = { segment, offset, frameBytes, chunkBytes }
+  return view.length > PLACE_BYTES ? { ...place, link: decodeLink(view.subarray(PLACE_BYTES)) } : place
+}

@@ -1,0 +1,572 @@
+/**
+ * The chunk store on files: frames in segments, and an index of them (docs/internals/decisions/0006-chunk-store.md).
+ *
+ * A chunk is stored as soon as the kernel has its frame. Until the next checkpoint only this process knows its place;
+ * after a crash the segments are scanned for it. A checkpoint syncs the segments before the index, so the index never
+ * names a frame that a power cut could remove.
+ *
+ * In place of a frame a chunk may have a patch, or a reference into the file of a disk (chunk-chains.ts, ../in-place/in-place.ts).
+ */
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { free } from '../../../protocols/buffers.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { failed, must, ok, type Done, type Outcome } from '../../../protocols/outcome.ts'
+import { toPromise } from '../../images/answer-promise.ts'
+import { isRawChunk, unpack } from '../../images/chunk-content.ts'
+import type {
+  ChunkStore,
+  Collected,
+  Collection,
+  NewBase,
+  Packed,
+  Scrub,
+  Scrubbed,
+  StoredPatch,
+} from '../../images/chunk-store.ts'
+import { type Hold, ChunksInUse } from '../../images/chunks-in-use.ts'
+import { openChunkIndex, type ChunkIndex } from './chunk-index.ts'
+import { ChunkChains, type Entry, type NewRecord } from './chunk-chains.ts'
+import { collect, type CollectionPorts } from './garbage-collection.ts'
+import { HeldFiles } from '../in-place/held-files.ts'
+import { InPlace } from '../in-place/in-place.ts'
+import { fileFailure } from '../system/durable.ts'
+import { type FrameKeys, NO_KEYS } from './frame-keys.ts'
+import { limitRate } from '../system/background-rate.ts'
+import { baseOf, fileOf, isSamePlace, type Place, type Position } from './segment-frame.ts'
+import type { Mount } from '../system/mount.ts'
+import { SegmentHomes, type StorePools } from './segment-homes.ts'
+import { type SegmentsOptions, segmentsIn } from './segments.ts'
+
+export type FileChunkStore = ChunkStore & {
+  /** Folder of the segments, and the keys of their frames: for a process that reads frames itself (frame-places.ts). `home`: of new ones. */
+  readonly segmentFiles: { readonly folder: string; readonly keys: FrameKeys; readonly home: string }
+  /** Where frames are in the segments, in the order of `ids`. */
+  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
+  readonly chains: Pick<ChunkChains, 'contentOf' | 'entriesOf'>
+  readonly files: HeldFiles
+  readonly inPlace: InPlace
+  /** Whether patches and references may be written (`linkWhile`). */
+  mayLink(): boolean
+  /** Synced. From then on earlier versions refuse the data folder. */
+  beginLinks(): Promise<void>
+  /** How many chunks that were held in place have turned out damaged since the store was opened. */
+  readonly damagedInPlace: number
+  /** Waits for running calls and a last checkpoint. Do not call the store afterwards. */
+  close(): Promise<void>
+}
+
+/**
+ * Frames that are not in the index yet. Beyond this a checkpoint starts, and beyond twice this writes wait for it. So
+ * after a crash at most three times this is scanned.
+ */
+const UNINDEXED_BYTES_MAX = 64 * 1024 * 1024
+const UNINDEXED_MAX = 4_096
+/** Chunks known to be missing: a missing chunk that was looked up is usually written next. 2 MiB. */
+const ABSENT_MAX = 16_384
+/** Frames unpacked at once: half of libuv's threads, so that one is always free for Raft's fsync. */
+const UNPACKING_MAX = 2
+
+export type ChunkStoreOptions = Partial<Pick<SegmentsOptions, 'segmentBytesMax' | 'keys' | 'datasync'>> & {
+  readonly pools?: StorePools
+}
+
+/** DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, STORE_KEY, DISK_FULL or IO when the folder cannot be opened. */
+export async function openChunkStore(
+  folder: string,
+  options: ChunkStoreOptions = {},
+): Promise<Outcome<FileChunkStore>> {
+  const index = await openChunkIndex(join(folder, 'index'))
+  if (!index.ok) return index
+  try {
+    if (options.keys?.writing !== undefined) await index.value.allow('encrypted')
+    const unindexed = new Map<ChunkId, Place>()
+    let store: SegmentedChunkStore | undefined
+    const homes = await SegmentHomes.find(join(folder, 'segments'), options.pools)
+    const segments = await segmentsIn(homes, {
+      ...options,
+      from: index.value.checkpoint,
+      found: (id, place) => unindexed.set(id, place),
+      lost: (past, why) => store?.lose(past, why),
+    })
+    const { keys = NO_KEYS } = options
+    store = new SegmentedChunkStore({ folder, homes, keys }, segments, index.value, unindexed)
+    if (!homes.mount.isAway) await store.ready()
+    return ok(store)
+  } catch (error) {
+    await index.value.close()
+    return failed(fileFailure(error, folder))
+  }
+}
+
+type Segments = Awaited<ReturnType<typeof segmentsIn>>
+
+class SegmentedChunkStore implements FileChunkStore {
+  readonly segmentFiles: FileChunkStore['segmentFiles']
+  readonly files = new HeldFiles()
+  readonly chains: ChunkChains
+  readonly inPlace: InPlace
+  damagedInPlace = 0
+  readonly #parts: CollectionPorts
+  #isLinkAllowed = (): boolean => false
+  readonly #folder: string
+  readonly #segments: Segments
+  readonly #mount: Mount
+  #isReady = false
+  readonly #index: ChunkIndex
+  readonly #unindexed: Map<ChunkId, Place>
+  #unindexedBytes = 0
+  /** Known to be missing, so writing them needs no look-up. */
+  readonly #absent = new Set<ChunkId>()
+  #checkpoints = 0
+  #isCheckpointing = false
+  /** Running writes, by chunk. */
+  readonly #writing = new Map<ChunkId, Promise<Outcome<void>>>()
+  /** Those of `#writing` that give a stored chunk another record. */
+  readonly #replacing = new Map<ChunkId, Promise<unknown>>()
+  readonly #running = new Set<Promise<unknown>>()
+  /** Changes of the index, one after the other. */
+  #indexQueue: Promise<unknown> = Promise.resolve()
+  #closing: Promise<void> | undefined
+  readonly #inUse = new ChunksInUse()
+  /** The disk has lost chunks, and no sync without a hold has reported it yet. */
+  #unreportedLoss: { readonly why: unknown } | undefined
+  /** Chunks that a collection is removing: callers who look one up wait until it is done. */
+  #forgetting: { readonly ids: ReadonlySet<ChunkId>; readonly done: Promise<void> } | undefined
+  #unpacking = 0
+  readonly #unpackQueue: (() => void)[] = []
+
+  constructor(
+    {
+      folder,
+      homes,
+      keys,
+    }: { readonly folder: string; readonly homes: SegmentHomes; readonly keys: FrameKeys },
+    segments: Segments,
+    index: ChunkIndex,
+    unindexed: Map<ChunkId, Place>,
+  ) {
+    this.#folder = folder
+    this.#mount = homes.mount
+    this.segmentFiles = { folder: homes.folder, keys, home: homes.home }
+    this.#segments = segments
+    this.#index = index
+    this.#unindexed = unindexed
+    const reading = {
+      segments,
+      files: this.files,
+      inUse: this.#inUse,
+      places: (ids: readonly ChunkId[]) => this.places(ids),
+      placeOf: (id: ChunkId) => this.#whilePresent(() => this.#placeOf(id)),
+    }
+    this.chains = new ChunkChains(reading)
+    this.#parts = {
+      ...reading,
+      index,
+      chains: this.chains,
+      checkpoint: () => this.#whilePresent(() => this.#checkpoint()),
+      sync: (hold) => toPromise((done) => this.sync(done, hold)),
+      replace: (id, decide) => this.#whilePresent(() => this.#replace(id, decide)),
+      forget: (entries) => this.#forget(entries),
+      isStopped: () => this.#closing !== undefined,
+    }
+    this.inPlace = new InPlace(this.#parts)
+  }
+
+  /** Takes over what the scan of the segments has found. */
+  async ready(): Promise<void> {
+    await this.#segments.ready()
+    // The index may have been lost.
+    if (this.#unindexed.values().some(({ link }) => link !== undefined)) await this.beginLinks()
+    if (!this.#isReady)
+      for (const { frameBytes } of this.#unindexed.values()) this.#unindexedBytes += frameBytes
+    this.#isReady = true
+  }
+
+  /** Fails with IO while a pool with segments is away. */
+  #whilePresent<T>(work: () => Promise<T>): Promise<T> {
+    return this.#mount.guard(() => (this.#isReady ? work() : this.ready().then(work)))
+  }
+
+  linkWhile(isAllowed: () => boolean): void {
+    this.#isLinkAllowed = isAllowed
+  }
+
+  mayLink(): boolean {
+    return this.#index.mayHave('linked') || this.#isLinkAllowed()
+  }
+
+  async beginLinks(): Promise<void> {
+    if (!this.#index.mayHave('linked')) await this.#enqueue(() => this.#index.allow('linked'))
+  }
+
+  has(ids: readonly ChunkId[], done: Done<boolean[]>): void {
+    this.#answer(done, async () => {
+      const checkpoints = this.#checkpoints
+      const held = await this.chains.areWhole(ids)
+      // Without a checkpoint in between, all later writes are still in `unindexed`.
+      if (checkpoints === this.#checkpoints) this.#rememberAbsent(ids.filter((_, at) => held[at] !== true))
+      return ok(held)
+    })
+  }
+
+  sizes(ids: readonly ChunkId[], done: Done<number[]>, of: 'frames' | 'records' = 'frames'): void {
+    this.#answer(done, async () => {
+      const places = await this.places(ids)
+      const patches = of === 'frames' ? ids.filter((_, at) => baseOf(places[at]) !== undefined) : []
+      const whole = await this.chains.areWhole(patches)
+      const broken = new Set(patches.filter((_, at) => !whole[at]))
+      const sizeOf = (place: Place): number => {
+        const file = fileOf(place)
+        if (file !== undefined && !this.files.has(file)) return 0
+        return of === 'records' && file === undefined ? place.frameBytes : this.#segments.frameBytes(place)
+      }
+      return ok(ids.map((id, at) => (places[at] === undefined || broken.has(id) ? 0 : sizeOf(places[at]))))
+    })
+  }
+
+  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]> {
+    return this.#whilePresent(() => this.#places(ids))
+  }
+
+  async #places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]> {
+    if (ids.some((id) => this.#forgetting?.ids.has(id) === true)) await this.#forgetting?.done
+    if (this.#replacing.size > 0) await Promise.all(ids.flatMap((id) => this.#replacing.get(id) ?? []))
+    // A chunk that a checkpoint moves meanwhile is found in one place or the other.
+    const here = ids.map((id) => this.#unindexed.get(id))
+    const others = ids.filter((_, i) => here[i] === undefined)
+    const indexed = others.length === 0 ? await nothingLookedUp() : await this.#index.places(others)
+    let at = 0
+    return here.map((unindexed) => unindexed ?? this.#unlessLost(indexed[at++]))
+  }
+
+  bytes(): number {
+    let bytes = this.files.orphanBytes
+    for (const size of this.#segments.sizes().values()) bytes += size
+    return bytes
+  }
+
+  read(id: ChunkId, done: Done<Uint8Array>): void {
+    this.#answer(done, async () => {
+      const frame = await this.#frameOf(id)
+      if (frame === 'missing') return failed({ code: 'CHUNK_MISSING', image: `with chunk ${id}`, chunks: 1 })
+      if (frame === 'damaged') return failed({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
+      return ok(frame)
+    })
+  }
+
+  baseOf(like: ChunkId, done: Done<NewBase | undefined>): void {
+    // The base may be on a disk that fails.
+    this.#answer(done, async () =>
+      ok(this.mayLink() ? await this.chains.baseOf(like).catch(() => undefined) : undefined),
+    )
+  }
+
+  patches(pairs: readonly (readonly [ChunkId, ChunkId])[], done: Done<(StoredPatch | undefined)[]>): void {
+    this.#answer(done, async () =>
+      ok(await Promise.all(pairs.map(([id, base]) => this.chains.patchSince(id, base)))),
+    )
+  }
+
+  write(id: ChunkId, frame: Uint8Array, chunkBytes: number, done: Done<void>, like?: ChunkId): void {
+    this.#inUse.markUsed(id)
+    this.#answer(done, () => this.#writeOnce({ id, frame, chunkBytes, like }, false))
+  }
+
+  put(packed: readonly Packed[], done: Done<void>): void {
+    for (const { id } of packed) this.#inUse.markUsed(id)
+    this.#answer(done, async () => {
+      const outcomes = await Promise.all(packed.map((each) => this.#writeOnce(each, true)))
+      return outcomes.find((outcome) => !outcome.ok) ?? ok(undefined)
+    })
+  }
+
+  sync(done: Done<void>, hold?: Hold): void {
+    const before = [...this.#writing.values()]
+    this.#answer(done, async () => {
+      await Promise.all(before)
+      await this.#checkpoint().finally(() => this.#throwLoss(hold))
+      return ok(undefined)
+    })
+  }
+
+  /** Throws if chunks were lost and this caller has not been told yet. */
+  #throwLoss(hold: Hold | undefined): void {
+    const loss = hold === undefined ? this.#unreportedLoss : this.#inUse.lossOf(hold)
+    if (hold === undefined) this.#unreportedLoss = undefined
+    if (loss !== undefined) throw loss.why
+  }
+
+  /** The last segment was cut at this position, because later frames could not be synced. */
+  lose(past: Position, why: unknown): void {
+    for (const [id, place] of this.#unindexed) {
+      if (isBefore(place, past)) continue
+      this.#unindexed.delete(id)
+      this.#unindexedBytes -= place.frameBytes
+    }
+    this.#unreportedLoss = { why }
+    this.#inUse.reportLoss(why)
+  }
+
+  hold(): Hold {
+    return this.#inUse.hold()
+  }
+
+  collect(collection: Collection, done: Done<Collected>): void {
+    this.#answer(done, () => collect(this.#parts, collection))
+  }
+
+  scrub({ bytesMax, bytesPerSecondMax }: Scrub, done: Done<Scrubbed>): void {
+    this.#answer(done, async () => {
+      const damaged: ChunkId[] = []
+      const paced = limitRate(bytesPerSecondMax, () => this.#closing !== undefined)
+      let past = await this.#index.scrubbed()
+      let [chunks, bytes] = [0, 0]
+      // A scrub reads the index, so it must contain every chunk at the start.
+      if (past === '') await this.#checkpoint(() => this.#unindexed.size > 0)
+      let wrapped = false
+      while (bytes < bytesMax && !wrapped && this.#closing === undefined) {
+        const [next] = await this.#index.page(past, 1)
+        past = next?.[0] ?? ''
+        wrapped = next === undefined
+        if (next === undefined) continue
+        const frame = await this.#frameOf(past)
+        // Such a patch stays: it is of use again once its base is repaired.
+        const isBroken =
+          frame === 'missing' &&
+          baseOf(next[1]) !== undefined &&
+          !(await this.chains.entriesOf(past, 'also absent'))
+        if (frame === 'damaged' || isBroken) damaged.push(past)
+        const { chunkBytes, frameBytes, link } = next[1]
+        const readBytes = link !== undefined && frame !== 'missing' ? chunkBytes : frameBytes
+        chunks++
+        bytes += readBytes
+        await paced(readBytes)
+      }
+      await this.#enqueue(() => this.#index.setScrubbed(past))
+      return ok({ chunks, bytes, damaged, wrapped })
+    })
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close())
+  }
+
+  async #close(): Promise<void> {
+    await Promise.all(this.#running)
+    // If the disk is full, the next process scans the segments instead.
+    await this.#whilePresent(() => this.#checkpoint()).catch(() => {})
+    const closed = this.#segments.close()
+    await (this.#mount.isAway ? void closed.catch(() => {}) : closed)
+    await this.#index.close()
+  }
+
+  /** If several callers write a chunk at once, the first sound frame is stored. */
+  async #writeOnce(packed: Packed, isTrusted: boolean): Promise<Outcome<void>> {
+    const { id } = packed
+    for (let other = this.#writing.get(id); other !== undefined; other = this.#writing.get(id)) {
+      const isReplaced = this.#replacing.has(id)
+      if ((await other).ok && !isReplaced) return ok(undefined)
+    }
+    const own = this.#outcome(() => this.#writeNew(packed, isTrusted))
+    this.#writing.set(id, own)
+    const outcome = await own
+    this.#writing.delete(id)
+    return outcome
+  }
+
+  async #writeNew({ id, frame, chunkBytes, like, link }: Packed, isTrusted: boolean): Promise<Outcome<void>> {
+    const isPatch = this.#index.mayHave('linked') && (like ?? link) !== undefined
+    // A record may be left of a chunk whose chain is broken.
+    const place = this.#absent.delete(id) && !isPatch ? undefined : await this.#placeOf(id)
+    if (place !== undefined && (place.link === undefined || (await this.chains.areWhole([id]))[0]))
+      return ok(undefined)
+    if (!isTrusted && !(await this.#isSound(id, frame, chunkBytes)))
+      return failed({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
+    const record = { frame, chunkBytes, ...(link && { link }) }
+    const isPatched = like !== undefined && place === undefined && this.mayLink()
+    // The base may be on a disk that fails.
+    await this.#append(
+      id,
+      isPatched ? await this.chains.recordOfNew(record, like).catch(() => record) : record,
+    )
+    return ok(undefined)
+  }
+
+  async #replace(id: ChunkId, decide: (place: Place | undefined) => NewRecord | undefined): Promise<void> {
+    while (this.#writing.has(id)) await this.#writing.get(id)
+    const own = this.#outcome(async () => {
+      const record = decide(await this.#storedPlaceOf(id))
+      this.#absent.delete(id)
+      return ok(record && (await this.#append(id, record)))
+    })
+    for (const running of [this.#writing, this.#replacing]) running.set(id, own)
+    const outcome = await own
+    for (const running of [this.#writing, this.#replacing]) running.delete(id)
+    must(outcome)
+  }
+
+  async #append(id: ChunkId, { frame, chunkBytes, link }: NewRecord): Promise<void> {
+    if (link !== undefined) await this.beginLinks()
+    const place = await this.#segments.append(id, frame, chunkBytes, link)
+    this.#unindexedBytes += place.frameBytes - (this.#unindexed.get(id)?.frameBytes ?? 0)
+    this.#unindexed.set(id, place)
+    if (this.#isUnindexedFull(2)) await this.#checkpoint(() => this.#isUnindexedFull(2))
+    else if (this.#isUnindexedFull()) this.#startCheckpoint()
+  }
+
+  /** A damaged chunk is removed from the store before this resolves. */
+  async #frameOf(id: ChunkId): Promise<Uint8Array | 'missing' | 'damaged'> {
+    for (let place = await this.#placeOf(id); place !== undefined;) {
+      const frame =
+        place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id)
+      if (frame instanceof Uint8Array || frame === 'missing') return frame
+      const now = await this.#placeOf(id)
+      if (!isSamePlace(now, place)) {
+        // The chunk was removed or copied between the look-up and the read.
+        place = now
+        continue
+      }
+      // The damage may be further down the chain. Once that is repaired, the patches on it are of use again.
+      const base = baseOf(place)
+      if (base !== undefined && !((await this.#frameOf(base)) instanceof Uint8Array)) return 'damaged'
+      if (fileOf(place) !== undefined) this.damagedInPlace++
+      await this.#removeDamaged(id, place)
+      return 'damaged'
+    }
+    return 'missing'
+  }
+
+  #rememberAbsent(ids: readonly ChunkId[]): void {
+    if (this.#absent.size + ids.length > ABSENT_MAX) this.#absent.clear()
+    for (const id of ids.slice(0, ABSENT_MAX))
+      if (!this.#unindexed.has(id) && !this.#writing.has(id)) this.#absent.add(id)
+  }
+
+  async #isSound(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<boolean> {
+    const raw = isRawChunk(id, frame, chunkBytes)
+    if (raw !== undefined) return raw
+    if (this.#unpacking < UNPACKING_MAX) this.#unpacking++
+    else await new Promise<void>((resolve) => this.#unpackQueue.push(resolve))
+    const content = await unpack(id, frame, chunkBytes)
+    if (content !== undefined) free(content)
+    // The next caller in the queue takes this place.
+    const next = this.#unpackQueue.shift()
+    if (next === undefined) this.#unpacking--
+    else next()
+    return content !== undefined
+  }
+
+  async #placeOf(id: ChunkId): Promise<Place | undefined> {
+    if (this.#replacing.has(id)) await this.#replacing.get(id)
+    return this.#storedPlaceOf(id)
+  }
+
+  async #storedPlaceOf(id: ChunkId): Promise<Place | undefined> {
+    if (this.#forgetting?.ids.has(id) === true) await this.#forgetting.done
+    return this.#unindexed.get(id) ?? this.#unlessLost(await this.#index.get(id))
+  }
+
+  /** The segments of a pool that was given up are empty (segment-homes.ts). The index has all of a reference. */
+  #unlessLost(place: Place | undefined): Place | undefined {
+    const isLost =
+      place !== undefined && fileOf(place) === undefined && this.#segments.sizes().get(place.segment) === 0
+    return isLost ? undefined : place
+  }
+
+  #isUnindexedFull(times = 1): boolean {
+    return (
+      this.#unindexedBytes >= times * UNINDEXED_BYTES_MAX || this.#unindexed.size >= times * UNINDEXED_MAX
+    )
+  }
+
+  /** Writes continue meanwhile, so the disk syncs some frames while others arrive. */
+  #startCheckpoint(): void {
+    if (this.#isCheckpointing) return
+    this.#isCheckpointing = true
+    const over = (): void => {
+      this.#isCheckpointing = false
+    }
+    // After a failure the next write starts another one, and callers that wait get the error.
+    this.#checkpoint(() => this.#isUnindexedFull()).then(over, over)
+  }
+
+  #checkpoint(isWanted: () => boolean = () => true): Promise<void> {
+    return this.#enqueue(async () => {
+      if (!isWanted()) return
+      // A chunk may get a later record meanwhile, which this sync does not cover.
+      const before = [...this.#unindexed]
+      const end = await this.#segments.sync()
+      this.#checkpoints++
+      const places = new Map([...before, ...this.#unindexed].filter(([, place]) => isBefore(place, end)))
+      await this.#index.add(places, end)
+      for (const [id, place] of places) {
+        if (this.#unindexed.get(id) !== place) continue
+        this.#unindexed.delete(id)
+        this.#unindexedBytes -= place.frameBytes
+      }
+    })
+  }
+
+  /** Removes a chunk that changed on disk, so that it can be fetched and written again. */
+  #removeDamaged(id: ChunkId, bad: Place): Promise<void> {
+    return this.#enqueue(async () => {
+      if (isSamePlace(this.#unindexed.get(id), bad)) {
+        this.#unindexed.delete(id)
+        this.#unindexedBytes -= bad.frameBytes
+      }
+      if (isSamePlace(await this.#index.get(id), bad)) await this.#index.drop([id], false)
+    })
+  }
+
+  /** Protects the chunks from the call on; the caller must decide in the same turn of the event loop. */
+  async #forget(entries: readonly Entry[]): Promise<void> {
+    const ids = entries.map(([id]) => id)
+    const done = this.#enqueue(async () => {
+      const places = await Promise.all(ids.map((id) => this.#index.get(id)))
+      const there = entries.filter(([, place], at) => isSamePlace(places[at], place))
+      await this.#index.drop(
+        there.map(([id]) => id),
+        true,
+      )
+    })
+    // Waiting callers look the chunk up again, so a failure need not reach them.
+    this.#forgetting = { ids: new Set(ids), done: done.catch(() => {}) }
+    try {
+      await done
+    } finally {
+      this.#forgetting = undefined
+    }
+  }
+
+  #enqueue(run: () => Promise<void>): Promise<void> {
+    const next = this.#indexQueue.then(run)
+    this.#indexQueue = next.catch(() => {})
+    return next
+  }
+
+  #answer<T>(done: Done<T>, run: () => Promise<Outcome<T>>): void {
+    const outcome = this.#outcome(() => this.#whilePresent(run))
+    this.#running.add(outcome)
+    const settle = async (): Promise<void> => {
+      const ended = await outcome
+      this.#running.delete(outcome)
+      done(ended)
+    }
+    void settle()
+  }
+
+  async #outcome<T>(run: () => Promise<Outcome<T>>): Promise<Outcome<T>> {
+    try {
+      return await run()
+    } catch (error) {
+      return failed(fileFailure(error, this.#folder))
+    }
+  }
+}
+
+const isBefore = (a: Position, b: Position): boolean =>
+  a.segment < b.segment || (a.segment === b.segment && a.offset < b.offset)
+
+/** A caller that asks for one batch of chunks after the other would keep the event loop from all other work. */
+const nothingLookedUp = (): Promise<never[]> => setImmediate([])

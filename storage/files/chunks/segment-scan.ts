@@ -1,0 +1,77 @@
+/** Scans a segment for frames that the index does not have, after a crash or a lost index. */
+import { type FileHandle, open } from 'node:fs/promises'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import type { FrameKeys } from './frame-keys.ts'
+import {
+  checksum,
+  decodeHeader,
+  decodeLink,
+  HEAD_BYTES,
+  HEADER_BYTES,
+  keyIn,
+  type Place,
+} from './segment-frame.ts'
+
+/**
+ * Calls `found` for every sound frame after `from`. Returns the end of the last one; what follows is a torn tail, to be
+ * cut off the last segment. Skips a damaged frame if sound ones follow.
+ */
+export async function scanSegment(
+  file: FileHandle,
+  segment: number,
+  from: number,
+  found: (id: ChunkId, place: Place) => void,
+): Promise<number> {
+  const { size } = await file.stat()
+  const head = Buffer.alloc(HEADER_BYTES)
+  // The index may point past the end of a file that lost its tail.
+  let end = Math.min(from, size)
+  for (let offset = end; offset + HEADER_BYTES <= size;) {
+    await file.read(head, 0, HEADER_BYTES, offset)
+    const header = decodeHeader(head)
+    if (header === undefined || offset + HEADER_BYTES + header.frameBytes > size) break
+    const { id, frameBytes, chunkBytes, crc, linkBytes } = header
+    const frame = Buffer.allocUnsafe(frameBytes)
+    await file.read(frame, 0, frameBytes, offset + HEADER_BYTES)
+    const next = offset + HEADER_BYTES + frameBytes
+    if (checksum(head, frame) === crc) {
+      found(id, {
+        segment,
+        offset,
+        frameBytes,
+        chunkBytes,
+        ...(linkBytes > 0 && { link: decodeLink(frame) }),
+      })
+      end = next
+    }
+    offset = next
+  }
+  return end
+}
+
+/** Key of a segment's records; 0 for none, undefined for an empty segment or a damaged header. */
+export async function keyOfSegment(path: string, { byId }: FrameKeys): Promise<number | undefined> {
+  const file = await open(path, 'r')
+  try {
+    const head = Buffer.alloc(HEAD_BYTES)
+    const { bytesRead } = await file.read(head, 0, HEAD_BYTES, 0)
+    const key = keyIn(head.subarray(0, bytesRead))
+    if (key === undefined || key === 0 || byId.has(key)) return key
+    // An unknown key keeps the peer from starting, so make sure that it is not just a damaged header.
+    let isSound = false
+    await scanFirst(file, () => (isSound = true))
+    return isSound ? key : undefined
+  } finally {
+    await file.close()
+  }
+}
+
+async function scanFirst(file: FileHandle, found: () => void): Promise<void> {
+  const head = Buffer.alloc(HEADER_BYTES)
+  await file.read(head, 0, HEADER_BYTES, 0)
+  const header = decodeHeader(head)
+  if (header === undefined) return
+  const payload = Buffer.alloc(header.frameBytes)
+  const { bytesRead } = await file.read(payload, 0, header.frameBytes, HEADER_BYTES)
+  if (bytesRead === payload.length && checksum(head, payload) === header.crc) found()
+}

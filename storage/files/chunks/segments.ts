@@ -1,0 +1,450 @@
+/**
+ * Append-only files of frames, with one writer. Frames that arrive during a write form the next write, in order, so a
+ * crash leaves whole frames and at most one torn tail in the last segment. A failed write is cut off again.
+ *
+ * After a failed sync the kernel marks the pages as clean, so the next sync would succeed without writing them.
+ * Therefore everything written since the last successful sync is given up and reported to `lost`, and later frames go
+ * to a new segment:
+ *
+ *   ... synced | written ──sync fails──▶ ... synced ▌ (cut)    next segment: all later frames
+ */
+import { open, stat, statfs, type FileHandle } from 'node:fs/promises'
+import { giveBack, lend } from '../../../protocols/buffers.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { DISK_RESERVE_SHARE, SEGMENT_BYTES_MAX } from '../../../protocols/limits.ts'
+import { namingFullDisk } from '../system/durable.ts'
+import { openFiles, type OpenFiles } from './open-files.ts'
+import { type FrameKeys, mustHave, NO_KEYS, SEALED_BYTES } from './frame-keys.ts'
+import { encodeRecord, frameIn, HEADER_BYTES, type Link, type Place, type Position } from './segment-frame.ts'
+import { pathOf, type SegmentHomes } from './segment-homes.ts'
+import { keyOfSegment, scanSegment } from './segment-scan.ts'
+
+export type Segments = {
+  /** Resolves when the kernel has the frame. Rejects when the disk is full; then nothing of the frame remains. */
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place>
+  /** Undefined when the frame is missing or changed on disk. */
+  read(id: ChunkId, place: Place): Promise<Uint8Array | undefined>
+  /** Resolves with the end of what is on disk, when all earlier appends are. Rejects when some of them were lost. */
+  sync(): Promise<Position>
+  /** Size of every segment. */
+  sizes(): ReadonlyMap<number, number>
+  /** Size of the whole frame of the chunk at a place. */
+  frameBytes(place: Place): number
+  /** Size that a new frame takes on disk. */
+  recordBytes(frame: Uint8Array): number
+  /** Whether the segment is encrypted with another key than new frames, or with none. */
+  isOutdated(segment: number): boolean
+  /** Whether it is in another pool than new ones. */
+  isMisplaced(segment: number): boolean
+  /** Undefined in the data folder. */
+  poolOf(segment: number): string | undefined
+  /** Whether more than the reserve is free where new segments go. */
+  hasRoom(): Promise<boolean>
+  /** Starts a new segment and resolves with its number; earlier ones do not change any more. */
+  seal(): Promise<number>
+  /** Unlinks a sealed segment. Later reads from it find nothing. */
+  remove(segment: number): Promise<void>
+  close(): Promise<void>
+}
+
+/** Size of one write: later frames wait for it. */
+const WRITE_BYTES_MAX = 8 * 1024 * 1024
+
+/** Segments whose headers are read at once when a store is opened: a terabyte has thousands. */
+const PARALLEL_READS = 64
+
+type QueuedFrame = {
+  readonly buffers: readonly Uint8Array[]
+  readonly bytes: number
+  readonly chunkBytes: number
+  readonly link: Link | undefined
+  readonly resolve: (place: Place) => void
+  readonly reject: (error: unknown) => void
+}
+
+type SealCall = { readonly resolve: (segment: number) => void; readonly reject: (error: unknown) => void }
+
+export type SegmentsOptions = {
+  readonly segmentBytesMax?: number
+  readonly keys?: FrameKeys
+  /** Called for each frame after this position. */
+  readonly from: Position
+  readonly found: (id: ChunkId, place: Place) => void
+  /** The last segment was cut at this position, because later appends could not be synced. */
+  readonly lost: (from: Position, why: unknown) => void
+  /** Replaces `datasync` in tests. */
+  readonly datasync?: Datasync
+}
+
+type Datasync = (file: FileHandle) => Promise<void>
+
+/** While a pool is away its segments are opened at the first call that finds it present. @throws GodwitError as `openSegments`. */
+export async function segmentsIn(
+  homes: SegmentHomes,
+  opening: SegmentsOptions,
+): Promise<Segments & { ready(): Promise<unknown> }> {
+  let opened = homes.mount.isAway ? undefined : await openSegments(homes, opening)
+  let pending = opened && Promise.resolve(opened)
+  const ready = (): Promise<Segments> =>
+    (pending ??= openSegments(homes, opening).then(
+      (segments) => (opened = segments),
+      (error: unknown) => ((pending = undefined), Promise.reject(error)),
+    ))
+  const now = (): Segments => opened as Segments
+  return {
+    ready,
+    append: (...record) => now().append(...record),
+    read: (id, place) => homes.mount.read(() => now().read(id, place)),
+    sync: () => now().sync(),
+    sizes: () => opened?.sizes() ?? new Map(),
+    frameBytes: (place) => now().frameBytes(place),
+    recordBytes: (frame) => now().recordBytes(frame),
+    isOutdated: (segment) => now().isOutdated(segment),
+    isMisplaced: (segment) => homes.isMisplaced(segment),
+    poolOf: (segment) => homes.poolOf(segment),
+    hasRoom: () => now().hasRoom(),
+    seal: () => now().seal(),
+    remove: (segment) => now().remove(segment),
+    close: async () => opened?.close(),
+  }
+}
+
+/** @throws GodwitError STORE_KEY when a segment needs a key that is not among those given. */
+async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Promise<Segments> {
+  await homes.tidy()
+  const { folder, numbers } = homes
+  const last = numbers.at(-1)
+  let end: Position = { segment: last ?? 1, offset: 0 }
+  const { datasync = (file: FileHandle): Promise<void> => file.datasync() } = opening
+  const sizes = new Map<number, number>()
+  const { keys: frameKeys = NO_KEYS } = opening
+  const keyed = new Map<number, number>()
+  for (let at = 0; at < numbers.length; at += PARALLEL_READS) {
+    const inspect = async (segment: number): Promise<void> => {
+      sizes.set(segment, (await stat(pathOf(folder, segment))).size)
+      const key = await keyOfSegment(pathOf(folder, segment), frameKeys)
+      if (key !== undefined) keyed.set(segment, key)
+      if (key !== undefined && key !== 0) mustHave(frameKeys, key, folder)
+    }
+    await Promise.all(numbers.slice(at, at + PARALLEL_READS).map(inspect))
+  }
+  for (const segment of numbers) {
+    if (segment < opening.from.segment && segment !== last) continue
+    const file = await open(pathOf(folder, segment), 'r+')
+    try {
+      const start = segment === opening.from.segment ? opening.from.offset : 0
+      const found: (readonly [ChunkId, Place])[] = []
+      const offset = await scanSegment(
+        file,
+        segment,
+        segment < opening.from.segment ? 0 : start,
+        (id, place) => found.push([id, place]),
+      )
+      if (segment === last) {
+        await file.truncate(offset)
+        // Frames that a killed process wrote may not be on disk yet, but must be before the index names them.
+        await datasync(file).catch(async (error: unknown) => {
+          await file.truncate(segment < opening.from.segment ? offset : start)
+          throw error
+        })
+        end = { segment, offset }
+        sizes.set(segment, offset)
+      }
+      for (const each of found) opening.found(...each)
+    } finally {
+      await file.close()
+    }
+  }
+  // A segment has one key, so with another key the next frame starts a new one.
+  const hasOtherKey = keyed.get(end.segment) !== (frameKeys.writing?.id ?? 0)
+  if (end.offset > 0 && (hasOtherKey || homes.isMisplaced(end.segment)))
+    end = { segment: end.segment + 1, offset: 0 }
+  const { segmentBytesMax = SEGMENT_BYTES_MAX } = opening
+  const { lost } = opening
+  return new SegmentFiles(homes, end, { sizes, keyed, keys: frameKeys, segmentBytesMax, lost, datasync })
+}
+
+/** Room is freed in whole segments. So on a small file system a segment has at most half the size of the reserve. */
+export const segmentBytesFor = (totalBytes: number): number =>
+  Math.max(1024 ** 2, Math.min(SEGMENT_BYTES_MAX, ((totalBytes || Infinity) * DISK_RESERVE_SHARE) / 2))
+
+class SegmentFiles implements Segments {
+  readonly #homes: SegmentHomes
+  readonly #segmentBytesMax: number
+  readonly #keys: FrameKeys
+  /** Key of each segment's records; 0 for none. Missing for a segment with a damaged header. */
+  readonly #keyed: Map<number, number>
+  readonly #files: OpenFiles
+  readonly #lost: SegmentsOptions['lost']
+  readonly #datasync: Datasync
+  #end: Position
+  /** End of the synced part of the last segment. */
+  #synced: number
+  /** Number of failed syncs, and the reason of the last one. */
+  #losses = 0
+  #lossReason: unknown
+  /** One sync at a time: with two, the kernel would report a failure to only one of them. */
+  #syncing: Promise<unknown> = Promise.resolve()
+  /** Highest segment number that was ever used or intended. */
+  #highest: number
+  #writer: FileHandle | undefined
+  /** A failed write may have left bytes after the end. */
+  #isTorn = false
+  #waiting: QueuedFrame[] = []
+  #writing: Promise<void> | undefined
+  readonly #sizes: Map<number, number>
+  /** Calls of `seal` that wait for the next segment. */
+  #sealCalls: SealCall[] = []
+  /** The next write must start a new segment. */
+  #mustStartNext = false
+
+  constructor(
+    homes: SegmentHomes,
+    end: Position,
+    found: {
+      readonly sizes: Map<number, number>
+      readonly keyed: Map<number, number>
+      readonly keys: FrameKeys
+      readonly segmentBytesMax: number
+      readonly lost: SegmentsOptions['lost']
+      readonly datasync: Datasync
+    },
+  ) {
+    this.#homes = homes
+    this.#end = end
+    this.#synced = end.offset
+    this.#highest = end.segment
+    this.#lost = found.lost
+    this.#datasync = found.datasync
+    this.#sizes = found.sizes
+    this.#keyed = found.keyed
+    this.#keys = found.keys
+    this.#segmentBytesMax = found.segmentBytesMax
+    this.#files = openFiles((segment) => pathOf(homes.folder, segment))
+  }
+
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place> {
+    return new Promise((resolve, reject) => {
+      const buffers = encodeRecord(id, frame, chunkBytes, this.#keys.writing, link)
+      const bytes = buffers.reduce((sum, { length }) => sum + length, 0)
+      this.#waiting.push({ buffers, bytes, chunkBytes, link, resolve, reject })
+      this.#writing ??= this.#drain()
+    })
+  }
+
+  async read(id: ChunkId, { segment, offset, frameBytes }: Place): Promise<Uint8Array | undefined> {
+    const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
+    const record = Buffer.from(buffer, 0, byteLength)
+    const read = await this.#files.read(segment, record, offset)
+    // It takes some seconds until a pool counts as away.
+    if (read === 0 && this.#homes.isInPool(segment))
+      throw new GodwitError({
+        code: 'IO',
+        path: pathOf(this.#homes.folder, segment),
+        why: 'it is missing in its pool',
+      })
+    const frame = read === record.length ? frameIn(record, id, this.#keys) : undefined
+    // A decrypted frame is in a buffer of its own.
+    if (frame?.buffer !== buffer) giveBack(record)
+    return frame
+  }
+
+  async sync(): Promise<Position> {
+    const end = this.#end
+    // Earlier segments were synced when the next one was started.
+    await this.#syncLast()
+    return end
+  }
+
+  sizes(): ReadonlyMap<number, number> {
+    return this.#sizes
+  }
+
+  frameBytes({ segment, frameBytes, link }: Place): number {
+    return link?.wholeBytes ?? frameBytes - ((this.#keyed.get(segment) ?? 0) === 0 ? 0 : SEALED_BYTES)
+  }
+
+  recordBytes({ length }: Uint8Array): number {
+    return HEADER_BYTES + length + (this.#keys.writing === undefined ? 0 : SEALED_BYTES)
+  }
+
+  isOutdated(segment: number): boolean {
+    return this.#keyed.get(segment) !== (this.#keys.writing?.id ?? 0)
+  }
+
+  isMisplaced(segment: number): boolean {
+    return this.#homes.isMisplaced(segment)
+  }
+
+  poolOf(segment: number): string | undefined {
+    return this.#homes.poolOf(segment)
+  }
+
+  seal(): Promise<number> {
+    return new Promise((resolve, reject) => {
+      this.#sealCalls.push({ resolve, reject })
+      this.#writing ??= this.#drain()
+    })
+  }
+
+  async hasRoom(): Promise<boolean> {
+    const { bavail, blocks } = await statfs(this.#homes.home)
+    return bavail > blocks * DISK_RESERVE_SHARE
+  }
+
+  async remove(segment: number): Promise<void> {
+    await this.#homes.remove(segment)
+    this.#sizes.delete(segment)
+    this.#keyed.delete(segment)
+    await this.#files.forget(segment)
+  }
+
+  async close(): Promise<void> {
+    await this.#writing
+    await this.#syncing
+    await this.#writer?.close()
+    await this.#files.close()
+  }
+
+  async #drain(): Promise<void> {
+    // Frames that arrive in the same turn of the event loop go into one write.
+    await new Promise(setImmediate)
+    /** Number of losses at the last attempt to cut. A failed cut is repeated before the next write. */
+    let cut = 0
+    while (this.#waiting.length > 0 || this.#sealCalls.length > 0 || this.#losses > cut) {
+      cut = this.#losses
+      if (this.#isTorn && this.#writer !== undefined) await this.#cut(this.#writer).catch(() => {})
+      if (this.#sealCalls.length > 0) await this.#startNext(this.#sealCalls.splice(0))
+      if (this.#waiting.length > 0) await this.#writeNext()
+    }
+    this.#writing = undefined
+  }
+
+  async #writeNext(): Promise<void> {
+    let bytes = 0
+    const over = this.#waiting.findIndex((each) => (bytes += each.bytes) > WRITE_BYTES_MAX)
+    const group = this.#waiting.splice(0, over === -1 ? this.#waiting.length : Math.max(1, over))
+    try {
+      await this.#write(group)
+    } catch (error) {
+      for (const { reject } of group) reject(error)
+    }
+  }
+
+  async #startNext(sealers: readonly SealCall[]): Promise<void> {
+    try {
+      this.#mustStartNext ||= this.#end.offset > 0
+      await this.#writable()
+      for (const { resolve } of sealers) resolve(this.#end.segment)
+    } catch (error) {
+      for (const { reject } of sealers) reject(error)
+    }
+  }
+
+  async #write(group: readonly QueuedFrame[]): Promise<void> {
+    const buffers = group.flatMap(({ buffers }) => buffers)
+    for (;;) {
+      const file = await this.#writable()
+      const losses = this.#losses
+      try {
+        await writeAll(file, buffers, this.#end.offset)
+      } catch (error) {
+        this.#isTorn = true
+        await this.#cut(file).catch(() => {})
+        throw namingFullDisk(error, this.#homes.folder)
+      }
+      // Otherwise the segment was given up during the write, so the frames are written again to the next one.
+      if (losses === this.#losses) break
+    }
+    let { segment, offset } = this.#end
+    const places = group.map(({ bytes, chunkBytes, link }) => {
+      const place = { segment, offset, frameBytes: bytes - HEADER_BYTES, chunkBytes, ...(link && { link }) }
+      offset += bytes
+      return place
+    })
+    this.#end = { segment, offset }
+    this.#sizes.set(segment, offset)
+    this.#keyed.set(segment, this.#keys.writing?.id ?? 0)
+    for (const [i, { resolve }] of group.entries()) resolve(places[i] as Place)
+  }
+
+  /** Opens the last segment, or the next one if it is full. Earlier segments are synced by then. */
+  async #writable(): Promise<FileHandle> {
+    if (this.#writer !== undefined && this.#isTorn) await this.#cut(this.#writer)
+    const isLeft = this.#mustStartNext || this.#end.offset >= this.#segmentBytesMax
+    if (this.#writer !== undefined && !isLeft) return this.#writer
+    await this.#syncLast()
+    const left = this.#writer
+    // A number is used once, even if its file name could not be synced.
+    const end = isLeft ? { segment: ++this.#highest, offset: 0 } : this.#end
+    const file =
+      end.offset === 0
+        ? await this.#homes.create(end.segment)
+        : await open(pathOf(this.#homes.folder, end.segment), 'r+')
+    this.#writer = file
+    this.#end = end
+    this.#synced = end.offset
+    this.#mustStartNext = false
+    await this.#syncing
+    await left?.close()
+    return file
+  }
+
+  /** Resolves when the last segment is synced up to its end at the time of the call. */
+  async #syncLast(): Promise<void> {
+    const [file, losses, { segment, offset }] = [this.#writer, this.#losses, this.#end]
+    if (file === undefined || offset === this.#synced) return
+    const synced = this.#syncing.then(async () => {
+      // The previous sync may have covered it.
+      const isDue = losses === this.#losses && segment === this.#end.segment && offset > this.#synced
+      if (isDue) await this.#datasync(file)
+    })
+    this.#syncing = synced.catch(() => {})
+    try {
+      await synced
+    } catch (error) {
+      this.#giveUpUnsynced(error)
+    }
+    if (losses !== this.#losses) throw this.#lossReason
+    if (segment === this.#end.segment) this.#synced = Math.max(this.#synced, offset)
+  }
+
+  #giveUpUnsynced(why: unknown): void {
+    this.#losses++
+    this.#lossReason = why
+    this.#end = { ...this.#end, offset: this.#synced }
+    this.#sizes.set(this.#end.segment, this.#synced)
+    this.#isTorn = true
+    this.#mustStartNext = true
+    this.#lost(this.#end, why)
+    // Cut at once: otherwise the next start would find these frames, and its sync would prove nothing.
+    this.#writing ??= this.#drain()
+  }
+
+  async #cut(file: FileHandle): Promise<void> {
+    await file.truncate(this.#end.offset)
+    this.#isTorn = false
+  }
+}
+
+async function writeAll(file: FileHandle, buffers: readonly Uint8Array[], position: number): Promise<void> {
+  let rest = [...buffers]
+  let at = position
+  while (rest.length > 0) {
+    const { bytesWritten } = await file.writev(rest, at)
+    at += bytesWritten
+    rest = restAfter(rest, bytesWritten)
+  }
+}
+
+/** The rest of `buffers` after their first `bytes` bytes. */
+function restAfter(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
+  let skip = bytes
+  const first = buffers.findIndex((buffer) => {
+    if (skip < buffer.length) return true
+    skip -= buffer.length
+    return false
+  })
+  return first === -1 ? [] : [(buffers[first] as Uint8Array).subarray(skip), ...buffers.slice(first + 1)]
+}

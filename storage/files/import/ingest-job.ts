@@ -1,0 +1,166 @@
+/**
+ * One job of an import: hashes a few neighbouring chunks in a worker thread, and stores those that the store lacks.
+ * ingest.ts and stream-import.ts run several jobs at once.
+ */
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { toPromise } from '../../images/answer-promise.ts'
+import { LEVEL } from '../../images/chunk-content.ts'
+import type { ChunkStore, ManifestDraft, ManifestStore, NewBase } from '../../images/chunk-store.ts'
+import type { Read } from '../../images/image-reader.ts'
+import { chunkLength, HASH_BYTES } from '../../images/manifest.ts'
+import type { DiskSize } from '../../images/merkle.ts'
+import { isZeroHash } from '../../images/runs.ts'
+import type { Located } from '../in-place/in-place.ts'
+import { withWorker } from '../workers/pack-pool.ts'
+
+export type Stores = {
+  readonly chunks: ChunkStore
+  readonly manifests: ManifestStore
+  /** zstd level for new chunks. */
+  readonly level?: number
+}
+
+/** Content of one job of a worker. Each worker has two jobs. */
+export const JOB_BYTES = 2 * 1024 * 1024
+
+export type JobOptions = {
+  /** Takes the new chunks in place of the store's `put`: they stay where they were read. */
+  readonly inPlace?: (chunks: readonly Located[]) => Promise<void>
+  /**
+   * Called in any order for each chunk that is read and not zeros, with the fingerprints of its blocks
+   * (images/fingerprint.ts).
+   */
+  readonly onFingerprints?: (index: number, fingerprints: Uint8Array) => void
+  /**
+   * Hashes the pieces of a torrent of the disk: a piece is one chunk or a power of two of them, at most
+   * PIECE_BYTES_MAX. `onPiece` gets the SHA-1 of each piece with content, in any order. Only for a whole import.
+   */
+  readonly pieces?: {
+    readonly bytes: number
+    readonly onPiece: (index: number, sha1: Uint8Array) => void
+  }
+}
+
+type JobOf = {
+  readonly disk: DiskSize & { readonly draft: Pick<ManifestDraft, 'set'> }
+  readonly job: readonly number[]
+  readonly from: Read | number
+  readonly options: JobOptions
+  readonly buffer: FrameBuffer
+  /** The chunk that an earlier image of the disk has at an index. */
+  readonly likeAt?: (index: number) => ChunkId | undefined
+}
+
+/** Each loop has one buffer. It is transferred to the worker with a job, filled with frames there, and transferred back. */
+type FrameBuffer = { room: ArrayBuffer }
+
+/**
+ * Hashes the chunks of one job, stores the new ones, and returns their size. Chunks in `inProgress`, which another job
+ * is storing, do not count as new.
+ */
+export async function runJob(
+  { disk, job, from, options, buffer, likeAt }: JobOf,
+  { chunks: store, level = LEVEL }: Stores,
+  inProgress: Set<ChunkId>,
+): Promise<number> {
+  const { inPlace, onFingerprints, pieces } = options
+  const chunks = job.map((index) => ({ position: index * disk.chunkBytes, length: chunkLength(disk, index) }))
+  const content = typeof from === 'number' ? from : await readAll(chunks, from)
+  const scan = {
+    chunks,
+    from: content,
+    fingerprints: onFingerprints !== undefined,
+    ...(pieces !== undefined && { pieces: { bytes: pieces.bytes, diskBytes: disk.bytes } }),
+  }
+  let newChunks: NewChunk[] = []
+  let links: (NewBase['link'] | undefined)[] = []
+  const frames = await withWorker(async (ask) => {
+    const scanned = await ask('scan', scan, typeof content === 'number' ? [] : [content.buffer])
+    for (const [i, index] of job.entries()) {
+      const list = scanned.fingerprints?.[i]
+      if (list !== undefined) onFingerprints?.(index, list)
+    }
+    for (const [index, sha1] of scanned.pieces ?? []) pieces?.onPiece(index, sha1)
+    newChunks = await newChunksOf({ disk, job }, scanned.hashes, store, inProgress)
+    if (newChunks.length === 0) return []
+    // In place only the first is packed, to estimate the frames of all.
+    const wanted = newChunks.slice(0, inPlace && 1).map(({ at }) => at)
+    const bases = await Promise.all(
+      wanted.map((at) => baseIn(store, inPlace ? undefined : likeAt?.(job[at] as number))),
+    )
+    const chains = bases.flatMap((base) => base?.chain.map((frame) => frame.buffer as ArrayBuffer) ?? [])
+    const packed = await ask('pack', { wanted, level, bases, room: buffer.room }, [buffer.room, ...chains])
+    links = bases.map((base, at) => (packed.arePatches[at] === true ? base?.link : undefined))
+    buffer.room = packed.room
+    return packed.frames
+  })
+  const placed = newChunks.map(({ at, id, length }) => ({ id, chunkBytes: length, index: job[at] as number }))
+  if (inPlace === undefined) {
+    const packed = placed.map(({ chunkBytes, id }, i) => ({
+      id,
+      chunkBytes,
+      frame: frames[i] as Uint8Array,
+      link: links[i],
+    }))
+    await toPromise<void>((done) => store.put(packed, done))
+  } else {
+    const wholeBytes = frames[0]?.length ?? 0
+    await inPlace(
+      placed.map(({ index, ...chunk }) => ({ ...chunk, position: index * disk.chunkBytes, wholeBytes })),
+    )
+  }
+  for (const { id } of newChunks) inProgress.delete(id)
+  return newChunks.reduce((sum, { length }) => sum + length, 0)
+}
+
+const baseIn = async (store: ChunkStore, like: ChunkId | undefined): Promise<NewBase | undefined> =>
+  like === undefined || store.baseOf === undefined
+    ? undefined
+    : toPromise((done) => store.baseOf?.(like, done))
+
+/** Adds the hashes of a job to the manifest. Returns the new chunks, and adds them to `inProgress`. */
+async function newChunksOf(
+  { disk, job }: Pick<JobOf, 'disk' | 'job'>,
+  hashes: Uint8Array,
+  store: ChunkStore,
+  inProgress: Set<ChunkId>,
+): Promise<NewChunk[]> {
+  const distinct = new Map<ChunkId, NewChunk>()
+  for (const [i, index] of job.entries()) {
+    const hash = Buffer.from(hashes.buffer, hashes.byteOffset + i * HASH_BYTES, HASH_BYTES)
+    disk.draft.set(index, hash)
+    const id = hash.toString('hex')
+    if (!isZeroHash(hash, 0) && !inProgress.has(id))
+      distinct.set(id, { id, length: chunkLength(disk, index), at: i })
+  }
+  const candidates = [...distinct.values()]
+  const ids = candidates.map(({ id }) => id)
+  const held = await toPromise<boolean[]>((done) => store.has(ids, done))
+  const newChunks = candidates.filter(({ id }, i) => held[i] !== true && !inProgress.has(id))
+  for (const { id } of newChunks) inProgress.add(id)
+  return newChunks
+}
+
+/** A chunk to store: number `at` of its job. */
+type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: number }
+
+/** Reads into one buffer, which goes to the worker without a copy. Neighbouring chunks are read at once. */
+async function readAll(
+  chunks: readonly { position: number; length: number }[],
+  read: Read,
+): Promise<Uint8Array<ArrayBuffer>> {
+  const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
+  const content = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
+  const parts: { position: number; at: number; length: number }[] = []
+  let at = 0
+  for (const { position, length } of chunks) {
+    const last = parts.at(-1)
+    if (last !== undefined && last.position + last.length === position) last.length += length
+    else parts.push({ position, at, length })
+    at += length
+  }
+  await Promise.all(
+    parts.map((part) => read(part.position, content.subarray(part.at, part.at + part.length))),
+  )
+  return content
+}

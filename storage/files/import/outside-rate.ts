@@ -1,0 +1,76 @@
+/**
+ * Applies the operator's rate limits to traffic with the outside, together with all other bulk traffic
+ * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads and child processes ask before they transfer bytes, one call at a
+ * time for each direction, and are told for how long they need not ask while there is no limit.
+ */
+import type { Shaper } from '../../../protocols/libp2p/shaper.ts'
+import { type Bucket, readyMs, take } from '../../../protocols/rate/bucket.ts'
+import { OUTSIDE } from '../../../protocols/rate/caps.ts'
+import type { Handlers, ThreadCalls } from '../workers/thread-calls.ts'
+
+type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
+
+/** Time without calls while there is no limit. The limits themselves are read every 2 s. */
+const UNLIMITED_MS = 1_000
+/** Requests and message headers are sent at once, and counted with the next block. */
+const SMALL_BYTES = 1_400
+
+/** The peer's side. `own`: further limits on what this thread receives. */
+export const capHandlers = (
+  shaper: Pick<Shaper, 'bucketsOf' | 'wait'>,
+  own: readonly Bucket[] = [],
+): Handlers => ({
+  /** Answers when the bytes may be transferred, with the time in ms for which no call is needed. */
+  pass: ({ direction, bytes }: Transfer) =>
+    new Promise((resolve) => {
+      const tryTransfer = (): void => {
+        const buckets = [...shaper.bucketsOf(OUTSIDE)[direction], ...(direction === 'down' ? own : [])]
+        if (buckets.length === 0) return resolve({ value: UNLIMITED_MS })
+        const nowMs = performance.now()
+        if (readyMs(buckets) > nowMs) return shaper.wait(buckets, tryTransfer)
+        take(buckets, bytes, nowMs)
+        resolve({ value: 0 })
+      }
+      tryTransfer()
+    }),
+})
+
+/** The thread's side, for one direction. */
+export class RateLimiter {
+  readonly #ask: (bytes: number) => Promise<number>
+  #last: Promise<void> = Promise.resolve()
+  #unlimitedUntilMs = 0
+  /** Bytes that were transferred and are not counted yet. */
+  #uncountedBytes = 0
+
+  constructor(calls: ThreadCalls, direction: Transfer['direction']) {
+    this.#ask = (bytes) => calls.call<number>('pass', { direction, bytes } satisfies Transfer)
+  }
+
+  /** True when the bytes need not wait; they are counted then. */
+  tryPass(bytes: number): boolean {
+    if (performance.now() < this.#unlimitedUntilMs) return true
+    if (bytes < SMALL_BYTES) this.#uncountedBytes += bytes
+    return bytes < SMALL_BYTES
+  }
+
+  /** Resolves when the bytes may be transferred, in the order of the calls. */
+  pass(bytes: number): Promise<void> {
+    const turn = this.#last.then(async () => {
+      if (this.tryPass(bytes)) return
+      const counted = bytes + this.#uncountedBytes
+      this.#uncountedBytes = 0
+      this.#unlimitedUntilMs = performance.now() + (await this.#ask(counted))
+    })
+    this.#last = turn.catch(() => {})
+    return turn
+  }
+}
+
+/** Limiters for all traffic of a thread. */
+export type RateLimiters = { readonly up: RateLimiter; readonly down: RateLimiter }
+
+export const rateLimiters = (calls: ThreadCalls): RateLimiters => ({
+  up: new RateLimiter(calls, 'up'),
+  down: new RateLimiter(calls, 'down'),
+})

@@ -1,0 +1,209 @@
+/**
+ * The files of VMs' disks in which the chunk store holds chunks in place (docs/internals/decisions/0026-disks-held-once.md). The store
+ * has a hard link of its own to each, in a folder on its file system:
+ *
+ *   <number>.raw                  a base
+ *   <number>.on-<number>.qcow2    a frozen overlay, which is read together with that base
+ *
+ * So a driver deletes and renames its files as it likes. A file that has no other link is an orphan, which a collection empties.
+ *
+ * Invariant: a file in a folder that is not attached, or in a pool that is away, is absent, and is not taken for damaged.
+ */
+import { randomInt } from 'node:crypto'
+import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { Extent } from '../../images/image-reader.ts'
+import { syncFolder } from '../system/durable.ts'
+import { punchHoles } from '../system/sparse-files.ts'
+import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
+import { OverlayFile, readAt } from './overlay-file.ts'
+
+const NAME = /^(\d+)\.(?:raw|on-(\d+)\.qcow2)$/
+/** The unit of `stat().blocks`. */
+const BLOCK_BYTES = 512
+
+/** No file has this number. A reference to it says that the chunk is gone. */
+export const NO_FILE = 0
+
+export type HeldFile = {
+  readonly number: number
+  readonly folder: string
+  readonly path: string
+  readonly inode: bigint
+  /** Of an overlay: the number of its base. */
+  readonly under: number | undefined
+}
+
+/** It is no orphan until it is disposed of. */
+export type Pinned = HeldFile & Disposable
+export type Orphan = HeldFile & { readonly bytes: number }
+
+export class HeldFiles {
+  /** What the orphans took at the last look. */
+  orphanBytes = 0
+  readonly #files = new Map<number, HeldFile>()
+  readonly #pins = new Set<Pinned>()
+  readonly #mounts = new Map<string, Mount>()
+  /** By folder. */
+  readonly #linking = new Map<string, Promise<unknown>>()
+
+  async attach(folder: string, mount = ALWAYS_THERE): Promise<void> {
+    this.#mounts.set(folder, mount)
+    for (const name of await readdir(folder).catch(ifMissing([]))) {
+      const [, number, under] = NAME.exec(name) ?? []
+      if (number !== undefined) await this.#add(folder, name, Number(number), under && Number(under))
+    }
+  }
+
+  folders(): string[] {
+    return [...new Set(this.#present().map(({ folder }) => folder))]
+  }
+
+  hasAnyIn(folder: string): boolean {
+    return this.#files.values().some((file) => file.folder === folder)
+  }
+
+  #present(): HeldFile[] {
+    return [...this.#files.values()].filter((file) => !this.mountOf(file).isAway)
+  }
+
+  mountOf({ folder }: Pick<HeldFile, 'folder'>): Mount {
+    return this.#mounts.get(folder) ?? ALWAYS_THERE
+  }
+
+  has(number: number): boolean {
+    const file = this.#files.get(number)
+    if (file === undefined || this.mountOf(file).isAway) return false
+    return file.under === undefined || this.#files.has(file.under)
+  }
+
+  overlaysOn({ number }: HeldFile): HeldFile[] {
+    return [...this.#files.values()].filter(({ under }) => under === number)
+  }
+
+  /** Links a file into `folder`, unless it is there. An overlay stays on the base with which it was first given. */
+  pin(folder: string, path: string, under?: HeldFile): Promise<Pinned> {
+    const pinned = Promise.resolve(this.#linking.get(folder)).then(async () => {
+      const { ino } = await stat(path, { bigint: true })
+      const known = this.#files.values().find((file) => file.folder === folder && file.inode === ino)
+      const file = known ?? (await this.#link(folder, path, under))
+      const pin = { ...file, [Symbol.dispose]: () => void this.#pins.delete(pin) }
+      this.#pins.add(pin)
+      return pin
+    })
+    this.#linking.set(
+      folder,
+      pinned.catch(() => {}),
+    )
+    return pinned
+  }
+
+  async #link(folder: string, path: string, under: HeldFile | undefined): Promise<HeldFile> {
+    // A folder that is not attached has numbers too.
+    const number = randomInt(NO_FILE + 1, 2 ** 32)
+    if (this.#files.has(number)) return this.#link(folder, path, under)
+    const name = under === undefined ? `${number}.raw` : `${number}.on-${under.number}.qcow2`
+    if ((await mkdir(folder, { recursive: true, mode: 0o700 })) !== undefined)
+      await syncFolder(join(folder, '..'))
+    await link(path, join(folder, name))
+    try {
+      await syncFolder(folder)
+      return await this.#add(folder, name, number, under?.number)
+    } catch (error) {
+      // With two numbers a merge would save the chunks of only one.
+      await rm(join(folder, name), { force: true })
+      throw error
+    }
+  }
+
+  async #add(
+    folder: string,
+    name: string,
+    number: number,
+    under: number | '' | undefined,
+  ): Promise<HeldFile> {
+    const path = join(folder, name)
+    const { ino } = await stat(path, { bigint: true })
+    const file = { number, folder, path, inode: ino, under: under || undefined }
+    this.#files.set(number, file)
+    return file
+  }
+
+  /** Not verified. @throws GodwitError IO when the file is absent. */
+  async read(number: number, position: number, length: number): Promise<Buffer> {
+    const file = this.#files.get(number)
+    if (file === undefined)
+      throw new GodwitError({ code: 'IO', path: `held/${number}`, why: 'its disk is missing' })
+    const under = file.under === undefined ? undefined : await this.read(file.under, position, length)
+    return this.mountOf(file).read(async () => {
+      if (under === undefined) {
+        await using base = await open(file.path)
+        return await readAt(base, position, length)
+      }
+      await using overlay = await OverlayFile.open(file.path)
+      await overlay.readOver(position, under)
+      return under
+    })
+  }
+
+  /** Overlays come first, because they need their bases. */
+  async orphans(): Promise<Orphan[]> {
+    const orphans: Orphan[] = []
+    for (const file of this.#present()) {
+      const mount = this.mountOf(file)
+      const found = await mount
+        .read(() => stat(file.path))
+        .catch((error: NodeJS.ErrnoException) => (mount.isAway ? undefined : ifMissing(undefined)(error)))
+      const isPinned = this.#pins.values().some(({ number }) => number === file.number)
+      if (found?.nlink === 1 && !isPinned) orphans.push({ ...file, bytes: found.blocks * BLOCK_BYTES })
+    }
+    this.orphanBytes = orphans.reduce((sum, { bytes }) => sum + bytes, 0)
+    return orphans.toSorted((a, b) => Number(a.under === undefined) - Number(b.under === undefined))
+  }
+
+  /** No chunk may need it any more. */
+  async remove({ folder, number, path }: HeldFile): Promise<void> {
+    this.#files.delete(number)
+    await rm(path, { force: true })
+    await syncFolder(folder)
+  }
+}
+
+/** Gives back the room of an orphan base from `from` to `end`, except for these chunks, which ascend. */
+export async function punchAround(
+  { path }: Orphan,
+  kept: readonly Extent[],
+  from: number,
+  end: number,
+): Promise<void> {
+  const last = { start: Math.min(end, (await stat(path)).size), length: 0 }
+  const gaps = [...kept, last].map(({ start: next }, at) => {
+    const before = kept[at - 1]
+    const start = before === undefined ? from : before.start + before.length
+    return { start, length: next - start }
+  })
+  await punchUnlessOpen(path, gaps)
+}
+
+/** Gives back the room of these chunks of an orphan. */
+export async function punchChunks({ path, under }: Orphan, chunks: readonly Extent[]): Promise<void> {
+  if (under === undefined) return punchUnlessOpen(path, chunks)
+  await using overlay = await OverlayFile.open(path)
+  const holes: Extent[] = []
+  for (const chunk of chunks)
+    for await (const { length, offset } of overlay.pieces(chunk))
+      if (offset !== undefined) holes.push({ start: offset, length })
+  await punchUnlessOpen(path, holes)
+}
+
+/** Skips a file that is open, because a guest may still be reading it. Its room is then freed when the whole file is removed. */
+const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
+  punchHoles(path, holes, 'on').catch(() => {})
+
+const ifMissing =
+  <T>(value: T) =>
+  (error: NodeJS.ErrnoException): T => {
+    if (error.code !== 'ENOENT') throw error
+    return value
+  }

@@ -1,0 +1,201 @@
+/**
+ * Reads a qcow2 overlay that no program writes any more, and takes parts out of it once they are in the file under it. It knows the
+ * standard and the extended L2 entries of QEMU's docs/interop/qcow2.rst.
+ *
+ * Invariant: a guest's QEMU has written the file, so no number in it is trusted. It leads only to places in the same file.
+ */
+import { type FileHandle, open } from 'node:fs/promises'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
+import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
+
+const MAGIC = 0x5146_49fb
+const AT = { version: 4, clusterBits: 20, bytes: 24, tables: 36, l1: 40, features: 76 }
+const HEADER_BYTES = 80
+const EXTENDED_L2 = 16
+/** Godwit makes clusters of 64 and 128 KiB. With smaller ones the L1 table would have no bound worth the name. */
+const CLUSTER_BITS = { min: 16, max: 21 }
+const SUBCLUSTERS = 32
+const COMPRESSED = 0x40
+const READS_AS_ZEROS = 1
+
+/** A part of the disk that the overlay has: zeros, or data at `offset` in the file. */
+export type Piece = ChangedExtent & { readonly offset?: number }
+
+/** A cluster with an entry. `entry` and `offset` are in the file; `offset` is 0 without data. */
+type Cluster = {
+  readonly start: number
+  readonly entry: number
+  readonly offset: number
+  /** A bit for each subcluster. */
+  readonly data: number
+  readonly zeros: number
+}
+
+export class OverlayFile implements AsyncDisposable {
+  /** The size of the disk. */
+  readonly bytes: number
+  readonly clusterBytes: number
+  readonly #path: string
+  readonly #file: FileHandle
+  readonly #entryBytes: number
+  readonly #l1: Buffer
+
+  /** @throws GodwitError UNSUPPORTED for a file that Godwit has not made. */
+  static async open(path: string, flags: 'r' | 'r+' = 'r'): Promise<OverlayFile> {
+    const file = await open(path, flags)
+    try {
+      const header = await readAt(file, 0, HEADER_BYTES)
+      const [bits, bytes] = [header.readUInt32BE(AT.clusterBits), Number(header.readBigUInt64BE(AT.bytes))]
+      const isKnown =
+        header.readUInt32BE(0) === MAGIC &&
+        header.readUInt32BE(AT.version) === 3 &&
+        (header.readUInt32BE(AT.features) & ~EXTENDED_L2) === 0
+      if (!isKnown || bits < CLUSTER_BITS.min || bits > CLUSTER_BITS.max || bytes > IMAGE_BYTES_MAX)
+        throw unsupported(path)
+      const entryBytes = header.readUInt32BE(AT.features) === EXTENDED_L2 ? 16 : 8
+      const tables = Math.min(header.readUInt32BE(AT.tables), Math.ceil(bytes / (4 ** bits / entryBytes)))
+      const l1 = await readAt(file, offsetIn(header, AT.l1), tables * 8)
+      return new OverlayFile(path, file, l1, { bytes, clusterBytes: 2 ** bits, entryBytes })
+    } catch (error) {
+      await file.close()
+      throw error
+    }
+  }
+
+  private constructor(
+    path: string,
+    file: FileHandle,
+    l1: Buffer,
+    sizes: Readonly<Record<'bytes' | 'clusterBytes' | 'entryBytes', number>>,
+  ) {
+    this.#path = path
+    this.#file = file
+    this.#l1 = l1
+    this.bytes = sizes.bytes
+    this.clusterBytes = sizes.clusterBytes
+    this.#entryBytes = sizes.entryBytes
+  }
+
+  /** What it has in a part of the disk, ascending. @throws GodwitError UNSUPPORTED at a compressed cluster. */
+  async *pieces({ start, length }: Extent = { start: 0, length: this.bytes }): AsyncGenerator<Piece> {
+    const end = Math.min(start + length, this.bytes)
+    for await (const clusters of this.#clusters(start, end))
+      yield* joined(clusters.flatMap((cluster) => this.#piecesOf(cluster, start, end)))
+  }
+
+  /** Puts what it has over `content`, which the file under it has from `position` on. */
+  async readOver(position: number, content: Uint8Array): Promise<void> {
+    for await (const { start, length, offset } of this.pieces({ start: position, length: content.length })) {
+      const part = content.subarray(start - position, start - position + length)
+      const { bytesRead } =
+        offset === undefined ? { bytesRead: 0 } : await this.#file.read(part, 0, length, offset)
+      part.fill(0, bytesRead)
+    }
+  }
+
+  /**
+   * From now on the overlay lacks these whole clusters; synced. A program that has it open still reads them, until it opens it again.
+   *
+   * @returns The parts of the file that are unused after that.
+   */
+  async drop({ start, length }: Extent): Promise<Extent[]> {
+    const unused: Extent[] = []
+    for await (const clusters of this.#clusters(start, Math.min(start + length, this.bytes))) {
+      const [first, last] = [clusters[0], clusters.at(-1)]
+      if (first === undefined || last === undefined) continue
+      const empty = Buffer.alloc(last.entry - first.entry + this.#entryBytes)
+      await this.#file.write(empty, 0, empty.length, first.entry)
+      for (const { offset } of clusters)
+        if (offset > 0) unused.push({ start: offset, length: this.clusterBytes })
+    }
+    await this.#file.datasync()
+    return unused
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#file.close()
+  }
+
+  /** Those of one L2 table at a time. */
+  async *#clusters(start: number, end: number): AsyncGenerator<Cluster[]> {
+    const { clusterBytes } = this
+    const perTable = clusterBytes / this.#entryBytes
+    const [first, past] = [Math.floor(start / clusterBytes), Math.ceil(end / clusterBytes)]
+    for (
+      let table = Math.floor(first / perTable);
+      table * perTable < past && table * 8 < this.#l1.length;
+      table++
+    ) {
+      const tableAt = offsetIn(this.#l1, table * 8)
+      if (tableAt === 0) continue
+      const from = Math.max(first, table * perTable)
+      const count = Math.min(past, (table + 1) * perTable) - from
+      const entriesAt = tableAt + (from % perTable) * this.#entryBytes
+      const entries = await readAt(this.#file, entriesAt, count * this.#entryBytes)
+      const clusters: Cluster[] = []
+      for (let at = 0; at < entries.length; at += this.#entryBytes) {
+        const [offset, { data, zeros }] = [offsetIn(entries, at), this.#statesIn(entries, at)]
+        const place = { start: (from + at / this.#entryBytes) * clusterBytes, entry: entriesAt + at }
+        if (offset > 0 || zeros !== 0) clusters.push({ ...place, offset, data, zeros })
+      }
+      yield clusters
+    }
+  }
+
+  #statesIn(entries: Buffer, at: number): Pick<Cluster, 'data' | 'zeros'> {
+    if ((entries.readUInt8(at) & COMPRESSED) !== 0) throw unsupported(this.#path)
+    if (this.#entryBytes === 16)
+      return { zeros: entries.readInt32BE(at + 8), data: entries.readInt32BE(at + 12) }
+    return (entries.readUInt8(at + 7) & READS_AS_ZEROS) === 0
+      ? { zeros: 0, data: -1 }
+      : { zeros: -1, data: 0 }
+  }
+
+  #piecesOf({ data, offset, start, zeros }: Cluster, from: number, end: number): Piece[] {
+    const count = data === -1 || zeros === -1 ? 1 : SUBCLUSTERS
+    const bytes = this.clusterBytes / count
+    const pieces: Piece[] = []
+    for (let bit = 0; bit < count; bit++) {
+      const first = Math.max(from, start + bit * bytes)
+      const length = Math.min(end, start + (bit + 1) * bytes) - first
+      if (length <= 0) continue
+      if ((zeros >> bit) & 1) pieces.push({ start: first, length, isZeros: true })
+      else if ((data >> bit) & 1) pieces.push({ start: first, length, offset: offset + first - start })
+    }
+    return pieces
+  }
+}
+
+/** Neighbours on the disk and in the file become one. */
+function joined(pieces: readonly Piece[]): Piece[] {
+  const all: Piece[] = []
+  for (const piece of pieces) {
+    const last = all.at(-1)
+    const isNext =
+      last !== undefined &&
+      last.start + last.length === piece.start &&
+      piece.offset === (last.offset === undefined ? undefined : last.offset + last.length)
+    if (isNext) all[all.length - 1] = { ...last, length: last.length + piece.length }
+    else all.push(piece)
+  }
+  return all
+}
+
+/** Bits 9 to 52 of an entry. Files do not reach the three higher ones of the format, which a number could not hold. */
+const offsetIn = (table: Buffer, at: number): number =>
+  (table.readUInt32BE(at) & 0x1f_ffff) * 2 ** 32 + ((table.readUInt32BE(at + 4) & ~0x1ff) >>> 0)
+
+/** Zeros stand for what lies past the end of the file. */
+export async function readAt(
+  file: FileHandle,
+  position: number,
+  length: number,
+): Promise<Buffer<ArrayBuffer>> {
+  const content = Buffer.allocUnsafeSlow(length)
+  const { bytesRead } = await file.read(content, 0, length, position)
+  return content.fill(0, bytesRead)
+}
+
+const unsupported = (path: string): GodwitError =>
+  new GodwitError({ code: 'UNSUPPORTED', what: `merging ${path}, which another program has converted` })

@@ -1,0 +1,505 @@
+/**
+ * Stores manifests in files named by their images. Each page is verified against that name when it is read
+ * (manifest-file.ts). Files of version 1 (manifest-form.ts) are read as well: small ones into memory, larger ones are
+ * rewritten. A manifest that is derived from another has version 3, and shares its pages (shared-manifests.ts).
+ *
+ * Invariants: the pages of a manifest are synced before its file gets its name, and are freed only after the deletion of that file
+ * is synced. The file of one image is replaced or deleted by one call at a time.
+ */
+import { type FileHandle, open, readdir, rename, stat, unlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import { MANIFEST_DRAFTS_KEPT } from '../../../protocols/limits.ts'
+import { failed, ok, type Done, type Outcome } from '../../../protocols/outcome.ts'
+import { answer } from '../../images/answer-promise.ts'
+import { isSameSize } from '../../images/changes.ts'
+import type { ManifestDraft, ManifestStore, IncompleteManifest } from '../../images/chunk-store.ts'
+import {
+  buildManifest,
+  groupOf,
+  invalidImage,
+  type Manifest,
+  partsOf,
+  sizeFault,
+  isZeroGroup,
+  type Seen,
+  unseenPartsOf,
+} from '../../images/manifest.ts'
+import { decodeHead, HEAD_BYTES, RunsDecoder } from '../../images/manifest-form.ts'
+import {
+  chunkCount,
+  type DiskSize,
+  GROUP_CHUNKS,
+  groupChunks,
+  groupCount,
+  HASH_BYTES,
+  isGroup,
+  type Tree,
+} from '../../images/merkle.ts'
+import { exists, fileFailure, namesIn, PARTIAL, syncFolder, writeWhole } from '../system/durable.ts'
+import { type DraftFile, openDraft } from './manifest-draft.ts'
+import { FileHashes, filePages, type ManifestHead, readAt, readHead } from './manifest-file.ts'
+import { PageCache } from './page-cache.ts'
+import { PartFile } from './part-file.ts'
+import { SharedDraft } from './shared-draft.ts'
+import {
+  encodeShared,
+  readShared,
+  releaseTables,
+  retainTables,
+  type SharedHead,
+  sharedPages,
+} from './shared-manifests.ts'
+import { pairFolders } from './store-marks.ts'
+
+/** Suffix of incomplete manifests. */
+const DRAFT = '.draft'
+/** The file of shared pages. */
+const PARTS = 'parts'
+const FILE = /^([0-9a-f]{64})\.manifest$/
+/** Manifests kept open, 2 KiB each for a terabyte. */
+const OPENED_MAX = 64
+/** Hashes of an image whose version 1 file is read into memory: 8 GiB of chunks. */
+const SMALL_BYTES = 1024 * 1024
+/** Read at once from a version 1 file. */
+const READ_BYTES = 256 * 1024
+/** Parts read before other work gets a turn: a millisecond. */
+const WALK_PARTS = 64
+
+/** @param chunks The folder of the chunks that these manifests keep. */
+export async function openManifestStore(folder: string, chunks?: string): Promise<Outcome<ManifestStore>> {
+  try {
+    const images = await namesIn(folder, FILE, (file) => file.endsWith(PARTIAL))
+    await removeOldDrafts(folder)
+    const store = new FileManifestStore(folder, images)
+    await store.countReferences()
+    if (chunks !== undefined) store.whyIncomplete = await pairFolders(chunks, folder)
+    return ok(store)
+  } catch (error) {
+    return failed(fileFailure(error, folder))
+  }
+}
+
+class FileManifestStore implements ManifestStore {
+  whyIncomplete: ManifestStore['whyIncomplete']
+  readonly #folder: string
+  readonly #images: Set<ImageId>
+  readonly #pages = new PageCache()
+  /** Least recently opened first. */
+  readonly #opened = new Map<ImageId, Manifest>()
+  /** Manifests that changed on disk: unusable until they are stored again. */
+  readonly #damaged = new Set<ImageId>()
+  readonly #parts: PartFile
+  /** The slots of the tables of all intact manifests of version 3. The rest of a head is read when it is needed. */
+  readonly #shared = new Map<ImageId, SharedHead['tables']>()
+  /** The last change of each image's file, while there is one. */
+  readonly #changes = new Map<ImageId, Promise<unknown>>()
+  /** One at a time: the syncs for thousands of points would keep Raft's from a thread. */
+  #removals: Promise<unknown> = Promise.resolve()
+  #isSharing = (): boolean => true
+  #drafts = 0
+
+  constructor(folder: string, images: Set<ImageId>) {
+    this.#folder = folder
+    this.#images = images
+    this.#parts = new PartFile(join(folder, PARTS))
+  }
+
+  /** Called once, before anything else. */
+  async countReferences(): Promise<void> {
+    let isUncertain = false
+    for (const [at, image] of [...this.#images].entries()) {
+      if (at % WALK_PARTS === 0) await setImmediate()
+      try {
+        const head = readShared(this.#pathOf(image), image)
+        if (head === undefined) continue
+        retainTables(this.#parts, head.tables)
+        this.#shared.set(image, [...head.tables])
+      } catch (error) {
+        // A file that cannot be read now may be intact, and any slot may be one of its own.
+        if (failureOf(error).code !== 'DATA_CORRUPT') isUncertain = true
+      }
+    }
+    if (isUncertain) this.#parts.retainAll()
+    this.#parts.trim()
+  }
+
+  shareWhile(isAllowed: () => boolean): void {
+    this.#isSharing = isAllowed
+  }
+
+  has(image: ImageId): boolean {
+    return this.#images.has(image)
+  }
+
+  list(): ImageId[] {
+    return [...this.#images]
+  }
+
+  damaged(): ImageId[] {
+    return [...this.#damaged].sort()
+  }
+
+  get(image: ImageId, done: Done<Manifest>): void {
+    this.#answer(done, () => this.#get(image))
+  }
+
+  put(manifest: Manifest, done: Done<void>): void {
+    this.#answer(done, async () => {
+      const { image, bytes, chunkBytes } = manifest
+      const draft = await this.#newDraft({ bytes, chunkBytes })
+      try {
+        for (let group = 0; group < groupCount(manifest); group++) {
+          draft.set(group * GROUP_CHUNKS, groupOf(manifest, group))
+          await setImmediate()
+        }
+      } catch (error) {
+        await draft.remove()
+        throw error
+      }
+      await this.#finish(draft, image)
+    })
+  }
+
+  remove(image: ImageId, done: Done<void>): void {
+    this.#answer(done, async () => {
+      if (!this.#images.delete(image)) throw notFound(image)
+      this.#opened.delete(image)
+      this.#damaged.delete(image)
+      await this.#change(image, async () => {
+        // A change that ended meanwhile has listed it again.
+        this.#images.delete(image)
+        this.#opened.delete(image)
+        // Current readers continue for as long as their pages exist.
+        const removed = this.#removals.then(async () => {
+          await unlink(this.#pathOf(image))
+          await syncFolder(this.#folder)
+        })
+        this.#removals = removed.catch(() => {})
+        await removed
+        this.#setShared(image, undefined)
+      })
+    })
+  }
+
+  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>, seen?: Seen): void {
+    this.#answer(done, async () => {
+      await setImmediate()
+      const manifest = await this.#get(image)
+      let read = 0
+      try {
+        for (const part of seen === undefined ? partsOf(manifest) : unseenPartsOf(manifest, seen)) {
+          take(part)
+          if (++read % WALK_PARTS === 0) await setImmediate()
+        }
+      } catch (error) {
+        throw this.#images.has(image) ? error : notFound(image)
+      }
+    })
+  }
+
+  derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
+    this.#answer(done, async () => {
+      if (!this.#isSharing()) return copyHashes(base, size, await this.#begin(size, image))
+      const tables = isSameSize(base, size) ? this.#shared.get(base.image) : undefined
+      const own = tables && this.#openShared(base.image)
+      const shared = tables && own && { tables, hashes: own.hashes }
+      const draft = new SharedDraft(this.#parts, checked(size), shared)
+      const derived: ManifestDraft = {
+        set: (index, hashes) => draft.set(index, hashes),
+        finish: (finished) =>
+          this.#answer(finished, () => this.#finishShared(draft, image).finally(() => draft.release())),
+        drop: () => draft.release(),
+      }
+      return shared === undefined ? copyHashes(base, size, derived) : derived
+    })
+  }
+
+  begin(size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
+    this.#answer(done, () => this.#begin(size, image))
+  }
+
+  async #begin(size: DiskSize, image: ImageId | undefined): Promise<ManifestDraft> {
+    const draft = await this.#newDraft(size)
+    return {
+      set: (index, hashes) => draft.set(index, hashes),
+      finish: (finished) => this.#answer(finished, () => this.#finish(draft, image)),
+      drop: () => void draft.remove().catch(() => {}),
+    }
+  }
+
+  receive(tree: Tree, done: Done<IncompleteManifest>): void {
+    this.#answer(done, async () => {
+      const { image } = tree
+      const { draft, missing } = await this.#openReceived(tree)
+      return {
+        draft: {
+          set: (index, hashes) => draft.set(index, hashes),
+          finish: (finished) => this.#answer(finished, () => this.#finish(draft, image)),
+          drop: () => void draft.close().catch(() => {}),
+        },
+        missing,
+      }
+    })
+  }
+
+  pending(image: ImageId, done: Done<Tree | undefined>): void {
+    this.#answer(done, async () => {
+      try {
+        const file = await open(this.#draftOf(image), 'r')
+        try {
+          const head = await readHead(file)
+          return 'image' in head && head.image === image
+            ? { ...head.size, image, tops: head.tops }
+            : undefined
+        } finally {
+          await file.close()
+        }
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+        throw error
+      }
+    })
+  }
+
+  async #openReceived(tree: Tree): Promise<{ draft: DraftFile; missing: number[] }> {
+    const { bytes, chunkBytes } = tree
+    const path = this.#draftOf(tree.image)
+    const isNew = !(await exists(path))
+    if (isNew) await removeOldDrafts(this.#folder)
+    const draft = await openDraft(path, { bytes, chunkBytes }, isNew)
+    try {
+      const missing: number[] = []
+      if (isNew) draft.writeTree(tree)
+      const room = draft.groupBuffer()
+      for (let group = 0; group < groupCount(tree); group++)
+        // What is not written of a new file is zeros.
+        if (
+          isNew ? !isZeroGroup(tree.tops, group) : !isGroup(tree, group, await draft.readGroup(group, room))
+        )
+          missing.push(group)
+      return { draft, missing }
+    } catch (error) {
+      await draft.close()
+      throw error
+    }
+  }
+
+  #draftOf(image: ImageId): string {
+    return join(this.#folder, `${image}${DRAFT}`)
+  }
+
+  #pathOf(image: ImageId): string {
+    return join(this.#folder, `${image}.manifest`)
+  }
+
+  async #newDraft(size: DiskSize): Promise<DraftFile> {
+    return openDraft(join(this.#folder, `${process.pid}-${++this.#drafts}${PARTIAL}`), checked(size), true)
+  }
+
+  async #finish(draft: DraftFile, image: ImageId | undefined): Promise<Manifest> {
+    try {
+      const head = await draft.seal(image)
+      return await this.#change(head.image, async () => {
+        // Its readers rely on its slots.
+        if (this.#shared.has(head.image) && this.#isIntact(head.image)) {
+          await unlink(draft.path)
+          return this.#get(head.image)
+        }
+        await rename(draft.path, this.#pathOf(head.image))
+        await syncFolder(this.#folder)
+        this.#setShared(head.image, undefined)
+        return this.#add(head)
+      })
+    } catch (error) {
+      // Keep the groups that arrived for another attempt, once the disk has space.
+      const keeps =
+        draft.path.endsWith(DRAFT) && failureOf(error).code !== 'IMAGE_INVALID' && !draft.isDoubtful
+      await (keeps ? draft.close() : draft.remove()).catch(() => {})
+      throw error
+    }
+  }
+
+  async #finishShared(draft: SharedDraft, image: ImageId | undefined): Promise<Manifest> {
+    const head = await draft.seal(image)
+    return this.#change(head.image, async () => {
+      const held = await this.#get(head.image).catch(() => undefined)
+      if (held !== undefined) return held
+      // If writing fails the file may exist all the same, so its slots stay in use until the next start.
+      retainTables(this.#parts, head.tables)
+      await writeWhole(this.#pathOf(head.image), (file) => file.writeFile(encodeShared(head)))
+      this.#setShared(head.image, head)
+      return this.#add(head)
+    })
+  }
+
+  #isIntact(image: ImageId): boolean {
+    return this.#images.has(image) && !this.#damaged.has(image)
+  }
+
+  /** The earlier file of the image is gone for good. */
+  #setShared(image: ImageId, head: SharedHead | undefined): void {
+    const earlier = this.#shared.get(image)
+    if (head === undefined) this.#shared.delete(image)
+    else this.#shared.set(image, [...head.tables])
+    if (earlier !== undefined) releaseTables(this.#parts, earlier)
+  }
+
+  #change<T>(image: ImageId, run: () => Promise<T>): Promise<T> {
+    const result = (this.#changes.get(image) ?? Promise.resolve()).then(run)
+    const forget = (): void => {
+      if (this.#changes.get(image) === ended) this.#changes.delete(image)
+    }
+    const ended = result.then(forget, forget)
+    this.#changes.set(image, ended)
+    return result
+  }
+
+  #add(head: ManifestHead): Manifest {
+    // Readers of this image use the new file from now on.
+    this.#pages.close(this.#pathOf(head.image))
+    this.#damaged.delete(head.image)
+    this.#images.add(head.image)
+    return this.#open(head)
+  }
+
+  async #get(image: ImageId): Promise<Manifest> {
+    if (!this.#images.has(image)) throw notFound(image)
+    if (this.#damaged.has(image)) throw this.#corrupt(image, 'the disk has changed it')
+    const opened = this.#opened.get(image)
+    if (opened !== undefined) return opened
+    const shared = this.#shared.has(image) && this.#openShared(image)
+    if (shared) return shared
+    const file = await open(this.#pathOf(image), 'r')
+    try {
+      const head = await readHead(file)
+      if ('image' in head && head.image === image) return this.#open(head)
+      if ('version' in head && head.version === 1) return await this.#readVersion1(image, file)
+      if ('version' in head && head.version === 3) throw this.#corrupt(image, 'the disk has changed it')
+      const version = 'version' in head ? `its version is ${head.version}` : undefined
+      throw this.#corrupt(image, 'why' in head ? head.why : (version ?? 'it is not what its name says'))
+    } finally {
+      await file.close()
+    }
+  }
+
+  /** Undefined if its file is gone or has changed. */
+  #openShared(image: ImageId): Manifest | undefined {
+    const opened = this.#opened.get(image)
+    if (opened !== undefined || !this.#images.has(image)) return opened
+    const head = readShared(this.#pathOf(image), image)
+    return head && this.#open(head)
+  }
+
+  #open(head: ManifestHead): Manifest {
+    const { image, size } = head
+    const shared = this.#shared.get(image)
+    const damaged = (): void => {
+      // Otherwise it has read pages that the image no longer has.
+      if (this.#images.has(image) && this.#shared.get(image) === shared) this.#damaged.add(image)
+    }
+    const pages =
+      shared === undefined
+        ? filePages(this.#pathOf(image), size, this.#pages)
+        : sharedPages(this.#parts, { size, tables: shared })
+    const hashes = new FileHashes(pages, head, this.#pages, damaged)
+    const manifest = { image, ...size, hashes }
+    this.#opened.delete(image)
+    this.#opened.set(image, manifest)
+    for (const oldest of this.#opened.keys()) {
+      if (this.#opened.size <= OPENED_MAX) break
+      this.#opened.delete(oldest)
+    }
+    return manifest
+  }
+
+  /** Reads a file of version 1. */
+  async #readVersion1(image: ImageId, file: FileHandle): Promise<Manifest> {
+    try {
+      const size = decodeHead(await readAt(file, HEAD_BYTES, 0))
+      const bytes = chunkCount(size) * HASH_BYTES
+      if (bytes > SMALL_BYTES) return await this.#rewrite(image, size, file)
+      const hashes = Buffer.alloc(bytes)
+      await readRuns(file, size, (index, some) => some.copy(hashes, index * HASH_BYTES))
+      const manifest = buildManifest(size.bytes, size.chunkBytes, hashes)
+      if (manifest.image !== image) throw invalidImage(image, 'its Merkle root is another')
+      return manifest
+    } catch (error) {
+      if (failureOf(error).code === 'IMAGE_INVALID')
+        throw this.#corrupt(image, 'it is not what its name says')
+      throw error
+    }
+  }
+
+  async #rewrite(image: ImageId, size: DiskSize, file: FileHandle): Promise<Manifest> {
+    const draft = await this.#newDraft(size)
+    try {
+      await readRuns(file, size, (index, some) => draft.set(index, some))
+    } catch (error) {
+      await draft.remove()
+      throw error
+    }
+    return this.#finish(draft, image)
+  }
+
+  #corrupt(image: ImageId, why: string): GodwitError {
+    this.#damaged.add(image)
+    return new GodwitError({ code: 'DATA_CORRUPT', what: this.#pathOf(image), why })
+  }
+
+  #answer<T>(done: Done<T>, run: () => Promise<T>): void {
+    answer(done, run, (error) => fileFailure(error, this.#folder))
+  }
+}
+
+const notFound = (image: ImageId): GodwitError =>
+  new GodwitError({ code: 'NOT_FOUND', what: 'image', name: image })
+
+function checked({ bytes, chunkBytes }: DiskSize): DiskSize {
+  const fault = sizeFault({ bytes, chunkBytes })
+  if (fault !== undefined) throw invalidImage('a new image', fault)
+  return { bytes, chunkBytes }
+}
+
+/** Up to the end of the new disk. Drops the draft if it fails. */
+async function copyHashes(base: Manifest, size: DiskSize, draft: ManifestDraft): Promise<ManifestDraft> {
+  try {
+    for (let group = 0; group < Math.min(groupCount(base), groupCount(size)); group++) {
+      // They are zeros already.
+      if (isZeroGroup(base.hashes.tops, group)) continue
+      draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, groupChunks(size, group) * HASH_BYTES))
+      await setImmediate()
+    }
+    return draft
+  } catch (error) {
+    draft.drop()
+    throw error
+  }
+}
+
+/** Removes the oldest incomplete manifests beyond MANIFEST_DRAFTS_KEPT. */
+async function removeOldDrafts(folder: string): Promise<void> {
+  const drafts: { path: string; mtimeMs: number }[] = []
+  for (const name of await readdir(folder)) {
+    const path = join(folder, name)
+    if (name.endsWith(DRAFT)) drafts.push({ path, mtimeMs: (await stat(path)).mtimeMs })
+  }
+  const oldest = drafts.sort((one, other) => other.mtimeMs - one.mtimeMs)
+  for (const { path } of oldest.slice(MANIFEST_DRAFTS_KEPT)) await unlink(path)
+}
+
+async function readRuns(
+  file: FileHandle,
+  size: DiskSize,
+  take: (index: number, hashes: Buffer) => void,
+): Promise<void> {
+  const decoder = new RunsDecoder(chunkCount(size), take)
+  for (let at = HEAD_BYTES; ; at += READ_BYTES) {
+    const piece = await readAt(file, READ_BYTES, at)
+    decoder.push(piece)
+    if (piece.length < READ_BYTES) break
+  }
+  decoder.end()
+}

@@ -1,0 +1,103 @@
+/** Writes files atomically, so that they survive a power cut. */
+import type { Stats } from 'node:fs'
+import { access, mkdir, open, readdir, rename, stat, unlink, type FileHandle } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { failureOf, type Failure, GodwitError } from '../../../protocols/errors.ts'
+
+/** Suffix of files that are being written, or were when a process crashed. */
+export const PARTIAL = '.partial'
+
+let serial = 0
+
+/**
+ * Fills a new file beside `path`, and renames it once it is on disk. Leaves nothing if `fill` throws. Without `mode`
+ * the new file gets the mode and owner of the one that it replaces.
+ */
+export async function writeWhole<T>(
+  path: string,
+  fill: (file: FileHandle) => Promise<T>,
+  mode?: number,
+): Promise<T> {
+  const partial = `${path}.${process.pid}-${++serial}${PARTIAL}`
+  try {
+    const replaced = await stat(path).catch(() => undefined)
+    // Replacing /dev/null by a file would break every program on the host.
+    if (replaced?.isFile() === false)
+      throw new GodwitError({ code: 'IO', path, why: 'is not a regular file' })
+    const file = await open(partial, 'wx', mode ?? (replaced === undefined ? 0o666 : 0o600))
+    let value: T
+    try {
+      if (mode === undefined && replaced !== undefined) await keepAccess(file, replaced)
+      value = await fill(file)
+      await file.sync()
+    } finally {
+      await file.close()
+    }
+    await rename(partial, path)
+    await syncFolder(dirname(path))
+    return value
+  } catch (error) {
+    await unlink(partial).catch(() => {})
+    throw namingFullDisk(error, path)
+  }
+}
+
+/** The error of a write to an open file has no path, and the operator needs to know which disk is full. */
+export function namingFullDisk(error: unknown, path: string): unknown {
+  if (failureOf(error).code === 'DISK_FULL') (error as NodeJS.ErrnoException).path ??= path
+  return error
+}
+
+/** Gives the new file the owner, group and mode of the old one. */
+async function keepAccess(file: FileHandle, { gid, mode, uid }: Stats): Promise<void> {
+  const isOwned = await file.chown(uid, gid).then(
+    () => true,
+    () => false,
+  )
+  // Without the old group, its access rights must not go to another one.
+  await file.chmod(mode & (isOwned ? 0o777 : 0o707))
+}
+
+/** Names in a folder, by the first group of `named`. Removes files that a crash left, as `isLeft` tells. */
+export async function namesIn(
+  folder: string,
+  named: RegExp,
+  isLeft: (file: string) => boolean,
+): Promise<Set<string>> {
+  await mkdir(folder, { recursive: true })
+  const names = new Set<string>()
+  for (const file of await readdir(folder)) {
+    const name = named.exec(file)?.[1]
+    if (name !== undefined) names.add(name)
+    else if (isLeft(file)) await unlink(join(folder, file))
+  }
+  return names
+}
+
+/** Makes file names durable: a file's own fsync does not cover its name. */
+export async function syncFolder(folder: string): Promise<void> {
+  // The client for laptops runs there, and Windows syncs no folder.
+  if (process.platform === 'win32') return
+  const handle = await open(folder, 'r')
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}
+
+/** Errors on open files do not name the file, and others may name the temporary one beside it. */
+export function fileFailure(error: unknown, path: string): Failure {
+  const failure = failureOf(error)
+  if (failure.code === 'DISK_FULL') return { ...failure, path }
+  return failure.code === 'IO'
+    ? { ...failure, path, why: failure.why.replace(/, \w+ '[^']*\.partial'.*/s, '') }
+    : failure
+}
+
+/** Whether there is a file or folder of that name. */
+export const exists = (path: string): Promise<boolean> =>
+  access(path).then(
+    () => true,
+    () => false,
+  )

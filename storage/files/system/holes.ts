@@ -1,0 +1,24 @@
+/** Writes a stream to a file in which its zeros take no room. */
+import type { FileHandle } from 'node:fs/promises'
+import { isZeros } from '../../zeros.ts'
+import type { ByteStream } from '../import/byte-stream.ts'
+
+const PART_BYTES = 1024 * 1024
+
+/** @param before Called before each part of 1 MiB, with its number. */
+export async function writeWithHoles(
+  file: FileHandle,
+  stream: ByteStream,
+  before?: (part: number) => Promise<void>,
+): Promise<void> {
+  const part = Buffer.allocUnsafeSlow(PART_BYTES)
+  let at = 0
+  for (let parts = 0; ; parts++) {
+    await before?.(parts)
+    const length = await stream.readInto(part)
+    if (length === 0) break
+    if (!isZeros(part, 0, length)) await file.write(part, 0, length, at)
+    at += length
+  }
+  await file.truncate(at)
+}

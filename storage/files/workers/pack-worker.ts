@@ -1,0 +1,248 @@
+/**
+ * A worker thread of pack-pool.ts; it runs one task at a time. For an import it first hashes chunks and keeps them; the
+ * import looks them up, and the same worker packs only the new ones. Other results that need every byte of an image
+ * (block fingerprints, the hashes of a torrent's pieces) are computed in the same pass.
+ */
+import { createHash, hash } from 'node:crypto'
+import { readSync } from 'node:fs'
+import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
+import { chunkIdOf, contentOf, pack } from '../../images/chunk-content.ts'
+import { encodeDelta } from '../../images/delta.ts'
+import { fingerprintsOf } from '../../images/fingerprint.ts'
+import { free } from '../../../protocols/buffers.ts'
+import { CHUNK_FRAME_SLACK } from '../../../protocols/limits.ts'
+import type { ChangedExtent } from '../../images/image-reader.ts'
+import { HASH_BYTES } from '../../images/manifest.ts'
+import {
+  type Chain,
+  differingRuns,
+  joinedPatches,
+  type PatchBase,
+  patchBetween,
+  patchTo,
+  rebuilt,
+} from '../../images/patch.ts'
+import { isZeros, zeroPieces } from '../../zeros.ts'
+import { serve } from './thread.ts'
+
+type Scan = {
+  /** Position of each chunk on the disk, ascending. */
+  readonly chunks: readonly { readonly position: number; readonly length: number }[]
+  /** The chunks, concatenated, or the open file to read them from. */
+  readonly from: Uint8Array | number
+  readonly fingerprints: boolean
+  /** Pieces of `bytes` of a disk of `diskBytes`; gaps between the chunks in a piece are zeros. */
+  readonly pieces?: { readonly bytes: number; readonly diskBytes: number }
+}
+
+type Scanned = {
+  /** 32 bytes for each chunk, zeros for a chunk of zeros. */
+  readonly hashes: Uint8Array
+  /** A list for each chunk, as in fingerprint.ts; undefined for a chunk of zeros. */
+  readonly fingerprints?: readonly (Uint8Array | undefined)[]
+  /** Number and SHA-1 of each piece with any of the chunks. */
+  readonly pieces?: readonly (readonly [index: number, sha1: Uint8Array])[]
+}
+
+type Packed = {
+  readonly frames: readonly Uint8Array[]
+  readonly arePatches: readonly boolean[]
+  readonly room: ArrayBuffer
+}
+
+/** A chunk before and after its overlay. Both are handed back. */
+type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
+
+type Compared = Contents & {
+  /** Of both; undefined for zeros. */
+  readonly ids: readonly (ChunkId | undefined)[]
+  readonly runs: readonly ChangedExtent[]
+}
+
+type Tasks = {
+  readonly scan: (scan: Scan) => Scanned
+  /**
+   * Packs chunks of the last scan, given by their number in it. The frames go into `room`, or into a larger buffer if
+   * they need one.
+   */
+  readonly pack: (job: {
+    readonly wanted: readonly number[]
+    readonly level: number
+    readonly room: ArrayBuffer
+    /** In the order of `wanted`. A chunk becomes a patch on its base, if that has at most `bytesMax`. */
+    readonly bases?: readonly ((PatchBase & { readonly bytesMax: number }) | undefined)[]
+  }) => Packed
+  readonly compare: (contents: Contents) => Compared
+  /** Makes one zstd frame. */
+  readonly compress: (job: {
+    readonly content: Uint8Array
+    readonly level: number
+    readonly dictionary?: Uint8Array
+  }) => Uint8Array
+  /** Tasks for images/block-work.ts; they throw CHUNK_CORRUPT for a frame that does not match its id. */
+  readonly unpack: (chunks: readonly StoredChunk[]) => readonly Uint8Array[]
+  readonly fingerprints: (chunk: StoredChunk) => Uint8Array
+  readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
+  readonly press: (pressed: DeltaInput) => Uint8Array
+  /** Tasks for patches (images/patch.ts). The last frame of each of these chains is the whole chunk to make a patch of. */
+  readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
+  /** Empty if too much changes, like the next. */
+  readonly patchOn: (job: { readonly base: PatchBase; readonly frame: Uint8Array }) => Uint8Array
+  readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
+  /** Empty if the chain does not lead to `id`. */
+  readonly content: (chunk: { readonly id: ChunkId; readonly chain: Chain }) => Uint8Array
+  /** The chunk as one frame, which is empty without `packs`; no frame if the chain does not lead to `id`. */
+  readonly rebuild: (chunk: {
+    readonly id: ChunkId
+    readonly chain: Chain
+    readonly packs: boolean
+  }) => readonly Uint8Array[]
+}
+
+export type Task = keyof Tasks
+export type Input<T extends Task> = Parameters<Tasks[T]>[0]
+export type Output<T extends Task> = ReturnType<Tasks[T]>
+
+let contents: Uint8Array[] = []
+let room = Buffer.alloc(0)
+
+const TASKS: Tasks = {
+  scan(scan) {
+    if (contents[0] !== undefined && contents[0].buffer !== room.buffer) free(contents[0])
+    contents = contentsOf(scan)
+    const hashes = Buffer.alloc(contents.length * HASH_BYTES)
+    const isEmpty = contents.map((chunk) => isZeros(chunk))
+    for (const [i, chunk] of contents.entries())
+      if (isEmpty[i] !== true) hash('sha256', chunk, 'buffer').copy(hashes, i * HASH_BYTES)
+    return {
+      hashes,
+      ...(scan.fingerprints && {
+        fingerprints: contents.map((chunk, i) => (isEmpty[i] === true ? undefined : fingerprintsOf(chunk))),
+      }),
+      ...(scan.pieces !== undefined && { pieces: piecesOf(scan, scan.pieces) }),
+    }
+  },
+  pack({ bases = [], wanted, level, room }) {
+    const chunks = wanted.map((i) => contents[i] as Uint8Array)
+    const most = chunks.reduce((sum, { length }) => sum + length + CHUNK_FRAME_SLACK, 0)
+    const into = room.byteLength < most ? new ArrayBuffer(most) : room
+    let at = 0
+    const arePatches: boolean[] = []
+    const frames = chunks.map((chunk, each) => {
+      const base = bases[each]
+      const patch = base && patchTo(base, chunk)
+      const isPatch = patch !== undefined && patch.length <= (base?.bytesMax ?? 0)
+      const frame = isPatch ? patch : pack(chunk, level)
+      arePatches.push(isPatch)
+      const copy = new Uint8Array(into, at, frame.length)
+      copy.set(frame)
+      at += frame.length
+      free(frame)
+      return copy
+    })
+    return { frames, arePatches, room: into }
+  },
+  compare({ before, after }) {
+    const ids = [before, after].map((content) => (isZeros(content) ? undefined : chunkIdOf(content)))
+    return { before, after, ids, runs: differingRuns(Buffer.from(before.buffer), Buffer.from(after.buffer)) }
+  },
+  compress({ content, level, dictionary }) {
+    const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
+    return new Uint8Array(
+      zstdCompressSync(content, dictionary === undefined ? options : { ...options, dictionary }),
+    )
+  },
+  unpack: (chunks) => chunks.map((chunk) => new Uint8Array(contentOf(chunk))),
+  fingerprints: (chunk) => new Uint8Array(fingerprintsOf(contentOf(chunk))),
+  seal: ({ id, content }) => (chunkIdOf(content) === id ? [new Uint8Array(pack(content))] : []),
+  press: ({ literals, level, dictionary }) =>
+    new Uint8Array(encodeDelta([literals], level, dictionary.map(contentOf))),
+  patch(chains) {
+    const patches = chains.map((chain) =>
+      patchBetween({ chain: chain.slice(0, -1) }, chain.at(-1) as Uint8Array),
+    )
+    return patches.map((patch) => patch && new Uint8Array(patch))
+  },
+  patchOn: ({ base, frame }) => new Uint8Array(patchBetween(base, frame) ?? []),
+  join: ({ chunkBytes, patches }) => new Uint8Array(joinedPatches(patches, chunkBytes) ?? []),
+  content: ({ id, chain }) => new Uint8Array(rebuilt(id, chain) ?? []),
+  rebuild({ id, chain, packs }) {
+    const content = rebuilt(id, chain)
+    for (const frame of chain) free(frame)
+    if (content === undefined) return []
+    const frame = packs ? pack(content) : new Uint8Array()
+    const copy = new Uint8Array(frame)
+    for (const each of [content, frame]) free(each)
+    return [copy]
+  },
+}
+
+function contentsOf({ chunks, from }: Scan): Uint8Array[] {
+  const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
+  if (typeof from === 'number' && room.length < bytes) room = Buffer.alloc(bytes)
+  if (typeof from === 'number') readAll(from, chunks)
+  const content = typeof from === 'number' ? room : from
+  let at = 0
+  return chunks.map(({ length }) => content.subarray(at, (at += length)))
+}
+
+/** Reads chunks into `room`, one after the other; neighbouring ones at once. */
+function readAll(file: number, chunks: Scan['chunks']): void {
+  let at = 0
+  for (let i = 0; i < chunks.length;) {
+    const position = chunks[i]?.position ?? 0
+    let bytes = 0
+    for (; chunks[i]?.position === position + bytes; i++) bytes += chunks[i]?.length ?? 0
+    readWhole(file, room.subarray(at, at + bytes), position)
+    at += bytes
+  }
+}
+
+function readWhole(file: number, into: Uint8Array, position: number): void {
+  for (let at = 0; at < into.length;) {
+    const read = readSync(file, into, at, into.length - at, position + at)
+    if (read === 0) throw Object.assign(new Error('it became shorter while it was read'), { code: 'EIO' })
+    at += read
+  }
+}
+
+/** The scan contains every chunk of these pieces that is not zeros. */
+function piecesOf(
+  { chunks }: Scan,
+  { bytes, diskBytes }: NonNullable<Scan['pieces']>,
+): [number, Uint8Array][] {
+  const pieces: [number, Uint8Array][] = []
+  for (let next = 0; next < chunks.length;) {
+    const index = Math.floor((chunks[next]?.position ?? 0) / bytes)
+    const end = Math.min((index + 1) * bytes, diskBytes)
+    const sum = createHash('sha1')
+    const zeros = (length: number): void => {
+      for (const piece of zeroPieces(length)) sum.update(piece)
+    }
+    let at = index * bytes
+    for (let chunk = chunks[next]; chunk !== undefined && chunk.position < end; chunk = chunks[next]) {
+      zeros(chunk.position - at)
+      sum.update(contents[next++] as Uint8Array)
+      at = chunk.position + chunk.length
+    }
+    zeros(end - at)
+    pieces.push([index, new Uint8Array(sum.digest())])
+  }
+  return pieces
+}
+
+/** Large buffers are handed back without a copy. */
+function transferOf(value: Output<Task>): ArrayBuffer[] {
+  if ('room' in value) return [value.room]
+  if ('after' in value) return [value.before.buffer, value.after.buffer] as ArrayBuffer[]
+  return value instanceof Uint8Array ? [value.buffer as ArrayBuffer] : []
+}
+
+serve({
+  task: <T extends Task>({ task, input }: { task: T; input: Input<T> }) => {
+    const value = (TASKS[task] as (input: Input<T>) => Output<T>)(input)
+    return { value, transfer: transferOf(value) }
+  },
+})
