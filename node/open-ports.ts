@@ -53,6 +53,7 @@ import { MovedLogs } from './drivers/guest-access/moved-logs.ts'
 import { type ContainerDriver, containerDriver } from './drivers/container/driver.ts'
 import { openPools, type Room } from './drivers/common/pools.ts'
 import { turnsByKey } from './drivers/common/waits.ts'
+import { mergeSizesOf } from './drivers/qemu/disks/merging/policy.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
 import { snapshotFiles } from './cluster/data-folder/snapshot-files.ts'
@@ -185,12 +186,13 @@ async function openAll(
   closers.push(() => routers.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const starts = turnsByKey<string>()
+  const mergeSizes = mergeSizesOf(config.store.mergeAfter, config.store.mergeStep)
   const connectQemu = await openQemu(
     {
       folder: config.dataDir,
       accelerator: config.driver,
       note,
-      stores: { ...stores, pools, runningGuest: (vm) => container.runningGuest(vm) },
+      stores: { ...stores, pools, mergeSizes, runningGuest: (vm) => container.runningGuest(vm) },
       taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,

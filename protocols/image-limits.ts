@@ -51,6 +51,12 @@ export const COLLECT_LIVE_MAX = 0.75
 export const FRAME_SHARE = 0.5
 /** Of the disk, kept free of images for logs and journals. */
 export const DISK_RESERVE_SHARE = 0.02
+
+/** The default of `store.mergeAfter`. A merge runs some programs and reads the index of the store, so less is not worth one. */
+export const MERGE_AFTER_MIB = 32
+
+/** The default of `store.mergeStep`. Each step holds the guest's requests for some milliseconds. */
+export const MERGE_STEP_MIB = 1_024
 /** `image prune`, for which an operator waits: half of what a small disk can do. */
 export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
 /** On one peer. */

@@ -92,6 +92,8 @@ export type Disks<Handle = unknown> = {
 
 /** Keeps the data of disks once on this host (docs/internals/decisions/0026-disks-held-once.md). Guests run on meanwhile. */
 export type Upkeep = {
+  /** The pause between two calls of `merge`, if the driver wants another than the usual one. */
+  readonly lookMs?: number
   /** Called once, before the others. */
   follow(store: StoreAccess): void
   /**

@@ -261,6 +261,19 @@ const ROWS = [
     otherwise: '3',
   },
   {
+    key: 'store.mergeAfter',
+    kind: 'text',
+    summary:
+      'how much a guest writes, at least, before that is merged into the base of its disk; a number alone is MiB',
+    otherwise: '32MiB',
+  },
+  {
+    key: 'store.mergeStep',
+    kind: 'text',
+    summary: 'how much a merge writes, at most, before it gives room back; a number alone is MiB',
+    otherwise: '1GiB',
+  },
+  {
     key: 'labels',
     byFleet: true,
     flag: 'label',

@@ -44,6 +44,14 @@ const sizeIn = (unitBytes: number, max: number) =>
     return bytes === undefined ? value : Math.floor(bytes / unitBytes)
   }, z.int().min(0).max(max))
 
+/** A flag or a variable gives a number as text. */
+const numberIfDigits = (value: unknown): unknown =>
+  typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value
+
+const mergeSizeMiB = z
+  .preprocess(numberIfDigits, sizeIn(1024 ** 2, 1024 ** 2))
+  .refine((mib) => mib >= 1, 'must be at least 1MiB')
+
 const DEVICE_FORMS =
   'must be usb:VENDOR:PRODUCT[:SERIAL], usb:BUS-PORT or pci:BUS:SLOT.FUNCTION, as `godwit device scan` prints it'
 const devices = z
@@ -220,13 +228,7 @@ export const SCHEMAS = {
   'capacity.cpus': z.int().min(0).max(4_096),
   'capacity.memoryMiB': sizeIn(1024 ** 2, 64 * 1024 ** 2),
   'capacity.diskGiB': sizeIn(1024 ** 3, 1024 ** 2),
-  'capacity.pools': z.record(
-    z.string(),
-    z.preprocess(
-      (value) => (typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value),
-      sizeIn(1024 ** 3, 1024 ** 2),
-    ),
-  ),
+  'capacity.pools': z.record(z.string(), z.preprocess(numberIfDigits, sizeIn(1024 ** 3, 1024 ** 2))),
   pools,
   'store.pool': poolName,
   'store.quota': orOff(
@@ -243,6 +245,8 @@ export const SCHEMAS = {
       .max(KEY_FILES_MAX),
   ),
   'store.level': z.int().min(1).max(19),
+  'store.mergeAfter': mergeSizeMiB,
+  'store.mergeStep': mergeSizeMiB,
   labels: z
     .record(label, z.string('must be key=value').max(NAME_LENGTH_MAX))
     .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`),

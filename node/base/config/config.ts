@@ -7,7 +7,7 @@ import { availableParallelism, hostname, totalmem } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
-import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
+import { MERGE_AFTER_MIB, MERGE_STEP_MIB, NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { DEFAULT_POOL } from '../../../protocols/pools.ts'
 import { LEVEL } from '../../../storage/images/chunk-content.ts'
@@ -308,6 +308,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'store.quota': '90%',
     'store.keyFiles': [],
     'store.level': LEVEL,
+    'store.mergeAfter': MERGE_AFTER_MIB,
+    'store.mergeStep': MERGE_STEP_MIB,
     labels: {},
     'raft.vote': true,
     'raft.uplink': '',

@@ -135,6 +135,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     followPools: (wishOf) => void (folders.wishOf = wishOf),
     prepare: (vm, state, done, variables, origin) => answer(ready(vm, state, { variables, origin }), done),
     upkeep: {
+      lookMs: folders.main.held.sizes.lookMs,
       follow: (access) => folders.all.forEach(({ held }) => held.follow(access)),
       merge: withDone((vms: readonly VmId[], leaving: readonly VmId[]) => background.mergeNext(vms, leaving)),
       holdBases: withDone(() => background.holdBases()),

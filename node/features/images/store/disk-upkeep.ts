@@ -13,7 +13,6 @@ type Context = {
   readonly vms: Pick<Vms, 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
 }
 
-/** A look costs a `stat` of each overlay. A guest writes a few GiB at most until the next. */
 const LOOK_MS = 5_000
 const RETRY_MS = 30_000
 
@@ -35,6 +34,7 @@ const settledIn = (vms: Context['vms']): VmId[] =>
 export const DISK_MERGES: Loop<Context> = {
   ...ROW,
   name: 'disk-merges',
+  delayMs: ({ ports }) => ports.drivers.disks.upkeep?.lookMs ?? LOOK_MS,
   *run({ agreement, ports, vms }) {
     for (let hasMerged = true; hasMerged;) {
       const here = settledIn(vms)

@@ -41,8 +41,6 @@ import { idle, poll } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
 
-/** Data that is written before the guest starts: less than half a second. */
-const AT_ONCE_BYTES = 32 * 1024 ** 2
 /** A busy small host may take seconds to start a process. */
 const START_MS = 15_000
 /** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
@@ -115,7 +113,7 @@ export class BaseFiles {
       // Its process may just have finished it.
       if (await exists(this.path(image))) return undefined
       const manifest = await manifestOf(image, this.#stores)
-      if (dataBytesOf(manifest) <= AT_ONCE_BYTES) {
+      if (dataBytesOf(manifest) <= this.#held.sizes.smallBaseBytes) {
         const written = await materialise(manifest, this.#stores.chunks, this.path(image))
         if (!written.ok) throw new GodwitError(written.failure)
         return undefined

@@ -19,6 +19,7 @@ import type { RunningGuest } from '../captures/frozen-disks.ts'
 import type { Writer } from '../merging/graph.ts'
 import { HeldBases } from '../merging/held-bases.ts'
 import { baseOf } from '../files/layers.ts'
+import type { MergeSizes } from '../merging/policy.ts'
 import { type DiskSet, DiskUpkeep } from '../merging/upkeep.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import {
@@ -42,6 +43,7 @@ export type FolderOptions = HeldBases['stores'] & {
   /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
   readonly runningGuest?: (vm: VmId) => Promise<RunningGuest | undefined>
   readonly work?: WorkInProgress
+  readonly mergeSizes?: MergeSizes
   /** The turns in which guests are started. */
   readonly starts?: Starts
 }
@@ -72,7 +74,7 @@ export class Inventory {
   /** Bases of disks that are about to be made. */
   readonly #expected = new Set<readonly ImageId[]>()
 
-  constructor({ folder, pool, runningGuest, starts, work, ...stores }: FolderOptions) {
+  constructor({ folder, mergeSizes, pool, runningGuest, starts, work, ...stores }: FolderOptions) {
     this.folder = folder
     this.pool = pool
     this.id = pool ?? new FolderId(folder)
@@ -80,7 +82,7 @@ export class Inventory {
     this.work = work ?? new WorkInProgress()
     this.starts = starts ?? turnsByKey()
     this.runningGuest = runningGuest
-    this.held = new HeldBases(join(folder, 'held'), stores)
+    this.held = new HeldBases(join(folder, 'held'), stores, mergeSizes)
     this.bases = new BaseFiles(join(folder, 'bases'), this.held, (image) => this.isUsed(image))
     this.upkeep = new DiskUpkeep(
       {

@@ -26,9 +26,8 @@ import { keepReserve, manifestOf, spareBytes } from '../../../common/host-files.
 import { turnsByKey } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { StoreAccess } from '../../../disks.ts'
+import { type MergeSizes, mergeSizesOf } from './policy.ts'
 
-/** A smaller base keeps its frames: they cost little, and are served without being packed again. */
-const HELD_BYTES_MIN = 32 * 1024 ** 2
 /** Chunks that are looked up together, and synced together: 256 MiB. */
 const BATCH_CHUNKS = 1_024
 /** Chunks that are written before the room is looked at again. */
@@ -41,6 +40,7 @@ const SOUND_MS = 24 * 3_600_000
 export class HeldBases {
   readonly stores: Stores & { readonly chunks: FileChunkStore }
   readonly folder: string
+  readonly sizes: MergeSizes
   #access: StoreAccess | undefined
   /** By path, when each base is due again. */
   readonly #dueMs = new Map<string, number>()
@@ -48,7 +48,8 @@ export class HeldBases {
   readonly #inTurn = turnsByKey<ImageId>()
 
   /** @param folder For the store's links, on the file system of the disks. */
-  constructor(folder: string, stores: HeldBases['stores']) {
+  constructor(folder: string, stores: HeldBases['stores'], sizes = mergeSizesOf()) {
+    this.sizes = sizes
     this.folder = folder
     this.stores = stores
   }
@@ -103,7 +104,8 @@ export class HeldBases {
       // An earlier version may have deleted the manifest of a base.
       if (!isBase() || !this.stores.manifests.has(image)) return
       const manifest = await manifestOf(image, this.stores)
-      const isLarge = dataBytesOf(manifest) >= HELD_BYTES_MIN
+      // The frames of a small base cost little, and are served without being packed again.
+      const isLarge = dataBytesOf(manifest) >= this.sizes.smallBaseBytes
       const { damaged, held } = isLarge
         ? await this.#holdAll(manifest, path, isBase)
         : { damaged: 0, held: 0 }

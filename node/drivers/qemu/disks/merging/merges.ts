@@ -282,9 +282,9 @@ export class Merge {
       await freeBytes(folder),
       await freeBytes(this.#ports.held.stores.chunks.segmentFiles.home),
     )
-    if (free < ROOM_PER_STEP_BYTE * stepBytesFor(free))
-      throw new GodwitError({ code: 'DISK_FULL', path: folder })
-    return stepBytesFor(free)
+    const bytes = stepBytesFor(free, this.#ports.held.sizes)
+    if (free < ROOM_PER_STEP_BYTE * bytes) throw new GodwitError({ code: 'DISK_FULL', path: folder })
+    return bytes
   }
 
   #alone(work: (writer: Writer | undefined) => Promise<void>): Promise<void> {

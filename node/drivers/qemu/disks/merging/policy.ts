@@ -1,8 +1,32 @@
 /** When the overlay of a disk is merged, and in what steps. Pure. */
+import { MERGE_AFTER_MIB, MERGE_STEP_MIB } from '../../../../../protocols/limits.ts'
+
 const MIB = 1024 ** 2
 
-/** A merge runs some programs and reads the index of the store, so less is not worth one. */
-export const LEAST_BYTES = 32 * MIB
+/** The configuration keys `store.mergeAfter` and `store.mergeStep`, and what follows from them. */
+export type MergeSizes = {
+  readonly afterBytes: number
+  readonly stepBytes: number
+  /** A base with less data is written before its guest starts, and the store keeps its own copy of the chunks. */
+  readonly smallBaseBytes: number
+  /** The pause between two looks at the overlays. A look costs a `stat` of each. */
+  readonly lookMs: number
+}
+
+export function mergeSizesOf(afterMiB = MERGE_AFTER_MIB, stepMiB = MERGE_STEP_MIB): MergeSizes {
+  const share = Math.min(1, afterMiB / MERGE_AFTER_MIB)
+  return {
+    afterBytes: afterMiB * MIB,
+    stepBytes: stepMiB * MIB,
+    smallBaseBytes: share * SMALL_BASE_BYTES,
+    lookMs: share * LOOK_MS,
+  }
+}
+
+/** Writing this much takes less than half a second, and holding it twice costs little. */
+const SMALL_BASE_BYTES = 32 * MIB
+/** A guest writes a few GiB at most in this time. */
+const LOOK_MS = 5_000
 /** Of the base's data: so much a disk at rest may take twice. */
 const OWN_SHARE = 0.05
 /** The same for a base that other disks use too, and that has to be copied first. */
@@ -11,7 +35,7 @@ const SHARED_SHARE = 0.5
 const BUSY_FACTOR = 4
 /** Room is short when the overlay takes this share of what is spare. */
 const SHORT_SHARE = 0.25
-const STEP_BYTES = { min: MIB, max: 1024 * MIB }
+const STEP_BYTES_MIN = MIB
 /** A step may need room for its blocks in the base, and for the old ones in the store, as whole chunks that have changed by half. */
 export const ROOM_PER_STEP_BYTE = 3
 
@@ -27,22 +51,19 @@ export type Facts = {
 }
 
 /** `urgent`: the guest may soon lack room, and a capture would lack it now. */
-export function needOf({
-  baseBytes,
-  coveredBytes,
-  isBusy,
-  isShared,
-  spareBytes,
-}: Facts): 'urgent' | 'due' | undefined {
-  if (coveredBytes >= STEP_BYTES.min && coveredBytes > SHORT_SHARE * spareBytes) return 'urgent'
-  const least = Math.max(LEAST_BYTES, baseBytes * (isShared ? SHARED_SHARE : OWN_SHARE))
+export function needOf(
+  { baseBytes, coveredBytes, isBusy, isShared, spareBytes }: Facts,
+  sizes: MergeSizes,
+): 'urgent' | 'due' | undefined {
+  if (coveredBytes >= STEP_BYTES_MIN && coveredBytes > SHORT_SHARE * spareBytes) return 'urgent'
+  const least = Math.max(sizes.afterBytes, baseBytes * (isShared ? SHARED_SHARE : OWN_SHARE))
   return coveredBytes >= least * (isBusy && !isShared ? BUSY_FACTOR : 1) ? 'due' : undefined
 }
 
 /** The copy of a shared base takes room for good. So it is made only if the overlay has outgrown it, and much room is left. */
 export const mayCopy = ({ baseBytes, coveredBytes, spareBytes }: Omit<Facts, 'isBusy'>): boolean =>
-  baseBytes < STEP_BYTES.min || (coveredBytes >= baseBytes * SHARED_SHARE && baseBytes <= spareBytes / 2)
+  baseBytes < STEP_BYTES_MIN || (coveredBytes >= baseBytes * SHARED_SHARE && baseBytes <= spareBytes / 2)
 
 /** A merge gives room back, so it may use the reserve. Half of what is free stays for guests. */
-export const stepBytesFor = (freeBytes: number): number =>
-  Math.min(STEP_BYTES.max, Math.max(STEP_BYTES.min, freeBytes / 2 / ROOM_PER_STEP_BYTE))
+export const stepBytesFor = (freeBytes: number, sizes: MergeSizes): number =>
+  Math.min(sizes.stepBytes, Math.max(STEP_BYTES_MIN, freeBytes / 2 / ROOM_PER_STEP_BYTE))

@@ -15,7 +15,7 @@ import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
 import type { Layers } from '../files/layers.ts'
 import { Merge, type MergePorts } from './merges.ts'
-import { LEAST_BYTES, mayCopy, needOf } from './policy.ts'
+import { mayCopy, needOf } from './policy.ts'
 
 /** The tables of an overlay that changes are read for this share of the time at most. Only they show a TRIM. */
 const READING_SHARE = 1 / 200
@@ -61,7 +61,7 @@ export class DiskUpkeep {
   /** Whether the images that the disks were made from have much that the guest has overwritten. */
   hasMovedOn({ disks, folder }: DiskSet): boolean {
     const isLarge = (slot: number): boolean =>
-      (this.#seen.get(diskPath(folder, slot))?.bytes ?? 0) >= LEAST_BYTES
+      (this.#seen.get(diskPath(folder, slot))?.bytes ?? 0) >= this.#ports.held.sizes.afterBytes
     return disks().some(({ layers }, slot) => layers !== undefined || isLarge(slot))
   }
 
@@ -99,7 +99,10 @@ export class DiskUpkeep {
     const facts = await idle.facts(await allocatedBytes(diskPath(set.folder, slot)))
     // The store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
-    const need = needOf({ ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: false })
+    const need = needOf(
+      { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: false },
+      this.#ports.held.sizes,
+    )
     const canMerge = state === 'merged' && (!facts.isShared || mayCopy(facts))
     if (need === undefined || (need === 'due' && !canMerge)) return 0
     return this.#run(set, slot, async (merge) => {
@@ -153,7 +156,7 @@ export class DiskUpkeep {
       seen.nextReadMs = startedMs + (performance.now() - startedMs) / READING_SHARE
     }
     const facts = await merge.facts(Math.max(seen.bytes, seen.coveredBytes))
-    const need = needOf({ ...facts, isBusy: grownBytes > BUSY_BYTES })
+    const need = needOf({ ...facts, isBusy: grownBytes > BUSY_BYTES }, this.#ports.held.sizes)
     if (merge.state !== 'merged') return need ?? 'due'
     return facts.isShared && !mayCopy(facts) ? undefined : need
   }
