@@ -10,7 +10,7 @@ import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { type Done, must, refuse } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
-import { type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
+import { areDisksOf, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -22,7 +22,6 @@ import type { Operation } from './plan.ts'
 import { changeDisks, type DiskChangePorts, fetchImages, renewDisks } from './disk-changes.ts'
 import { contentOf } from '../../protocols/points.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
-import { compareDisks } from '../vm/disk-state.ts'
 import type { HostSecrets } from './host-secrets.ts'
 
 export type ActionPorts = DiskChangePorts & {
@@ -174,15 +173,20 @@ export function guestBegan(
   grants.update(local)
 }
 
-/** Disks that only lack an added one may have outgrown their images, which no peer need have any more. */
-function grantedImages({ grant, vm }: LocalVm, { disks }: ActionPorts): DiskState {
-  const made = disks.madeFrom(vm) ?? []
-  const isIncomplete =
-    grant !== undefined &&
-    grant.origin?.id === disks.originOf(vm) &&
-    compareDisks(made, grant.disks) === 'incomplete'
-  return isIncomplete ? grant.disks.slice(made.length) : contentOf(grant?.disks ?? [], grant?.origin)
+/**
+ * The images that are read when the grant's disks are made. Disks that are on this host already, as the VM's own or as its synchronous
+ * copy, may have outgrown their images in a merge. No peer need have those any more, so they are never asked for.
+ */
+function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): DiskState {
+  if (grant === undefined) return []
+  const made = disks.madeFrom(vm)
+  if (made !== undefined && areDisksOf(grant, made, disks.originOf(vm))) return grant.disks.slice(made.length)
+  return contentOf(isFromCopy(grant, deps) ? [] : grant.disks, grant.origin)
 }
+
+/** The images of such a grant lack what the guest has written since the copy was made. */
+const isFromCopy = (grant: Grant, deps: ActionPorts['deps']): boolean =>
+  grant.origin?.isCopy === true || deps.hasTakenCopy(grant)
 
 /** The record goes last: after a crash the rest is deleted. */
 function* clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts): Routine {
@@ -207,11 +211,14 @@ function* archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks, guests }: Ac
   yield* waitFor((done) => disks.archive(vm, label, terms, done))
 }
 
-function* prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts): Routine {
+function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Routine {
+  const { vm, grant } = local
   const origin = grant?.origin
-  // The images of such a grant lack what the guest has written since the copy was made.
-  if (grant !== undefined && !disks.has(vm) && (origin?.isCopy === true || deps.hasTakenCopy(grant)))
+  if (grant !== undefined && !disks.has(vm) && isFromCopy(grant, deps)) {
+    // The grant may have more disks than the copy. Their images were not fetched yet.
+    local.hasImages = false
     return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
+  }
   if (grant === undefined || origin === undefined || disks.has(vm)) {
     yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done))
     return
