@@ -4,7 +4,7 @@
  * fresh clone there is nothing else yet. Costs under 100 ms when nothing is to do.
  *
  * With `--packages` it leaves the system alone: type checks and simulations run without QEMU. `--long` adds what
- * only drills and benchmarks need.
+ * only drills and benchmarks need, and `--disks` what `npm run faults -- disks` needs.
  *
  * Ends with 0, or with 2 and one line on stderr that says what to install.
  */
@@ -67,6 +67,21 @@ const TOOLS = [
         ['upsd', 'nut-server'],
         ['/usr/lib/nagios/plugins/check_ups', 'monitoring-plugins-basic'],
         ['qemu-system-aarch64', 'qemu-system-arm'],
+      ]
+    : []),
+  ...(process.argv.includes('--disks')
+    ? [
+        ['mkfs.xfs', 'xfsprogs'],
+        ['mkfs.btrfs', 'btrfs-progs'],
+        ['gcc', 'gcc'],
+        // libc6-dev has the static C library and no program, but it brings this one.
+        ['gencat', 'libc6-dev'],
+        ['runc', 'runc'],
+        ['slirp4netns', 'slirp4netns'],
+        ['skopeo', 'skopeo'],
+        ['umoci', 'umoci'],
+        ['mkfs.erofs', 'erofs-utils'],
+        ['busybox', 'busybox-static'],
       ]
     : []),
 ]

@@ -9,6 +9,8 @@
  *
  * `npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]`: lives a week of a chain of shops (chain/week.ts).
  *
+ * `npm run faults -- disks [--seed S] [--minutes N] [--ci]`: compares every sector of real disks with a model (disks/main.ts has more options).
+ *
  * Exit status: 0 all held, 1 one did not, 2 usage.
  */
 import { parseArgs } from 'node:util'
@@ -21,13 +23,15 @@ import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
 import { strikeSites } from './failover/strikes.ts'
 import { liveWeeks } from './chain/week.ts'
+import { tryDisks } from './disks/main.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
 
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
   'npm run faults -- server [--count N] [--seed S]\n' +
   'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n' +
-  'npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]\n'
+  'npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]\n' +
+  'npm run faults -- disks [--seed S] [--minutes N] [--ci]; `disks --help` lists more\n'
 const COUNTS = { migrate: 200, server: 20, failover: 100, chain: 1 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
@@ -35,6 +39,7 @@ const TRIES_MAX = 3
 const MESHES_MAX = 8
 
 async function main(args: readonly string[]): Promise<number> {
+  if (args[0] === 'disks') return tryDisks(args.slice(1))
   const order = parse(args)
   if (order === undefined) {
     process.stderr.write(USAGE)

@@ -1,0 +1,150 @@
+/** A file system on a loop device that can lose power, fill up, get a bad sector, and be replaced by a copy. It needs root. */
+import { randomBytes } from 'node:crypto'
+import { existsSync, statfsSync } from 'node:fs'
+import { open } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { run } from '../../lab/namespaces.ts'
+import { SHUT_DOWN } from '../../lab/volatile-disk.ts'
+
+export const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'] as const
+export type FileSystem = (typeof FILE_SYSTEMS)[number]
+
+/** `nouuid` lets XFS mount a copy of a file system that another mount namespace still holds. */
+const KINDS: Readonly<Record<FileSystem, { readonly make: string; readonly options: string }>> = {
+  ext4: { make: 'mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init=1', options: 'loop,noinit_itable' },
+  xfs: { make: 'mkfs.xfs -q', options: 'loop,nouuid' },
+  btrfs: { make: 'mkfs.btrfs -q -m single', options: 'loop' },
+}
+/** How an operator may copy a disk. The second is what `rsync -a` does too. */
+export const COPIERS = ['cp -a', 'cp -a --no-preserve=links'] as const
+/** To copy a gigabyte on a slow machine. */
+const COMMAND_MS = 300_000
+const BLOCK_BYTES = 4096
+const MIB = 1024 ** 2
+
+export const shell = (...lines: string[]): Promise<string> => run(lines, COMMAND_MS)
+
+export class Drive {
+  readonly folder: string
+  readonly fileSystem: FileSystem
+  readonly #mib: number
+  readonly #image: string
+
+  constructor(folder: string, fileSystem: FileSystem, mib: number) {
+    this.folder = folder
+    this.fileSystem = fileSystem
+    this.#mib = mib
+    this.#image = `${folder}.raw`
+  }
+
+  get freeMiB(): number {
+    const { bavail, bsize } = statfsSync(this.folder)
+    return (bavail * bsize) / MIB
+  }
+
+  async make(): Promise<void> {
+    await shell(
+      `mkdir -p ${this.folder}`,
+      `truncate -s ${this.#mib}M ${this.#image}`,
+      `${KINDS[this.fileSystem].make} ${this.#image}`,
+    )
+    await this.mount()
+  }
+
+  async mount(): Promise<void> {
+    await shell(`mount -o ${KINDS[this.fileSystem].options} ${this.#image} ${this.folder}`)
+  }
+
+  /** @returns False if a process has a file open there. */
+  unmount(): Promise<boolean> {
+    return shell(`umount ${this.folder}`).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  /** Stops the file system without flushing its journal or its page cache. All three know the same ioctl. */
+  async losePower(): Promise<void> {
+    await shell(`perl -e '${SHUT_DOWN}' ${this.folder}`)
+  }
+
+  /** Mounts what has reached the disk. If another mount namespace keeps the dead file system, it comes back from a copy of its image. */
+  async regainPower(): Promise<void> {
+    await shell(`umount --lazy ${this.folder}`)
+    const isHeld = async (): Promise<boolean> => (await shell(`losetup -j ${this.#image}`)) !== ''
+    for (let tries = 0; tries < 10 && (await isHeld()); tries++) await sleep(100)
+    if (await isHeld())
+      await shell(
+        `cp --sparse=always ${this.#image} ${this.#image}.next`,
+        `mv ${this.#image}.next ${this.#image}`,
+      )
+    await this.mount()
+  }
+
+  /** Another program takes all the room but this. */
+  async fill(leftMiB: number): Promise<void> {
+    await shell(`sync -f ${this.folder}`)
+    // A file system may refuse the last blocks that it calls free, so they are taken in ever smaller pieces.
+    for (let piece = 0, share = 1; piece < 12 && this.freeMiB - leftMiB > 0.01; piece++) {
+      const kib = Math.ceil((this.freeMiB - leftMiB) * 1024 * share)
+      await shell(`fallocate -l ${kib}KiB ${this.folder}/ballast.${piece}`).catch(() => (share /= 2))
+    }
+  }
+
+  async giveRoomBack(): Promise<void> {
+    await shell(`rm -f ${this.folder}/ballast.*`, `sync -f ${this.folder}`)
+  }
+
+  /** Copies all files to a new disk, on which they get other inode numbers, and mounts it in this one's place. This one is unmounted. */
+  async replaceByCopy(copier: string): Promise<void> {
+    const old = new Drive(`${this.folder}-old`, this.fileSystem, this.#mib)
+    const next = new Drive(`${this.folder}-next`, this.fileSystem, this.#mib)
+    await shell(`mkdir -p ${old.folder}`, `mv ${this.#image} ${old.#image}`)
+    await Promise.all([old.mount(), next.make()])
+    await shell(
+      `${copier} ${old.folder}/. ${next.folder}`,
+      `sync -f ${next.folder}`,
+      `mount --bind ${next.folder} ${this.folder}`,
+      `umount --lazy ${old.folder} ${next.folder}`,
+      `mv ${next.#image} ${this.#image}`,
+      `rm ${old.#image}`,
+    )
+  }
+
+  /**
+   * Makes every read of one block of a file fail with EIO, until the block is written again. Only Btrfs can do that, because it has
+   * checksums: the block gets a content that is found nowhere else, and that content is then changed underneath the file system.
+   */
+  async breakBlock(path: string, position: number): Promise<void> {
+    const marker = randomBytes(BLOCK_BYTES)
+    await overwrite(path, position - (position % BLOCK_BYTES), marker)
+    await shell(`sync -f ${this.folder}`)
+    await overwrite(this.#image, await positionOf(marker, this.#image), Buffer.alloc(BLOCK_BYTES))
+    await shell(`dd if=${path} iflag=nocache count=0 status=none`)
+  }
+
+  async close(): Promise<void> {
+    if (existsSync(this.folder)) await shell(`umount --lazy ${this.folder} || :`)
+  }
+}
+
+export async function flipByte(path: string, position: number): Promise<void> {
+  await using file = await open(path)
+  const { buffer } = await file.read(Buffer.alloc(1), 0, 1, position)
+  await overwrite(path, position, Buffer.of(~buffer.readUInt8()))
+}
+
+async function overwrite(path: string, position: number, bytes: Buffer): Promise<void> {
+  await using file = await open(path, 'r+')
+  await file.write(bytes, 0, bytes.length, position)
+  await file.sync()
+}
+
+async function positionOf(block: Buffer, path: string): Promise<number> {
+  await using file = await open(path)
+  const part = Buffer.alloc(16 * MIB)
+  for (let position = 0; (await file.read({ buffer: part, position })).bytesRead > 0; position += part.length)
+    for (let at = 0; at < part.length; at += BLOCK_BYTES)
+      if (part[at] === block[0] && block.equals(part.subarray(at, at + BLOCK_BYTES))) return position + at
+  throw new Error(`the block that was written is not in ${path}`)
+}

@@ -1,0 +1,110 @@
+/**
+ * `npm run faults -- disks`: real peers, QEMU and file systems, compared with a model of every sector. docs/internals/testing.md
+ * describes it, and steps/ has its operations and faults.
+ */
+import { spawnSync } from 'node:child_process'
+import { readlinkSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { useQemu10 } from '../../guest/qemu-10.ts'
+import { useOwnGroups } from '../../lab/control-groups.ts'
+import { layoutOf, SITES, TIERS } from './layout.ts'
+import { type Run, runOnce } from './run.ts'
+import { STEPS } from './steps/all.ts'
+
+const USAGE = `npm run faults -- disks [--seed S] [--minutes N] [--steps N] [--thresholds lowered|shipped]
+    [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER]
+npm run faults -- disks --ci
+hosts: ${Object.keys(SITES).join(', ')}
+steps, with commas between them: ${Object.keys(STEPS).join(', ')}
+`
+const ROOT = join(import.meta.dirname, '../../..')
+/** With their set-up and their last checks these take about ten minutes. */
+const CI_RUNS = [
+  '--seed 1 --minutes 3.5',
+  '--seed 5 --minutes 2.5',
+  '--seed 3 --minutes 2 --thresholds shipped',
+]
+/** `--more` puts a step into the deck this many times as often. */
+const MORE = 5
+/** It names the mount namespace of the process that has started the lab. */
+const OUTER_MOUNTS = 'DISKS_LAB_OUTER_MOUNTS'
+
+/** @returns The exit status. */
+export async function tryDisks(args: readonly string[]): Promise<number> {
+  const isCi = args.includes('--ci')
+  const others = args.filter((word) => word !== '--ci')
+  const lines = isCi ? CI_RUNS.map((line) => [...line.split(' '), ...others]) : [others]
+  const runs = lines.map(parse)
+  if (!runs.every((run) => run !== undefined) || process.getuid?.() !== 0) {
+    process.stderr.write(`${USAGE}It needs root.\n`)
+    return 2
+  }
+  if (process.env[OUTER_MOUNTS] === undefined) return restartWithOwnMounts()
+  useQemu10()
+  useOwnGroups()
+  const print = (line: string): void => void process.stdout.write(`${line}\n`)
+  let status = 0
+  for (const [index, run] of runs.entries()) {
+    if (await runOnce(run, print)) continue
+    print(`to repeat it: npm run faults -- disks ${lines[index]?.join(' ')}`)
+    status = 1
+  }
+  return status
+}
+
+/** Installs the programs that the lab needs, and starts it again in a mount namespace of its own, so that no mount outlasts it. */
+function restartWithOwnMounts(): number {
+  const { status } = spawnSync(process.execPath, [join(ROOT, 'node/setup.mjs'), '--disks'], {
+    stdio: 'inherit',
+  })
+  if (status !== 0) return 2
+  // GODWIT_LONG gives the waits of test/e2e/support.ts their longer limits.
+  const env = { ...process.env, [OUTER_MOUNTS]: readlinkSync('/proc/self/ns/mnt'), GODWIT_LONG: '1' }
+  // Guests get mount namespaces too. An unmount reaches those only if the mounts are shared.
+  const inside = ['sh', '-c', 'mount --make-rshared / && exec "$@"', 'sh', ...process.argv]
+  return process.execve?.('/usr/bin/unshare', ['unshare', '--mount', ...inside], env) ?? 2
+}
+
+function parse(args: readonly string[]): Run | undefined {
+  const text = (value: string) => ({ type: 'string', default: value }) as const
+  const options = {
+    seed: text('1'),
+    minutes: text('20'),
+    steps: text('Infinity'),
+    thresholds: text('lowered'),
+    only: text(''),
+    more: text(''),
+    without: text(''),
+    checkout: text(ROOT),
+  }
+  try {
+    const { values } = parseArgs({ args: [...args], options })
+    const [seed, minutes, steps] = [Number(values.seed), Number(values.minutes), Number(values.steps)]
+    const deck = deckOf(namesIn(values.only), namesIn(values.more), namesIn(values.without))
+    const [, host, folder = ''] = /^(?:(\w+)=)?(.*)$/.exec(values.checkout) ?? []
+    const areNumbers = Number.isInteger(seed) && seed >= 0 && minutes > 0 && steps >= 0
+    const areKnown =
+      Object.hasOwn(TIERS, values.thresholds) && (host === undefined || Object.hasOwn(SITES, host))
+    if (!areNumbers || !areKnown || deck.length === 0) return undefined
+    const hosts = layoutOf(seed, (name) => (host === undefined || host === name ? resolve(folder) : ROOT))
+    // A mesh that a newer peer has founded has turned on features that an older one lacks.
+    hosts.sort((a, b) => Number(b.name === host) - Number(a.name === host))
+    return { seed, minutes, steps, thresholds: values.thresholds as Run['thresholds'], deck, hosts }
+  } catch {
+    return undefined
+  }
+}
+
+function namesIn(list: string): string[] {
+  const names = list.split(',').filter((name) => name !== '')
+  if (!names.every((name) => Object.hasOwn(STEPS, name))) throw new Error(`unknown steps in ${list}`)
+  return names
+}
+
+function deckOf(only: string[], more: string[], without: string[]): string[] {
+  return Object.entries(STEPS).flatMap(([name, { cards = 1 }]) => {
+    if (without.includes(name) || (only.length > 0 && !only.includes(name))) return []
+    return Array<string>(more.includes(name) ? MORE * cards : cards).fill(name)
+  })
+}

@@ -1,0 +1,64 @@
+/** The end of a run: all but one VM is deleted, and the room that the hosts use has to come back to about that VM's data. */
+import { join } from 'node:path'
+import { shell } from './drive.ts'
+import { checkPoint } from './exports.ts'
+import { createVm, deleteGuest, removeImage, volumesOf } from './guests.ts'
+import type { Host } from './host.ts'
+import { patiently } from './patience.ts'
+import { dataMiB } from './sectors.ts'
+import { deleteKept, untilFree } from './steps/images.ts'
+import { pointsOf } from './steps/points.ts'
+import { deleteReplicas, unprotect } from './steps/standbys.ts'
+import type { World } from './world.ts'
+
+/** For the index of the store, manifests, tables of overlays, and the image of the container. */
+const SLACK_MIB = 8
+
+/** @returns What the hosts use, as a sentence. */
+export async function checkRoomComesBack(world: World): Promise<string> {
+  const last = world.guests.find(({ isContainer }) => !isContainer) ?? (await createVm(world))
+  for (const guest of world.guests.filter((each) => each !== last)) await deleteGuest(world, guest)
+  for (const { name } of await volumesOf(world)) {
+    await untilFree(world, name)
+    await world.type(`volume delete ${name} --yes`)
+  }
+  for (const name of world.images.keys()) await removeImage(world, name)
+  await unprotect(world, last)
+  for (const { snapshot } of await pointsOf(world, last))
+    if (snapshot) await world.type(`vm snapshot delete ${last.id} ${snapshot} --yes`)
+  for (const host of world.hosts) await deleteReplicas(world, host)
+
+  const data = dataMiB(last.disks)
+  const allowedMiB = (host: Host): number => {
+    // The data may be there once more: in an encrypted store, or as the point that is the newest of a VM. An overlay may be too small for a merge.
+    const copies = host === last.host ? 2 + Number(host.plan.store === 'encrypted') : 0
+    return SLACK_MIB + copies * data + (host === last.host ? world.tier.mergeMiB * last.disks.length : 0)
+  }
+  const told: string[] = []
+  for (const host of world.hosts) {
+    let used = Infinity
+    await patiently('room to come back', async () => {
+      await deleteKept(world, host, ' --force')
+      await world.type('image prune --force --yes', host)
+      return (used = await usedMiB(host)) <= allowedMiB(host)
+    }).catch((error: Error) => {
+      throw new Error(
+        `${error.message}: ${host.name} uses ${used} MiB, and all that is left is ${last.name} at ${last.host.name} with ${data.toFixed(0)} MiB`,
+      )
+    })
+    told.push(`${host.name} ${used}`)
+  }
+  await last.check('when all else is deleted')
+  await checkPoint(world, last, undefined, last.expected)
+  return `a VM with ${data.toFixed(0)} MiB of data is left at ${last.host.name}; MiB in use: ${told.join(', ')}`
+}
+
+/** Of disks, chunks and manifests. A file with several names counts once. */
+async function usedMiB({ drives, peer }: Host): Promise<number> {
+  const folders = [
+    ...['disks', 'chunks', 'manifests'].map((name) => join(peer.folder, name)),
+    drives.bulk.folder,
+  ]
+  // A file may vanish while `du` looks, which makes it fail after its total.
+  return Number.parseInt(await shell(`du -smc ${folders.join(' ')} 2>/dev/null | tail -n 1`))
+}

@@ -1,0 +1,151 @@
+/** Faults of a host's drives: they fill up, are away, or are replaced by a copy. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { COPIERS } from '../drive.ts'
+import { checkImage, checkSnapshots } from '../exports.ts'
+import type { Guest } from '../guest.ts'
+import {
+  adopt,
+  checkAll,
+  createVm,
+  deleteGuest,
+  importImage,
+  makeRoom,
+  moveTo,
+  putInPool,
+  removeImage,
+} from '../guests.ts'
+import type { Host, Pool } from '../host.ts'
+import { mergeUntil, perhapsInMerge } from '../merges.ts'
+import { patiently } from '../patience.ts'
+import { MIB } from '../sectors.ts'
+import type { World } from '../world.ts'
+import { drawWrite, noise } from '../writes.ts'
+import { someSnapshot, takeSnapshot } from './points.ts'
+import { protect, unprotect } from './standbys.ts'
+import type { Step, Steps } from './step.ts'
+
+/** What a peer logs when its disk is full. */
+const FULL = /DISK_FULL|ENOSPC|No space left/
+/** A peer looks at its pools every 10 s. */
+const POOL_LOOK_MS = 11_000
+/** The VM on a small disk has twice as much data as there is room beside it. */
+const SMALL_DISK = { dataMiB: 40, freeMiB: 20 }
+
+const guestsOf = (world: World, host: Host): Guest[] => world.guests.filter((guest) => guest.host === host)
+
+/** Stops the guests of a host, does some work, and starts them again. They have no standbys meanwhile. */
+async function withGuestsOff(world: World, host: Host, work: () => Promise<void>): Promise<void> {
+  for (const guest of world.guests) if ((await guest.view())?.copy) await unprotect(world, guest)
+  const guests = guestsOf(world, host)
+  for (const { id } of guests) await world.type(`vm stop ${id} --kill`, host)
+  await work()
+  await world.reunite()
+  for (const { id } of guests) await world.type(`vm start ${id}`, host)
+}
+
+/** A copy has other inode numbers, and perhaps no hard links. Merges after it must change no other VM and no snapshot. */
+const copied = (pool: Pool, copier: string): Step => ({
+  async run(world, guest) {
+    const { host } = guest
+    await putInPool(world, guest, pool)
+    await makeRoom(world, guest)
+    await createVm(world, { host, pool, image: await importImage(world, host, 1.25 * world.tier.mergeMiB) })
+    await mergeUntil(world, guest, 'merged')
+    await takeSnapshot(world, guest)
+    await perhapsInMerge(world, guest)
+    await withGuestsOff(world, host, async () => {
+      const drive = host.drives[pool]
+      // A pool may be exchanged while its peer runs, unless that has files open there.
+      if (pool === 'default' || !(await drive.unmount())) {
+        await host.stopPeer('SIGTERM')
+        await patiently(`${drive.folder} to be unused`, () => drive.unmount())
+      }
+      await drive.replaceByCopy(copier)
+      if (pool === 'default') await world.type('peer replace --yes', host)
+      else if (host.isUp) await sleep(POOL_LOOK_MS)
+    })
+    await checkAll(world, 'on a copied disk')
+    for (const each of guestsOf(world, host)) {
+      await mergeUntil(world, each, 'merged')
+      await checkAll(world, `after ${each.name} was merged on a copied disk`)
+    }
+    for (const each of guestsOf(world, host)) await checkSnapshots(world, each)
+    for (const name of world.images.keys()) await checkImage(world, name)
+  },
+})
+
+/** Fills both drives of a host for some seconds while the guest writes. The write has to end once there is room again. */
+async function fillUp(world: World, guest: Guest, host: Host): Promise<void> {
+  const drives = Object.values(host.drives)
+  const forMs = 1_000 + world.dice.below(5_000)
+  world.causedErrors.add(FULL)
+  // Filling takes longer than a merge, so most of it is done before.
+  await Promise.all(drives.map((drive) => drive.fill(8 * world.tier.mergeMiB + 0.02 * world.tier.driveMiB)))
+  await perhapsInMerge(world, guest, host)
+  await Promise.all(drives.map((drive) => drive.fill(0)))
+  const giveBack = async (): Promise<void> => {
+    await sleep(forMs)
+    await Promise.all(drives.map((drive) => drive.giveRoomBack()))
+  }
+  await Promise.all([guest.write(drawWrite(world.dice, guest.disks, world.tier.mergeMiB)), giveBack()])
+  await checkAll(world, `after the disks of ${host.name} were full`)
+  await checkSnapshots(world, guest)
+}
+
+export const DRIVE_STEPS: Steps = {
+  'full-disk': { run: (world, guest) => fillUp(world, guest, guest.host) },
+  'full-disk-of-standby': {
+    run: async (world, guest) => fillUp(world, guest, await protect(world, guest, 'manual')),
+  },
+  'small-disk': {
+    async run(world) {
+      // An encrypted store holds the data a second time, so a rewrite does need more room there.
+      const host = world.dice.pick(world.harbour.filter(({ plan }) => plan.store !== 'encrypted'))
+      const pool = world.dice.pick(['default', 'bulk'] as const)
+      const image = await importImage(world, host, SMALL_DISK.dataMiB)
+      const guest = await createVm(world, { host, pool, image })
+      await removeImage(world, image)
+      await world.type('image prune --force --yes', host)
+      world.causedErrors.add(FULL)
+      await host.drives[pool].fill(SMALL_DISK.freeMiB)
+      // Nobody makes room: the guest goes on because its merges free what it has overwritten.
+      await guest.write(noise({ disk: 0, sector: MIB, count: SMALL_DISK.dataMiB * MIB }))
+      await guest.check(
+        `after it has rewritten its data on a small disk with ${host.drives[pool].fileSystem}`,
+      )
+      await host.drives[pool].giveRoomBack()
+      await deleteGuest(world, guest)
+    },
+  },
+  'pool-copied': copied('bulk', COPIERS[0]),
+  'pool-copied-without-links': copied('bulk', COPIERS[1]),
+  'data-folder-copied': {
+    run: (world, guest) => copied('default', world.dice.pick(COPIERS)).run(world, guest),
+  },
+  'pool-away': {
+    async run(world) {
+      const host = world.dice.pick(world.harbour.filter(({ plan }) => plan.store !== 'in its pool'))
+      const guest = await createVm(world, { host, pool: 'default' })
+      await mergeUntil(world, guest, 'merged')
+      const [snapshot, expected] = await someSnapshot(world, guest)
+      const name = world.newName('vm')
+      await world.type(`vm copy ${guest.id} ${name} --point ${snapshot}`, host)
+      const twin = await adopt(world, name, expected)
+      if (twin.host !== host) await moveTo(world, twin, host)
+      await putInPool(world, twin, 'bulk')
+      await mergeUntil(world, guest, 'merged')
+      await world.type('image prune --yes', host)
+      await withGuestsOff(world, host, async () => {
+        await host.stopPeer('SIGTERM')
+        await patiently(`the pool of ${host.name} to be unused`, () => host.drives.bulk.unmount())
+        await world.reunite()
+        // The snapshot belongs to a VM in the data folder, so it must not need the pool of its clone.
+        await checkSnapshots(world, guest)
+        await host.stopPeer('SIGTERM')
+        await host.drives.bulk.mount()
+      })
+      await checkAll(world, 'after a pool was away')
+      for (const each of [twin, guest]) await deleteGuest(world, each)
+    },
+  },
+}

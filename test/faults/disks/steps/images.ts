@@ -1,0 +1,138 @@
+/** Steps with images and volumes, and with what a host keeps of VMs that have left it. */
+import { rmSync } from 'node:fs'
+import { checkImage, checkSnapshots, newExportFolder } from '../exports.ts'
+import {
+  adopt,
+  busily,
+  capturing,
+  createContainer,
+  createVm,
+  deleteGuest,
+  importImage,
+  makeRoom,
+  removeImage,
+  volumesOf,
+} from '../guests.ts'
+import { exactly } from '../history.ts'
+import type { Host } from '../host.ts'
+import { mergeUntil, perhapsInMerge } from '../merges.ts'
+import { patiently } from '../patience.ts'
+import { MIB, type Stamps } from '../sectors.ts'
+import type { World } from '../world.ts'
+import { noise } from '../writes.ts'
+import type { Steps } from './step.ts'
+
+const someImage = async (world: World): Promise<string> =>
+  world.images.size === 0 ? importImage(world) : world.dice.pick([...world.images.keys()])
+
+export const untilFree = (world: World, volume: string): Promise<void> =>
+  patiently(`${volume} to be free`, async () =>
+    (await volumesOf(world)).some(({ name, state }) => name === volume && state === 'free'),
+  )
+
+export async function deleteKept(world: World, host: Host, flags = ''): Promise<void> {
+  for (const { name } of await world.ask<{ name: string }[]>(host, 'image.kept')) {
+    // Without --force a host refuses to delete a copy whose data no other peer is known to have. It may also be gone by now.
+    await world.attempt(`image kept --delete ${name} --yes${flags}`, host)
+  }
+}
+
+export const IMAGE_STEPS: Steps = {
+  'image-export': {
+    uses: ['image.export', 'image.pull', 'image.verify'],
+    async run(world, guest) {
+      const name = await someImage(world)
+      await perhapsInMerge(world, guest)
+      await world.type(`image pull ${name}`, guest.host)
+      await world.type(`image verify ${name}`, guest.host)
+      await checkImage(world, name)
+    },
+  },
+  'image-rename-and-pin': {
+    uses: ['image.rename', 'image.pin'],
+    async run(world, guest) {
+      const [old, name] = [await someImage(world), world.newName('image')]
+      await world.type(`image rename ${old} ${name}`)
+      world.images.set(name, world.images.get(old) as Stamps)
+      world.images.delete(old)
+      await world.type(`image pull ${name}`, guest.host)
+      await world.type(`image pin ${name}`, guest.host)
+      await perhapsInMerge(world, guest)
+      await world.type('image prune --yes', guest.host)
+      await world.type(`image unpin ${name}`, guest.host)
+      await checkImage(world, name)
+    },
+  },
+  'image-remove': {
+    uses: ['image.remove', 'image.prune'],
+    async run(world, guest) {
+      await someImage(world)
+      await perhapsInMerge(world, guest)
+      for (const name of world.dice.shuffle([...world.images.keys()]).slice(world.images.size > 1 ? 1 : 0))
+        await removeImage(world, name)
+      for (const host of world.harbour) await world.type('image prune --yes', host)
+      for (const name of world.images.keys()) await checkImage(world, name)
+      for (const each of world.guests) await each.check('after images were removed')
+    },
+  },
+  prune: {
+    uses: ['image.prune'],
+    takes: 'either',
+    async run(world, guest) {
+      await perhapsInMerge(world, guest)
+      await busily(world, guest, () => world.type('image prune --yes', guest.host))
+      await guest.check('after a prune')
+      await checkSnapshots(world, guest)
+    },
+  },
+  import: {
+    uses: ['vm.export', 'image.import', 'vm.create'],
+    async run(world, guest) {
+      const [folder, name] = [newExportFolder(world), world.newName('vm')]
+      await makeRoom(world, guest)
+      await perhapsInMerge(world, guest)
+      const format = world.dice.pick(['raw', 'qcow2'])
+      const expected = await capturing(world, guest, () =>
+        world.type(`vm export ${guest.id} ${folder} --format ${format}`),
+      )
+      await world.type(`vm import ${folder} ${name}`)
+      rmSync(folder, { recursive: true })
+      const imported = await adopt(world, name, expected)
+      for (const slot of imported.slots) await world.type(`image rm ${name}-disk${slot} --yes`)
+    },
+  },
+  'volume-of-a-vm': {
+    uses: ['volume.create', 'volume.delete'],
+    async run(world) {
+      const [volume, mib] = [world.newName('volume'), 2 * world.tier.mergeMiB]
+      await world.type(`volume create ${volume} --size ${mib}MiB`)
+      let content: Uint32Array = new Uint32Array(mib * MIB)
+      for (const host of world.dice.shuffle(world.harbour)) {
+        const holder = await createVm(world, { host, image: await someImage(world) })
+        await world.type(`vm set ${holder.id} --volume ${volume}`)
+        await world.type(`vm restart ${holder.id}`)
+        await holder.check(`with ${volume}`, exactly([...holder.disks, content]))
+        await holder.write(noise({ disk: 1, sector: MIB + world.dice.below(MIB), count: (mib - 3) * MIB }))
+        await perhapsInMerge(world, holder)
+        content = holder.disks[1] as Uint32Array
+        await deleteGuest(world, holder)
+        await untilFree(world, volume)
+      }
+      await world.type(`volume delete ${volume} --yes`)
+    },
+  },
+  'volume-of-a-container': {
+    uses: ['vm.exec'],
+    takes: 'container',
+    async run(world, guest) {
+      const { name } = (await volumesOf(world)).find(({ state }) => state === 'attached') ?? { name: '' }
+      await mergeUntil(world, guest, 'merged')
+      await perhapsInMerge(world, guest)
+      const { expected } = guest
+      await deleteGuest(world, guest)
+      await untilFree(world, name)
+      await world.type('image prune --yes', guest.host)
+      await createContainer(world, world.dice.pick(world.harbour), { name, expected })
+    },
+  },
+}

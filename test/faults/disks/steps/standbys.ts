@@ -1,0 +1,166 @@
+/** Steps with standbys and replicas. A takeover has to succeed while the lost host is still down, and so without its data. */
+import { checkPoint } from '../exports.ts'
+import type { Guest } from '../guest.ts'
+import { adopt, busily, checkAll, deleteGuest, moveTo } from '../guests.ts'
+import type { Expected } from '../history.ts'
+import type { Host } from '../host.ts'
+import { mergeUntil, perhapsInMerge } from '../merges.ts'
+import type { World } from '../world.ts'
+import { drawWrite } from '../writes.ts'
+import { watchDrill } from './backups.ts'
+import { pointsOf } from './points.ts'
+import type { Steps } from './step.ts'
+
+export async function unprotect(world: World, guest: Guest): Promise<void> {
+  await world.type(`vm protect ${guest.id} --off`, guest.host)
+  await world.type(`vm protect ${guest.id} --failover manual`, guest.host)
+  await guest.until('to have no standby', ({ copy }) => !copy)
+}
+
+/** @returns Its standby. */
+export async function protect(world: World, guest: Guest, failover: 'manual' | 'automatic'): Promise<Host> {
+  await busily(world, guest, () => world.type(`vm protect ${guest.id} --rpo 0 --failover ${failover}`))
+  return untilInSync(world, guest, failover)
+}
+
+async function untilInSync(world: World, guest: Guest, failover: 'manual' | 'automatic'): Promise<Host> {
+  const state = failover === 'automatic' ? 'armed' : 'in-sync'
+  const { copy } = await guest.until(`to be ${state}`, (view) => view.copy?.state === state)
+  return world.host(copy?.at ?? '')
+}
+
+/** Cuts the power of a guest's host after its standby has merged, and lets the standby take it over. */
+async function takeOver(world: World, guest: Guest, failover: 'manual' | 'automatic'): Promise<void> {
+  const standby = await protect(world, guest, failover)
+  await mergeUntil(world, guest, 'merged', standby)
+  await untilInSync(world, guest, failover)
+  await perhapsInMerge(world, guest, world.dice.pick([guest.host, standby]))
+  // On a slow machine the guest may have gone on without its copy for a while.
+  await untilInSync(world, guest, failover)
+  await guest.host.cutPower()
+  if (failover === 'manual') await world.type(`vm failover ${guest.id} --force --yes`, standby)
+  await checkTakenOver(world, guest, standby, guest.expected)
+}
+
+async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Expected): Promise<void> {
+  await guest.until(`to run at ${by.name}`, ({ host, state }) => host === by.name && state === 'running')
+  await guest.check('after a takeover', expected)
+  await guest.write(drawWrite(world.dice, guest.disks, 1))
+  await world.reunite()
+  await checkAll(world, 'after the lost host has returned')
+}
+
+/** Waits until a holder has all that the guest has written, past a merge. @returns The time that the replica is not older than. */
+async function replicate(world: World, guest: Guest, holder: Host): Promise<number> {
+  await unprotect(world, guest)
+  await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`, guest.host)
+  await mergeUntil(world, guest, 'merged')
+  const sinceMs = Date.now()
+  await busily(world, guest, () =>
+    guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs),
+  )
+  return sinceMs
+}
+
+const someHolder = (world: World, guest: Guest): Host =>
+  world.dice.pick([world.hill, world.partnerOf(guest.host)])
+
+export const STANDBY_STEPS: Steps = {
+  standby: {
+    uses: ['vm.protect'],
+    takes: 'either',
+    async run(world, guest) {
+      await perhapsInMerge(world, guest)
+      await protect(world, guest, world.dice.pick(['manual', 'automatic']))
+      await guest.check('with a standby')
+    },
+  },
+  'standby-off': {
+    async run(world, guest) {
+      await perhapsInMerge(world, guest, await protect(world, guest, 'manual'))
+      await busily(world, guest, () => unprotect(world, guest))
+      await guest.check('without its standby')
+    },
+  },
+  'takeover-automatic': { takes: 'either', run: (world, guest) => takeOver(world, guest, 'automatic') },
+  'takeover-from-standby': {
+    uses: ['vm.failover'],
+    takes: 'either',
+    run: (world, guest) => takeOver(world, guest, 'manual'),
+  },
+  'takeover-from-replica': {
+    uses: ['vm.failover'],
+    takes: 'either',
+    async run(world, guest) {
+      const [lost, next] = [guest.host, world.partnerOf(guest.host)]
+      const sinceMs = await replicate(world, guest, someHolder(world, guest))
+      await perhapsInMerge(world, guest)
+      await lost.cutPower()
+      await world.type(`vm failover ${guest.id} --force --yes`, next)
+      await checkTakenOver(world, guest, next, guest.history.between(sinceMs))
+      await unprotect(world, guest)
+    },
+  },
+  replica: {
+    uses: ['replica.delete'],
+    async run(world, guest) {
+      const holder = someHolder(world, guest)
+      const sinceMs = await replicate(world, guest, holder)
+      await perhapsInMerge(world, guest)
+      const held = (await pointsOf(world, guest)).filter(
+        ({ at, holders }) => Date.parse(at) > sinceMs && holders.some((name) => name.endsWith(holder.name)),
+      )
+      const [newest] = held.toSorted((a, b) => b.at.localeCompare(a.at))
+      if (newest === undefined) throw new Error(`${holder.name} lists no replica of ${guest.name}`)
+      await checkPoint(world, guest, newest.id, guest.history.between(Date.parse(newest.at)), holder)
+      await unprotect(world, guest)
+      await world.type(`vm replica delete ${guest.id} --yes`, holder)
+    },
+  },
+  fork: {
+    async run(world, guest) {
+      const name = world.newName('vm')
+      const sinceMs = await replicate(world, guest, world.hill)
+      await perhapsInMerge(world, guest)
+      await guest.host.cutPower()
+      await world.type(`vm failover ${guest.id} --as ${name} --yes`, world.hill)
+      const fork = await adopt(world, name, guest.history.between(sinceMs), world.hill)
+      await deleteGuest(world, fork)
+      await world.reunite()
+      await checkAll(world, 'after a fork')
+      await unprotect(world, guest)
+    },
+  },
+  'site-drill': {
+    uses: ['site.recover'],
+    async run(world, guest) {
+      for (const other of world.guests) if (other !== guest) await unprotect(world, other)
+      await deleteReplicas(world, world.hill)
+      const sinceMs = await replicate(world, guest, world.hill)
+      await perhapsInMerge(world, guest)
+      await watchDrill(world, 'site recover harbour --to hill --drill', world.hill, () =>
+        guest.history.between(sinceMs),
+      )
+      await unprotect(world, guest)
+    },
+  },
+  'site-recover': {
+    uses: ['site.recover'],
+    async run(world, guest) {
+      const holder = world.dice.pick(world.harbour)
+      await unprotect(world, guest)
+      await moveTo(world, guest, world.hill)
+      const sinceMs = await replicate(world, guest, holder)
+      await perhapsInMerge(world, guest)
+      await world.hill.cutPower()
+      await world.type(`site recover hill --to ${holder.name} --force --yes`, holder)
+      await checkTakenOver(world, guest, holder, guest.history.between(sinceMs))
+      await unprotect(world, guest)
+    },
+  },
+}
+
+export async function deleteReplicas(world: World, holder: Host): Promise<void> {
+  for (const { vm } of await world.ask<{ vm: string }[]>(holder, 'replica.list'))
+    await world.type(`vm replica delete ${vm} --yes`, holder)
+}
