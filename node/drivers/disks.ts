@@ -151,7 +151,11 @@ export type StoreAccess = {
   discard(images: readonly ImageId[]): void
   /** Collects garbage at once. */
   freeSpace(done: () => void): void
+  /** The images of these VMs and of their points, and those that other VMs, names, pins, fleets and volumes keep on this host. */
+  imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner
 }
+
+export type ImagesByOwner = { readonly own: readonly ImageId[]; readonly others: readonly ImageId[] }
 
 export type CapturedDisk = DiskImage & {
   /** Of the chunks that the store did not have. */

@@ -143,6 +143,7 @@ export class Images {
           pointUsers: (image) => points.holdings.usersOf(image),
           pointsWith: (image) => points.holdings.describeUsers(image),
           outgrown: (vm) => deps.guests().outgrown(vm),
+          imagesOfVms: (isWanted) => deps.guests().imagesOfVms(isWanted),
         }
       },
     )

@@ -17,7 +17,7 @@ const BLOCK_BYTES = 4_096
 const bitsBytes = ({ length }: Buffer): number => Math.ceil(length / BLOCK_BYTES / 8)
 
 /**
- * The patch from the end of `base` to `frame`; undefined if more than half of the blocks differ, or the lengths.
+ * The patch from the end of `base` to `frame`; undefined if too many blocks differ, or the lengths.
  * Frames are not hashed, which would take half as long again: the caller has them from a store that checks what it reads.
  */
 export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | undefined {
@@ -30,15 +30,23 @@ export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | u
 }
 
 /** `id`: given if the chain has no checksums. Nothing is patched on content that does not match it. */
-export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefined }
+export type PatchBase = {
+  readonly chain: Chain
+  readonly id?: ChunkId | undefined
+  /** The share of the blocks that may differ; half, if it is absent. */
+  readonly shareMax?: number
+}
 
 /** The same to content. */
-export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Array | undefined {
+export function patchTo(
+  { chain, id, shareMax = 0.5 }: PatchBase,
+  content: Uint8Array,
+): Uint8Array | undefined {
   const [before, after] = [applied(chain), Buffer.from(content.buffer, content.byteOffset, content.length)]
   try {
     if (before?.length !== after.length) return undefined
     const differs = (at: number, end: number): boolean => after.compare(before, at, end, at, end) !== 0
-    const patch = patchOf(after, differs, after.length / 2)
+    const patch = patchOf(after, differs, after.length * shareMax)
     return patch && (id === undefined || chunkIdOf(before) === id) ? patch : undefined
   } finally {
     if (before !== undefined) free(before)

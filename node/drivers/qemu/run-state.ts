@@ -6,6 +6,7 @@ import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
 import { nodesOf, topOf } from './disks/captures/dirty-bitmaps.ts'
+import { isReserveDrawn } from './disks/merging/reserve.ts'
 import { freeBytes } from '../common/host-files.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
@@ -13,7 +14,7 @@ import type { Qmp } from './qmp.ts'
 /** Without an answer in this time the guest keeps the state that is known. */
 const STATUS_MS = 2_000
 /** With less than this a guest would be paused again at once. */
-const ROOM_BYTES = 16 * 1024 ** 2
+const ROOM_BYTES = 8 * 1024 ** 2
 
 export type RunState = Pick<Machine, 'state' | 'paused' | 'arrived'>
 
@@ -67,9 +68,12 @@ export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunS
 export const statusOf = async (qmp: Qmp, timeoutMs = STATUS_MS): Promise<string> =>
   statusSchema.parse(await qmp.execute('query-status', {}, timeoutMs)).status
 
-/** Whether the file systems of the guest's full disks have room again. */
+/** Whether the file systems of the guest's full disks have room again. The room that a merge has drawn from its reserve does not count. */
 export async function hasRoom(qmp: Qmp): Promise<boolean> {
-  for (const path of await fullDisks(qmp)) if ((await freeBytes(dirname(path))) < ROOM_BYTES) return false
+  for (const path of await fullDisks(qmp)) {
+    const folderOfDisks = path.slice(0, path.lastIndexOf('/vms/'))
+    if ((await isReserveDrawn(folderOfDisks)) || (await freeBytes(dirname(path))) < ROOM_BYTES) return false
+  }
   return true
 }
 

@@ -13,6 +13,7 @@ import { noteBulk } from '../../../protocols/engine-flags.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { ChunksInUse } from '../../images/chunks-in-use.ts'
 import type { NewBase, StoredPatch } from '../../images/chunk-store.ts'
+import type { PatchBase } from '../../images/patch.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import type { HeldFiles } from '../in-place/held-files.ts'
 import { inWorker } from '../workers/pack-pool.ts'
@@ -130,7 +131,7 @@ export class ChunkChains {
   async recordOfNew(whole: NewRecord, like: ChunkId): Promise<NewRecord> {
     const base = whole.frame.length < FRAME_BYTES_MIN ? undefined : await this.baseOf(like)
     return base
-      ? patched(whole, like, base.chain, Math.min(base.bytesMax, whole.frame.length), base.id)
+      ? patched(whole, like, { chain: base.chain, id: base.id }, Math.min(base.bytesMax, whole.frame.length))
       : whole
   }
 
@@ -160,7 +161,7 @@ export class ChunkChains {
     if (!(frame instanceof Uint8Array)) return undefined
     const frames = (await this.#chainOf(base))?.frames
     return frames
-      ? patched({ frame, chunkBytes }, base, frames, frame.length * share, base)
+      ? patched({ frame, chunkBytes }, base, { chain: frames, id: base }, frame.length * share)
       : { frame, chunkBytes }
   }
 
@@ -199,18 +200,17 @@ export class ChunkChains {
   }
 }
 
-/** @param chain Of `base`; its buffers are used up. `id`: as in a `PatchBase`. */
+/** @param content The content of `base`. The buffers of its chain are used up. */
 export async function patched(
   whole: NewRecord,
   base: ChunkId,
-  chain: readonly Uint8Array[],
+  content: PatchBase,
   bytesMax: number,
-  id?: ChunkId,
 ): Promise<NewRecord> {
-  const frames = [...chain, new Uint8Array(whole.frame)]
+  const frames = [...content.chain, new Uint8Array(whole.frame)]
   const frame = await inWorker(
     'patchOn',
-    { base: { chain, id }, frame: frames.at(-1) as Uint8Array },
+    { base: content, frame: frames.at(-1) as Uint8Array },
     buffersOf(frames),
   )
   if (frame.length === 0 || frame.length > bytesMax) return whole

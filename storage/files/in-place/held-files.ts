@@ -7,7 +7,10 @@
  *
  * So a driver deletes and renames its files as it likes. A file that has no other link is an orphan, which a collection empties.
  *
- * Invariant: a file in a folder that is not attached, or in a pool that is away, is absent, and is not taken for damaged.
+ * Invariants:
+ * - The store knows a file only by the number in its name, which stays the same when the folder is copied to another disk. A copy that
+ *   was made without hard links leaves the store with orphans that have the right content, and the driver's files get new numbers.
+ * - A file in a folder that is not attached, or in a pool that is away, is absent, and is not taken for damaged.
  */
 import { randomInt } from 'node:crypto'
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
@@ -15,6 +18,7 @@ import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
 import { syncFolder } from '../system/durable.ts'
+import { isSameFile } from '../system/same-file.ts'
 import { punchHoles } from '../system/sparse-files.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
 import { OverlayFile, readAt } from './overlay-file.ts'
@@ -30,7 +34,6 @@ export type HeldFile = {
   readonly number: number
   readonly folder: string
   readonly path: string
-  readonly inode: bigint
   /** Of an overlay: the number of its base. */
   readonly under: number | undefined
 }
@@ -52,7 +55,7 @@ export class HeldFiles {
     this.#mounts.set(folder, mount)
     for (const name of await readdir(folder).catch(ifMissing([]))) {
       const [, number, under] = NAME.exec(name) ?? []
-      if (number !== undefined) await this.#add(folder, name, Number(number), under && Number(under))
+      if (number !== undefined) this.#add(folder, name, Number(number), under && Number(under))
     }
   }
 
@@ -72,6 +75,15 @@ export class HeldFiles {
     return this.#mounts.get(folder) ?? ALWAYS_THERE
   }
 
+  folderOf(number: number): string | undefined {
+    return this.#files.get(number)?.folder
+  }
+
+  isInDataFolder(number: number): boolean {
+    const file = this.#files.get(number)
+    return file !== undefined && this.mountOf(file).name === undefined
+  }
+
   has(number: number): boolean {
     const file = this.#files.get(number)
     if (file === undefined || this.mountOf(file).isAway) return false
@@ -85,9 +97,7 @@ export class HeldFiles {
   /** Links a file into `folder`, unless it is there. An overlay stays on the base with which it was first given. */
   pin(folder: string, path: string, under?: HeldFile): Promise<Pinned> {
     const pinned = Promise.resolve(this.#linking.get(folder)).then(async () => {
-      const { ino } = await stat(path, { bigint: true })
-      const known = this.#files.values().find((file) => file.folder === folder && file.inode === ino)
-      const file = known ?? (await this.#link(folder, path, under))
+      const file = (await this.#linkOf(folder, path)) ?? (await this.#link(folder, path, under))
       const pin = { ...file, [Symbol.dispose]: () => void this.#pins.delete(pin) }
       this.#pins.add(pin)
       return pin
@@ -97,6 +107,13 @@ export class HeldFiles {
       pinned.catch(() => {}),
     )
     return pinned
+  }
+
+  /** The store's own name for the file at this path, if it has one. */
+  async #linkOf(folder: string, path: string): Promise<HeldFile | undefined> {
+    for (const file of this.#files.values())
+      if (file.folder === folder && (await isSameFile(file.path, path))) return file
+    return undefined
   }
 
   async #link(folder: string, path: string, under: HeldFile | undefined): Promise<HeldFile> {
@@ -109,7 +126,13 @@ export class HeldFiles {
     await link(path, join(folder, name))
     try {
       await syncFolder(folder)
-      return await this.#add(folder, name, number, under?.number)
+      if (!(await isSameFile(path, join(folder, name))))
+        throw new GodwitError({
+          code: 'IO',
+          path,
+          why: 'its file system does not show which names are hard links to one file',
+        })
+      return this.#add(folder, name, number, under?.number)
     } catch (error) {
       // With two numbers a merge would save the chunks of only one.
       await rm(join(folder, name), { force: true })
@@ -117,15 +140,8 @@ export class HeldFiles {
     }
   }
 
-  async #add(
-    folder: string,
-    name: string,
-    number: number,
-    under: number | '' | undefined,
-  ): Promise<HeldFile> {
-    const path = join(folder, name)
-    const { ino } = await stat(path, { bigint: true })
-    const file = { number, folder, path, inode: ino, under: under || undefined }
+  #add(folder: string, name: string, number: number, under: number | '' | undefined): HeldFile {
+    const file = { number, folder, path: join(folder, name), under: under || undefined }
     this.#files.set(number, file)
     return file
   }

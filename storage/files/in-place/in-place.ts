@@ -23,6 +23,7 @@ import { rawFrame } from '../../images/raw-frame.ts'
 import { type NewRecord, patched } from '../chunks/chunk-chains.ts'
 import { writeAt } from '../export/export.ts'
 import { type CollectionPorts, keepBases } from '../chunks/garbage-collection.ts'
+import { Claims, type Needed } from './claims.ts'
 import { type HeldFile, NO_FILE } from './held-files.ts'
 import { punchHoles } from '../system/sparse-files.ts'
 import { type OverlayFile, readAt } from './overlay-file.ts'
@@ -43,12 +44,22 @@ export type Located = {
   readonly wholeBytes: number
 }
 
+export type Holding = {
+  /** Absent on a host without pools. */
+  readonly claims: Claims | undefined
+  /** Whether the chunks in a file stay there. Absent for a base that is still empty, into which all chunks are written. */
+  readonly isKept?: (file: number) => boolean
+}
+
 export type Merge = {
   readonly base: HeldFile
   /** The file of `overlay`. */
   readonly held: HeldFile
   /** Without it no frame gives way to a reference. */
   readonly isInPlace: boolean
+  /** Room is short, so the merge must not store more of an old chunk than the overlay gives back. */
+  readonly isTight: boolean
+  readonly claims: Claims | undefined
   readonly overlay: OverlayFile
   readonly disk: DiskSize
   readonly signal: AbortSignal
@@ -75,6 +86,10 @@ export class InPlace {
     this.#store = store
   }
 
+  claimsOf(folder: string, needed: Needed): Promise<Claims> {
+    return Claims.of(this.#store, folder, needed)
+  }
+
   /** The chunks are in a synced file. Their earlier records become garbage. */
   async refer({ number: file }: HeldFile, chunks: readonly Located[]): Promise<void> {
     const refer = ({ chunkBytes, id, position, wholeBytes }: Located): Promise<unknown> =>
@@ -96,16 +111,19 @@ export class InPlace {
     base: HeldFile,
     manifest: Manifest,
     indexes: readonly number[],
-    isKept: (file: number) => boolean,
+    { claims, isKept }: Holding,
   ): Promise<{ held: number; damaged: number }> {
     const ids = indexes.map((index) => chunkAt(manifest, index) as ChunkId)
     const places = await this.#store.places(ids)
-    const wanted = indexes.flatMap((index, at) => {
+    const candidates = indexes.flatMap((index, at) => {
       const [place, chunkBytes] = [places[at], chunkLength(manifest, index)]
       const wholeBytes = place === undefined ? chunkBytes : this.#store.segments.frameBytes(place)
       const chunk = { id: ids[at] as ChunkId, position: index * manifest.chunkBytes, chunkBytes, wholeBytes }
-      return isKept(fileOf(place) ?? NO_FILE) ? [] : chunk
+      return isKept?.(fileOf(place) ?? NO_FILE) ? [] : chunk
     })
+    const claimed = new Set<Located>()
+    for (const chunk of candidates) if ((await claims?.mayTake(chunk.id)) === false) claimed.add(chunk)
+    const wanted = isKept === undefined ? candidates : candidates.filter((chunk) => !claimed.has(chunk))
     if (wanted.length === 0) return { held: 0, damaged: 0 }
     await using file = await open(base.path, 'r+')
     const sound: Located[] = []
@@ -113,8 +131,9 @@ export class InPlace {
       if (await this.#isSoundOrMended(file, chunk)) sound.push(chunk)
     })
     await file.datasync()
-    await this.refer(base, sound)
-    return { held: sound.length, damaged: wanted.length - sound.length }
+    const taken = sound.filter((chunk) => !claimed.has(chunk))
+    await this.refer(base, taken)
+    return { held: taken.length, damaged: wanted.length - sound.length }
   }
 
   async #isSoundOrMended(file: FileHandle, { chunkBytes, id, position }: Located): Promise<boolean> {
@@ -168,10 +187,9 @@ export class InPlace {
     const { size } = await file.stat()
     if (size >= disk.bytes) return
     const content = await readAt(file, size - (size % disk.chunkBytes), size % disk.chunkBytes)
-    await this.#vacate([chunkIdOf(content), base.number, size - content.length], marked, async () => ({
-      frame: await inWorker('compress', { content, level: LEVEL }),
-      chunkBytes: content.length,
-    }))
+    await this.#vacate([chunkIdOf(content), base.number, size - content.length], marked, () =>
+      frameOf(content),
+    )
     await sync()
     await file.truncate(disk.bytes)
     await file.sync()
@@ -218,7 +236,7 @@ export class InPlace {
 
   /** Both contents are hashed here, so that no record rests on what a guest's QEMU may have written since. */
   async #prepare(
-    { base, disk, file, held, isInPlace, marked, overlay }: Merging,
+    { base, claims, disk, file, held, isInPlace, isTight, marked, overlay }: Merging,
     index: number,
   ): Promise<Change> {
     const [position, chunkBytes] = [index * disk.chunkBytes, chunkLength(disk, index)]
@@ -234,17 +252,25 @@ export class InPlace {
       runs,
     } = compared
     const known = newId === undefined ? undefined : await this.#store.placeOf(newId)
-    const id = isInPlace || fileOf(known) === held.number ? newId : undefined
+    const mayTake = isInPlace && newId !== undefined && (await claims?.mayTake(newId)) !== false
+    const id = mayTake || fileOf(known) === held.number ? newId : undefined
     const wholeBytes = known === undefined ? chunkBytes : this.#store.segments.frameBytes(known)
     const chunk = { position, chunkBytes, wholeBytes }
-    if (oldId !== undefined && oldId !== newId)
+    if (oldId !== undefined && oldId !== newId) {
       await this.#vacate([oldId, base.number, position], marked, async () => {
-        const whole = { frame: await inWorker('compress', { content: before, level: LEVEL }), chunkBytes }
+        const whole = await frameOf(before)
         const changedBytes = runs.reduce((sum, { length }) => sum + length, 0)
-        if (id === undefined || changedBytes > chunkBytes / 2) return whole
+        // A large patch saves little, and makes its chunk depend on another one.
+        const shareMax = isTight ? 1 : 0.5
+        if (id === undefined || changedBytes > chunkBytes * shareMax) return whole
         await this.refer(held, [{ id, ...chunk }])
-        return patched(whole, id, [rawFrame(after)], whole.frame.length)
+        return patched(whole, id, { chain: [rawFrame(after)], shareMax }, whole.frame.length)
       })
+      if (!isTight && (await claims?.isBorrowed(oldId))) {
+        const whole = await frameOf(before)
+        await this.#store.replace(oldId, () => whole)
+      }
+    }
     const writes = runs.flatMap(({ isZeros, length, start }) =>
       isZeros ? [] : { position: position + start, data: after.slice(start, start + length) },
     )
@@ -280,6 +306,11 @@ export class InPlace {
     await replace(id, decide)
   }
 }
+
+const frameOf = async (content: Uint8Array): Promise<NewRecord> => ({
+  frame: await inWorker('compress', { content, level: LEVEL }),
+  chunkBytes: content.length,
+})
 
 const isAt = (place: Place | undefined, file: number, position: number): boolean =>
   place?.link !== undefined &&

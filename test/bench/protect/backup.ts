@@ -88,7 +88,12 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
     // As on a VM's host, the chunks of its base are held in place.
     copyFileSync(join(folder, 'disk.raw'), join(folder, 'base.raw'))
     const held = new HeldBases(join(folder, 'held'), stores)
-    held.follow({ mark: () => {}, discard: () => {}, freeSpace: (done) => done() })
+    held.follow({
+      mark: () => {},
+      discard: () => {},
+      freeSpace: (done) => done(),
+      imagesByOwner: () => ({ own: [], others: [] }),
+    })
     await held.hold(base.image, join(folder, 'base.raw'), () => true)
     for (const backUp of rivals.values()) await backUp('one')
     const own = await godwit(disk.change(change))

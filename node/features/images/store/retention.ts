@@ -15,7 +15,7 @@ import type { Store } from '../../../../storage/store.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
-import { type Disks, hasUnmountedDisks } from '../../../drivers/disks.ts'
+import { type Disks, hasUnmountedDisks, type ImagesByOwner } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
@@ -75,6 +75,7 @@ type Sources = {
   readonly pointsWith: (image: ImageId) => readonly string[]
   /** Images that the VM's disks or its copy on this host no longer need. */
   readonly outgrown: (vm: VmId) => readonly ImageId[]
+  readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
 }
 
 export class Retention {
@@ -122,7 +123,20 @@ export class Retention {
       mark: (done) => garbage.mark(undefined, done),
       discard: (images) => this.discard(images),
       freeSpace: (done) => garbage.freeSpace(done),
+      imagesByOwner: (isOwn) => this.#imagesByOwner(isOwn),
     })
+  }
+
+  #imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner {
+    const { agreement, imagesOfVms } = this.#sources()
+    const named = allVersions(agreement.site.state.images).map(({ image }) => image)
+    const ofNoVm = this.#allReferences().filter(({ kind }) => ['pin', 'fleet', 'volume'].includes(kind))
+    const others = [
+      ...imagesOfVms((vm) => !isOwn(vm)),
+      ...named,
+      ...ofNoVm.flatMap(({ images = [] }) => images),
+    ]
+    return { own: [...imagesOfVms(isOwn)], others }
   }
 
   use(...images: ImageId[]): Use {

@@ -3,11 +3,13 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Pool } from '../../../../node/drivers/common/pools.ts'
 import type { CapturedDisk, Upkeep } from '../../../../node/drivers/disks.ts'
 import { nodesOf, topOf } from '../../../../node/drivers/qemu/disks/captures/dirty-bitmaps.ts'
 import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/disks.ts'
 import type { RunningGuest } from '../../../../node/drivers/qemu/disks/captures/frozen-disks.ts'
+import type { MergeSizes } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { diskBlock } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
@@ -48,6 +50,7 @@ type Options = ChunkStoreOptions & {
   /** Below the feature level that allows patches, references and merges. */
   readonly isEarlier?: boolean
   readonly diskPools?: readonly Pool[]
+  readonly mergeSizes?: MergeSizes
 }
 
 type Guest = { readonly process: ChildProcess; readonly orders: Qmp; readonly access: RunningGuest }
@@ -64,10 +67,12 @@ export class HeldHost {
   readonly #scratch: string
   readonly #guests = new Map<string, Guest>()
   readonly #vms = new Set<string>()
+  /** The VM of each point. */
+  readonly #owners = new Map<string, string>()
 
   static async open(
     folder: string,
-    { diskPools = [], isEarlier = false, scratch, ...store }: Options,
+    { diskPools = [], isEarlier = false, mergeSizes, scratch, ...store }: Options,
   ): Promise<HeldHost> {
     mkdirSync(scratch, { recursive: true })
     const chunks = must(await openChunkStore(join(folder, 'chunks'), { segmentBytesMax: MIB, ...store }))
@@ -78,6 +83,7 @@ export class HeldHost {
     host.disks = await openDisks({
       folder: join(folder, 'disks'),
       pools: diskPools,
+      ...(mergeSizes && { mergeSizes }),
       chunks,
       manifests,
       runningGuest,
@@ -87,6 +93,11 @@ export class HeldHost {
       mark: (done) => markChunks(manifests, done),
       discard: (images) => host.discard(images),
       freeSpace: (done) => void host.collect().then(done, done),
+      imagesByOwner: (isOwn) => {
+        const imagesOf = (side: boolean): string[] =>
+          [...host.kept].filter((image) => isOwn(host.#owners.get(image) ?? '') === side)
+        return { own: imagesOf(true), others: imagesOf(false) }
+      },
     })
     return host
   }
@@ -129,16 +140,16 @@ export class HeldHost {
   }
 
   /** Resolves when the base has its file. @returns The top overlay. */
-  async prepare(vm: string, image: string): Promise<string> {
+  async prepare(vm: string, image: string, bytes = 1): Promise<string> {
     this.#vms.add(vm)
-    const [disk] = await toPromise<DiskFile[]>((done) => this.disks.prepare(vm, [{ image, bytes: 1 }], done))
+    const [disk] = await toPromise<DiskFile[]>((done) => this.disks.prepare(vm, [{ image, bytes }], done))
     const { path, served } = disk as DiskFile
     await realUntil(() => served === undefined || existsSync(served.base), 600_000)
     return path
   }
 
-  async start(vm: string, image: string): Promise<void> {
-    const path = await this.prepare(vm, image)
+  async start(vm: string, image: string, bytes = 1): Promise<void> {
+    const path = await this.prepare(vm, image, bytes)
     const [own, orders, socket] = ['own', 'orders', 'nbd'].map((name) =>
       join(this.#scratch, `${name}${this.#guests.size}.sock`),
     ) as [string, string, string]
@@ -196,11 +207,21 @@ export class HeldHost {
       })
   }
 
+  /** The disk as the running QEMU reads it, through the files that it has open. */
+  async readByGuest(vm: string): Promise<Buffer> {
+    const [{ orders }, target] = [this.#guests.get(vm) as Guest, join(this.#scratch, 'read.raw')]
+    const job = { 'job-id': 'read', device: await this.topOf(vm), sync: 'full', target, format: 'raw' }
+    await orders.execute('drive-backup', job)
+    while (((await orders.execute('query-block-jobs')) as unknown[]).length > 0) await sleep(5)
+    return readFileSync(target)
+  }
+
   async point(vm: string): Promise<string> {
     const [{ image }] = (await toPromise<CapturedDisk[]>((done) => this.disks.capture(vm, done))) as [
       CapturedDisk,
     ]
     this.kept.add(image)
+    this.#owners.set(image, vm)
     return image
   }
 
@@ -264,6 +285,6 @@ export class HeldHost {
   }
 }
 
-/** What a folder takes on its file system, with each file once. */
+/** What a folder takes on its file system, with each file once, and without the reserve for merges. */
 export const mibIn = (folder: string): number =>
-  Number.parseInt(execFileSync('du', ['-sk', folder], { encoding: 'utf8' })) / KIB
+  Number.parseInt(execFileSync('du', ['-sk', '--exclude=reserve*', folder], { encoding: 'utf8' })) / KIB

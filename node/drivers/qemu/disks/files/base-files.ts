@@ -20,9 +20,9 @@
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { link, mkdir, readdir, rm, stat } from 'node:fs/promises'
+import { link, mkdir, readdir, rm } from 'node:fs/promises'
 import type { Socket } from 'node:net'
-import { dirname, extname, join } from 'node:path'
+import { dirname, extname, join, resolve } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -31,6 +31,7 @@ import type { ImageId } from '../../../../../protocols/ids.ts'
 import { compiledCode } from '../../../../../storage/files/workers/compiled-code.ts'
 import type { Order } from '../../../../../storage/files/bases/base-process.ts'
 import { exists, syncFolder } from '../../../../../storage/files/system/durable.ts'
+import { isSameFile } from '../../../../../storage/files/system/same-file.ts'
 import { materialise } from '../../../../../storage/files/export/export.ts'
 import { placesOf } from '../../../../../storage/files/chunks/frame-places.ts'
 import { dataBytesOf, type Manifest } from '../../../../../storage/images/manifest.ts'
@@ -168,9 +169,8 @@ export class BaseFiles {
 
   /** Whether disks on this image get that file. */
   async isFile(image: ImageId, path: string): Promise<boolean> {
-    const inodeOf = async (file: string): Promise<bigint | undefined> =>
-      (await stat(file, { bigint: true }).catch(() => undefined))?.ino
-    return (await inodeOf(path)) === (await inodeOf(this.path(image)))
+    // The file may still be being written, and so not exist yet.
+    return resolve(path) === resolve(this.path(image)) || isSameFile(path, this.path(image))
   }
 
   async delete(image: ImageId): Promise<void> {

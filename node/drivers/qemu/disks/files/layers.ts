@@ -21,10 +21,12 @@ import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.
 import { backingOf, setRawBacking } from './overlay-header.ts'
 import { backingName, createLayer, diskPath } from './overlays.ts'
 
+const STATES = ['frozen', 'hashed', 'taken', 'merged'] as const
+
 export const layersSchema = z.object({
   /** Of the newest frozen overlay. */
   number: z.int().min(1),
-  state: z.enum(['frozen', 'hashed', 'taken', 'merged']),
+  state: z.enum(STATES),
   /** What lies under the top overlay; while `frozen`, under the frozen one. */
   content: z.string(),
   /** The image in the base file. Absent while that is being written. */
@@ -37,6 +39,10 @@ export const layersSchema = z.object({
 
 export type Layers = z.infer<typeof layersSchema>
 type Layered = { readonly image: ImageId; readonly layers?: Layers | undefined }
+
+/** A number that grows with each state that the merges of a disk reach. */
+export const progressOf = (layers: Layers | undefined): number =>
+  layers === undefined ? 0 : layers.number * STATES.length + STATES.indexOf(layers.state)
 
 /** The image from which a capture of the disk is derived. */
 export const contentOf = ({ image, layers }: Layered): ImageId => layers?.content ?? image

@@ -7,6 +7,7 @@ import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
 import { baseName, baseOf } from '../files/layers.ts'
 import type { DiskFolders } from './folders.ts'
 import type { Inventory } from './inventory.ts'
+import { rejoinNames } from './rejoin.ts'
 import { basesIn } from './pool-change.ts'
 
 export class Background {
@@ -14,6 +15,9 @@ export class Background {
   readonly #settle: (vm: VmId) => Promise<void>
   /** The bases that are ready in the next pool of a VM whose guest still runs. */
   readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
+
+  /** The folders and the orphans of the last look. */
+  #seen = ''
 
   /** @param settle Brings the disks of a VM whose guest is off into the pool of its spec. */
   constructor(folders: DiskFolders, settle: (vm: VmId) => Promise<void>) {
@@ -33,6 +37,7 @@ export class Background {
   }
 
   async holdBases(): Promise<void> {
+    await this.#noticeChanges()
     await this.#inEach(async (here) => {
       for (const { disks, folder } of here.held.isInPlace ? here.allSets() : [])
         for (const [slot, disk] of disks().slice().entries()) {
@@ -42,6 +47,25 @@ export class Background {
           if (image !== undefined && (await exists(path))) await here.held.hold(image, path, isBase)
         }
     })
+    // The bases come first, so that chunks move from an orphan into a base, and need not be copied.
+    await this.#inEach((here) => here.held.freeOrphans())
+  }
+
+  /**
+   * When a pool goes or comes, or the store is left with a file that no disk has, any base of this host may have the chunks that were held
+   * there. A folder that was copied without its hard links also shows by such files.
+   */
+  async #noticeChanges(): Promise<void> {
+    const folders = this.#folders
+    const orphans = await folders.main.stores.chunks.files.orphans()
+    const seen = [
+      ...folders.present().map(({ folder }) => folder),
+      ...orphans.flatMap(({ number, under }) => (under === undefined ? number : [])),
+    ].join()
+    if (seen === this.#seen) return
+    this.#seen = seen
+    for (const { held } of folders.all) held.lookAgain()
+    await this.#inEach(rejoinNames)
   }
 
   async changePools(vms: readonly VmId[]): Promise<void> {

@@ -8,6 +8,8 @@ import { join } from 'node:path'
 import type { VmId } from '../../../../../protocols/ids.ts'
 import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
 import type { Pool } from '../../../common/pools.ts'
+import type { ImagesByOwner, StoreAccess } from '../../../disks.ts'
+import type { MergeReserve } from '../merging/reserve.ts'
 import { type FolderOptions, Inventory, type Kind, KINDS } from './inventory.ts'
 
 export type FoldersOptions = Omit<FolderOptions, 'pool'> & { readonly pools?: readonly Pool[] }
@@ -23,11 +25,26 @@ export class DiskFolders {
   readonly #making = new Set<{ readonly here: Inventory; readonly path: string }>()
 
   constructor({ pools = [], ...options }: FoldersOptions) {
-    this.main = new Inventory(options)
+    const storeReserves = (): MergeReserve[] =>
+      this.present().flatMap(({ pool, reserve }) =>
+        pool === undefined || pool.state()?.hasChunks ? reserve : [],
+      )
+    this.main = new Inventory(options, storeReserves)
     const inPools = pools.map(
-      (pool) => new Inventory({ ...options, pool, folder: join(pool.folder, 'disks') }),
+      (pool) => new Inventory({ ...options, pool, folder: join(pool.folder, 'disks') }, storeReserves),
     )
     this.all = [this.main, ...inPools]
+    if (inPools.length > 0)
+      for (const here of this.all) here.held.imagesByOwner = (access) => this.#imagesByOwner(here, access)
+  }
+
+  #imagesByOwner(here: Inventory, access: StoreAccess): ImagesByOwner {
+    // A VM that is still arriving belongs to the folder in which its disks will be made.
+    const isOwn = (vm: VmId): boolean =>
+      here.hasAnyOf(vm) || (this.wished(vm) === here && !this.all.some((each) => each.hasAnyOf(vm)))
+    const { others, own } = access.imagesByOwner(isOwn)
+    const elsewhere = this.all.flatMap((each) => (each === here ? [] : each.neededImages()))
+    return { own: [...own, ...here.neededImages()], others: [...others, ...elsewhere] }
   }
 
   async load(): Promise<void> {

@@ -20,12 +20,15 @@ import type { Writer } from '../merging/graph.ts'
 import { HeldBases } from '../merging/held-bases.ts'
 import { baseOf } from '../files/layers.ts'
 import type { MergeSizes } from '../merging/policy.ts'
+import { MergeReserve } from '../merging/reserve.ts'
 import { type DiskSet, DiskUpkeep } from '../merging/upkeep.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import {
   checkHeaders,
+  checkRecord,
   type DiskRecord,
   type Kept,
+  neededBy,
   readRecord,
   refuseInUse,
   sharedBaseOf,
@@ -65,6 +68,7 @@ export class Inventory {
   readonly bases: BaseFiles
   readonly staged: StagedDisks
   readonly upkeep: DiskUpkeep
+  readonly reserve: MergeReserve
   readonly inTurn = turns()
   /** Of disks.json, by folder. */
   readonly writing = turnsByKey<string>()
@@ -74,7 +78,11 @@ export class Inventory {
   /** Bases of disks that are about to be made. */
   readonly #expected = new Set<readonly ImageId[]>()
 
-  constructor({ folder, mergeSizes, pool, runningGuest, starts, work, ...stores }: FolderOptions) {
+  /** @param storeReserves The reserves of the folders that share a file system with the chunk store. */
+  constructor(
+    { folder, mergeSizes, pool, runningGuest, starts, work, ...stores }: FolderOptions,
+    storeReserves: () => readonly MergeReserve[],
+  ) {
     this.folder = folder
     this.pool = pool
     this.id = pool ?? new FolderId(folder)
@@ -84,6 +92,7 @@ export class Inventory {
     this.runningGuest = runningGuest
     this.held = new HeldBases(join(folder, 'held'), stores, mergeSizes)
     this.bases = new BaseFiles(join(folder, 'bases'), this.held, (image) => this.isUsed(image))
+    this.reserve = new MergeReserve(folder)
     this.upkeep = new DiskUpkeep(
       {
         held: this.held,
@@ -94,6 +103,7 @@ export class Inventory {
         withdraw: async (image, disk) =>
           this.isUsed(image, [disk]) ? undefined : this.bases.withdraw(image),
         isRead: () => this.bases.isWriting,
+        reserves: () => [...new Set([this.reserve, ...storeReserves()])],
       },
       this.work,
     )
@@ -130,6 +140,7 @@ export class Inventory {
       if (kind === 'kept' && kept !== undefined) this.keptDetails.set(name, kept)
     }
     await this.bases.load(new Set(this.#allDisks().flatMap((disk) => sharedBaseOf(disk) ?? [])))
+    await this.reserve.refill()
   }
 
   /** A VM whose disks.json is damaged does not start, because its folder exists already; other VMs are not affected. */
@@ -160,6 +171,7 @@ export class Inventory {
     const withWriter: DiskSet['withWriter'] = (work) => {
       const checked = async (writer: Writer | undefined): Promise<void> => {
         await this.id.check()
+        await checkRecord(folder, disks())
         await checkHeaders(folder, disks())
         if (writer === undefined) await refuseInUse(name, folder, disks(), 'merged')
         await work(writer)
@@ -230,7 +242,6 @@ export class Inventory {
 
   async deleteUnusedBases(disks: readonly Disk[]): Promise<void> {
     for (const disk of disks) await this.#deleteUnusedBase(baseOf(disk) ?? disk.image)
-    this.held.lookAgain()
   }
 
   async #deleteUnusedBase(image: ImageId): Promise<void> {
@@ -245,6 +256,15 @@ export class Inventory {
   usedBases(except: readonly Disk[] = []): ImageId[] {
     const bases = this.#allDisks().flatMap((disk) => (except.includes(disk) ? [] : (baseOf(disk) ?? [])))
     return [...bases, ...this.staged.bases(), ...[...this.#expected].flat()]
+  }
+
+  /** Whether this folder has the VM's disks, its synchronous copy or a kept copy. The names of copies begin with the VM's id. */
+  hasAnyOf(vm: VmId): boolean {
+    return KINDS.some((kind) => this[kind].keys().some((name) => name.split('.')[0] === vm))
+  }
+
+  neededImages(): ImageId[] {
+    return [...neededBy(this.#allDisks()), ...this.staged.bases()]
   }
 
   #allDisks(): Disk[] {

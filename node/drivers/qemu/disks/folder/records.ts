@@ -1,6 +1,7 @@
 /** disks.json in the folder of a VM's disks, of a kept copy or of a synchronous copy, and what is checked before these are opened. */
 import { join } from 'node:path'
 import { z } from 'zod'
+import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
 import { DISKS_MAX } from '../../../../../protocols/limits.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../../../storage/checksums.ts'
@@ -8,7 +9,15 @@ import { writeWhole } from '../../../../../storage/files/system/durable.ts'
 import { wrongState } from '../../../common/failures.ts'
 import { readJson } from '../../../common/host-files.ts'
 import { qemuImg } from '../../../common/tools.ts'
-import { baseOf, contentOf, isHalfFrozen, layerName, layersSchema, raiseTop } from '../files/layers.ts'
+import {
+  baseOf,
+  contentOf,
+  isHalfFrozen,
+  layerName,
+  layersSchema,
+  progressOf,
+  raiseTop,
+} from '../files/layers.ts'
 import { checkBacking } from '../files/overlay-header.ts'
 import { backingName, diskPath } from '../files/overlays.ts'
 import type { Disk } from './staged-disks.ts'
@@ -99,6 +108,23 @@ export async function finishFreezes(name: string, folder: string, disks: readonl
     await refuseInUse(name, folder, disks, 'changed during a merge')
     await raiseTop(folder, slot, layers)
   }
+}
+
+/**
+ * A pool may have been replaced by a copy that was made before the last merge. Its files are then not the ones that the peer has in mind.
+ *
+ * @throws GodwitError DATA_CORRUPT when disks.json is behind `disks`.
+ */
+export async function checkRecord(folder: string, disks: readonly Disk[]): Promise<void> {
+  const stored = (await readRecord(folder))?.disks ?? []
+  // A merge that is ahead on disk has failed while it saved its record, and repeats that step.
+  const isBehind = disks.some(({ layers }, slot) => progressOf(stored[slot]?.layers) < progressOf(layers))
+  if (isBehind)
+    throw new GodwitError({
+      code: 'DATA_CORRUPT',
+      what: folder,
+      why: 'its files are older than the last merge; restart the peer',
+    })
 }
 
 export async function checkHeaders(folder: string, disks: readonly Disk[]): Promise<void> {

@@ -10,7 +10,8 @@ import type { ChunkId, ImageId } from '../../../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
 import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
 import { fileFailure, syncFolder } from '../../../../../storage/files/system/durable.ts'
-import type { HeldFile, Pinned } from '../../../../../storage/files/in-place/held-files.ts'
+import type { HeldFile, Orphan, Pinned } from '../../../../../storage/files/in-place/held-files.ts'
+import type { Claims } from '../../../../../storage/files/in-place/claims.ts'
 import type { Stores } from '../../../../../storage/files/import/ingest.ts'
 import { fileOf } from '../../../../../storage/files/chunks/segment-frame.ts'
 import { toPromise } from '../../../../../storage/images/answer-promise.ts'
@@ -22,10 +23,11 @@ import {
   type Manifest,
   nextContent,
 } from '../../../../../storage/images/manifest.ts'
+import { markChunks } from '../../../../../storage/images/mark.ts'
 import { keepReserve, manifestOf, spareBytes } from '../../../common/host-files.ts'
 import { turnsByKey } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
-import type { StoreAccess } from '../../../disks.ts'
+import type { ImagesByOwner, StoreAccess } from '../../../disks.ts'
 import { type MergeSizes, mergeSizesOf } from './policy.ts'
 
 /** Chunks that are looked up together, and synced together: 256 MiB. */
@@ -36,12 +38,18 @@ const GROUP_CHUNKS = 64
 const DAMAGED_MS = 60_000
 /** The same for any base: a merge of another disk may have turned chunks that both had into frames. */
 const SOUND_MS = 24 * 3_600_000
+/** After this an overlay that a collection could not empty is tried again. */
+const ORPHANS_MS = 60_000
 
 export class HeldBases {
   readonly stores: Stores & { readonly chunks: FileChunkStore }
   readonly folder: string
   readonly sizes: MergeSizes
   #access: StoreAccess | undefined
+  /** On a host with pools: the images that this folder's VMs and their points need, and those that everything else needs. */
+  imagesByOwner: ((access: StoreAccess) => ImagesByOwner) | undefined
+  /** The orphans that were left by the last collection for which this folder asked, and when it asks again because of them. */
+  #orphans = { numbers: new Set<number>(), dueMs: 0 }
   /** By path, when each base is due again. */
   readonly #dueMs = new Map<string, number>()
   #damage = 0
@@ -74,6 +82,35 @@ export class HeldBases {
 
   readonly mark = (): Promise<ChunkNames> => toPromise((done) => this.#access?.mark(done))
 
+  /** Which chunks may be held in this folder; undefined if any may. It reads the manifests of all images that are in use. */
+  async claims(): Promise<Claims | undefined> {
+    const images = this.#access && this.imagesByOwner?.(this.#access)
+    if (images === undefined) return undefined
+    const { chunks, manifests } = this.stores
+    const chunksOf = (wanted: readonly ImageId[]): Promise<ChunkNames> =>
+      toPromise((done) => markChunks(manifests, done, new Set(manifests.list()).difference(new Set(wanted))))
+    const needed = { own: await chunksOf(images.own), others: await chunksOf(images.others) }
+    return chunks.inPlace.claimsOf(this.folder, needed)
+  }
+
+  /**
+   * Gives back the room of files that no disk has any more. Whoever deletes such a file may crash before it has collected garbage, and a
+   * guest may keep the file open for a while.
+   */
+  async freeOrphans(): Promise<void> {
+    const orphans = (await this.stores.chunks.files.orphans()).filter(({ folder }) => folder === this.folder)
+    const isDue = performance.now() >= this.#orphans.dueMs
+    // A base stays an orphan for as long as points need it. An overlay is always emptied.
+    const isOpen = ({ number, under }: Orphan): boolean =>
+      !this.#orphans.numbers.has(number) || (isDue && under !== undefined)
+    if (!orphans.some(isOpen)) return
+    await this.freeSpace()
+    this.#orphans = {
+      numbers: new Set(orphans.map(({ number }) => number)),
+      dueMs: performance.now() + ORPHANS_MS,
+    }
+  }
+
   freeSpace(): Promise<void> {
     return new Promise((resolve) =>
       this.#access === undefined ? resolve() : this.#access.freeSpace(resolve),
@@ -89,7 +126,7 @@ export class HeldBases {
     return this.#inTurn(image, work)
   }
 
-  /** A base has lost its last disk. Others may have the chunks that the store held in it. */
+  /** A file has lost its last disk, or a pool has gone or come. Other bases may have the chunks that the store held there. */
   lookAgain(): void {
     this.#dueMs.clear()
   }
@@ -123,10 +160,11 @@ export class HeldBases {
     using base = await this.pin(path)
     const orphans = new Set((await files.orphans()).map(({ number }) => number))
     const isKept = (file: number): boolean => files.has(file) && !orphans.has(file)
+    const claims = await this.claims()
     const sum = { damaged: 0, held: 0 }
     for await (const indexes of batchesOf(manifest)) {
       if (!isBase()) break
-      const { damaged, held } = await inPlace.hold(base, manifest, indexes, isKept)
+      const { damaged, held } = await inPlace.hold(base, manifest, indexes, { claims, isKept })
       sum.damaged += damaged
       sum.held += held
     }
@@ -150,6 +188,7 @@ export class HeldBases {
       await file.truncate(manifest.bytes)
       await file.sync()
       using base = await this.pin(partial)
+      const claims = await this.claims()
       let doneBytes = 0
       for (const indexes of inBatches(groups.flat(), batchChunks)) {
         const bytes = indexes.length * manifest.chunkBytes
@@ -159,7 +198,7 @@ export class HeldBases {
           collectBelow = Math.max(0, await spareBytes(folder)) / 2
         }
         await keepReserve(folder, DISK_RESERVE_SHARE / 2)
-        const { damaged } = await this.stores.chunks.inPlace.hold(base, manifest, indexes, () => false)
+        const { damaged } = await this.stores.chunks.inPlace.hold(base, manifest, indexes, { claims })
         if (damaged > 0)
           throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: damaged })
         onProgress(Math.min(dataBytes, (doneBytes += bytes)), dataBytes)

@@ -6,7 +6,10 @@
  * A capture needs only the first two: the store then holds the overlay's chunks in place. Each step gives its part of the frozen overlay
  * back, so a merge needs only the room of one step. The states are in disks.json (../files/layers.ts), and work goes on from there after a crash.
  *
- * Invariant: files and headers change only inside `alone`, and a file is deleted or punched only after the guest's QEMU has let go of it.
+ * Invariants:
+ * - Files and headers change only inside `alone`, and a file is deleted or punched only after the guest's QEMU has let go of it.
+ * - A part of the frozen overlay is dropped only after the guest's QEMU has opened the base at its full size. QEMU reads the size of a
+ *   file once, and answers with zeros past that size.
  */
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -45,7 +48,7 @@ import {
   raiseTop,
   replaceByEmpty,
 } from '../files/layers.ts'
-import { type Facts, mayCopy, ROOM_PER_STEP_BYTE, stepBytesFor } from './policy.ts'
+import { type Facts, isTight, mayCopy, stepBytesFor } from './policy.ts'
 
 /** One disk of a VM, of a kept copy or of a synchronous copy. */
 export type DiskToMerge = {
@@ -73,6 +76,8 @@ export type MergePorts = {
   readonly withdraw: (image: ImageId, disk: Disk) => Promise<void>
   /** Whether a new base is being written, which may be read from this one. */
   readonly isRead: () => boolean
+  /** Gives the room that a step has freed back to the reserve for merges (reserve.ts). */
+  readonly refillReserves: () => Promise<void>
 }
 
 type Layered = Disk & { readonly layers: Layers }
@@ -167,8 +172,10 @@ export class Merge {
     using frozen = await held.pin(paths.frozen, base)
     await using overlay = await OverlayFile.open(paths.frozen)
     await using file = await open(paths.base)
+    // An encrypted store takes a copy of each chunk, unless it lacks the room. The merge must end all the same.
+    const isInPlace = held.isInPlace || (await this.#isTight())
     const read: Read = async (position, into) => {
-      if (!held.isInPlace) await keepReserve(held.stores.chunks.segmentFiles.home)
+      if (!isInPlace) await keepReserve(held.stores.chunks.segmentFiles.home)
       into.fill(0, (await file.read(into, 0, into.length, position)).bytesRead)
       await overlay.readOver(position, into)
     }
@@ -178,7 +185,7 @@ export class Merge {
     const inPlace = (chunks: readonly Located[]): Promise<void> =>
       held.stores.chunks.inPlace.refer(frozen, chunks)
     const part = { base: await manifestOf(layers.content, held.stores), bytes: overlay.bytes, changed }
-    const options = { signal, onProgress, ...(held.isInPlace && { inPlace }) }
+    const options = { signal, onProgress, ...(isInPlace && { inPlace }) }
     const ingested = await ingestRanges(part, read, held.stores, options)
     if (!ingested.ok) throw new GodwitError(ingested.failure)
     await this.#disk.save({ ...layers, state: 'hashed', content: ingested.value.manifest.image })
@@ -220,7 +227,7 @@ export class Merge {
 
   async #mergeSteps(hidden: ChunkSet | undefined): Promise<void> {
     const { name, onProgress, signal, slot } = this.#disk
-    const { held, isRead } = this.#ports
+    const { held, isRead, refillReserves } = this.#ports
     const { files, inPlace } = held.stores.chunks
     const [disk, paths] = [this.#layered(), this.#paths()]
     const image = await manifestOf(disk.layers.content, held.stores)
@@ -231,13 +238,16 @@ export class Merge {
     held.discard([...outgrownBy(disk), disk.layers.before ?? disk.image])
     if (files.overlaysOn(base).some(({ number }) => number !== frozen.number))
       await unlessAborted(signal, held.freeSpace())
-    const merge = { base, held: frozen, overlay, disk: image, signal, isInPlace: held.isInPlace }
+    const terms = { isInPlace: held.isInPlace, isTight: await this.#isTight(), claims: await held.claims() }
+    const merge = { base, held: frozen, overlay, disk: image, signal, ...terms }
     await inPlace.merging(
       merge,
       () => unlessAborted(signal, held.mark()),
       async (mergeChunks) => {
-        for (let start = 0; ;) {
-          if (isRead()) throw new GodwitError({ code: 'BUSY', vm: name, by: 'the writing of a base' })
+        for (let start = 0; start < overlay.bytes;) {
+          // The writer of a base may itself be waiting for room. It checks each chunk, and begins again if one has moved.
+          if (isRead() && !terms.isTight)
+            throw new GodwitError({ code: 'BUSY', vm: name, by: 'the writing of a base' })
           const { chunks, end } = await nextStep(overlay, image, {
             start,
             hidden,
@@ -247,19 +257,23 @@ export class Merge {
           await mergeChunks(
             indexes.map((index) => (onProgress(index * image.chunkBytes, image.bytes), index)),
           )
-          if (end >= overlay.bytes) return
           await this.#alone(async (writer) => {
+            // The base may have grown since QEMU opened it.
+            if (writer !== undefined && start === 0) await relink(writer, slot, paths.frozen, paths.base)
             const unused = await overlay.drop({ start, length: end - start })
             if (writer !== undefined) await relink(writer, slot, paths.frozen, paths.base)
             await punchHoles(paths.frozen, unused, 'off')
           })
+          // Some file systems hand out freed blocks only after their journal is written.
+          await syncFolder(paths.frozen)
+          await refillReserves()
           start = end
         }
       },
     )
   }
 
-  /** The store's link to the frozen overlay becomes an orphan, and the collection gives its room back. */
+  /** The store's link to the frozen overlay becomes an orphan, which the collection deletes. */
   async #finish(): Promise<void> {
     const { signal, slot } = this.#disk
     const { held, inTurn, publish } = this.#ports
@@ -282,9 +296,12 @@ export class Merge {
       await freeBytes(folder),
       await freeBytes(this.#ports.held.stores.chunks.segmentFiles.home),
     )
-    const bytes = stepBytesFor(free, this.#ports.held.sizes)
-    if (free < ROOM_PER_STEP_BYTE * bytes) throw new GodwitError({ code: 'DISK_FULL', path: folder })
-    return bytes
+    return stepBytesFor(free, this.#ports.held.sizes)
+  }
+
+  async #isTight(): Promise<boolean> {
+    const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
+    return isTight(await this.coveredBytes(this.#paths().frozen), spareInStore)
   }
 
   #alone(work: (writer: Writer | undefined) => Promise<void>): Promise<void> {

@@ -37,7 +37,15 @@ const BUSY_FACTOR = 4
 const SHORT_SHARE = 0.25
 const STEP_BYTES_MIN = MIB
 /** A step may need room for its blocks in the base, and for the old ones in the store, as whole chunks that have changed by half. */
-export const ROOM_PER_STEP_BYTE = 3
+const ROOM_PER_STEP_BYTE = 3
+/** The least room with which a merge gets on: its smallest step, a new overlay and some records. */
+export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB
+/** The reserve is drawn by halves, and the second half must still be enough for a merge. */
+const RESERVE_BYTES_MIN = 4 * WORKING_BYTES
+/** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
+const RECORDS_PER_DISK_BYTE = 1 / 512
+/** The same for the bytes of an overlay, in which a chunk that has changed takes at least 4 KiB. */
+const RECORDS_PER_OVERLAY_BYTE = 1 / 8
 
 export type Facts = {
   /** What the overlay has, and the data of the base that its zeros hide. */
@@ -64,6 +72,19 @@ export function needOf(
 export const mayCopy = ({ baseBytes, coveredBytes, spareBytes }: Omit<Facts, 'isBusy'>): boolean =>
   baseBytes < STEP_BYTES_MIN || (coveredBytes >= baseBytes * SHARED_SHARE && baseBytes <= spareBytes / 2)
 
-/** A merge gives room back, so it may use the reserve. Half of what is free stays for guests. */
+/** The room that is kept for merges (reserve.ts). Disks are merged one at a time, so the one that needs most decides. */
+export function reserveBytesFor(
+  disks: readonly { readonly bytes: number; readonly overlayBytes: number }[],
+): number {
+  const records = disks.map(({ bytes, overlayBytes }) =>
+    Math.min(bytes * RECORDS_PER_DISK_BYTE, overlayBytes * RECORDS_PER_OVERLAY_BYTE),
+  )
+  return RESERVE_BYTES_MIN + Math.floor(Math.max(0, ...records))
+}
+
+/** Whether a file system lacks the room for a second copy of what an overlay has. */
+export const isTight = (coveredBytes: number, spareBytes: number): boolean => 2 * coveredBytes > spareBytes
+
+/** A merge gives room back, so it may use all that is free. Half of what is free stays for guests. */
 export const stepBytesFor = (freeBytes: number, sizes: MergeSizes): number =>
   Math.min(sizes.stepBytes, Math.max(STEP_BYTES_MIN, freeBytes / 2 / ROOM_PER_STEP_BYTE))

@@ -6,7 +6,7 @@
  *   a rename, deletion   ends the merge first. It goes on later, under the new name
  */
 import { stat } from 'node:fs/promises'
-import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import { allocatedBytes, spareBytes } from '../../../common/host-files.ts'
 import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
 import type { WorkInProgress } from '../../../common/work.ts'
@@ -15,7 +15,8 @@ import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
 import type { Layers } from '../files/layers.ts'
 import { Merge, type MergePorts } from './merges.ts'
-import { mayCopy, needOf } from './policy.ts'
+import { mayCopy, needOf, reserveBytesFor } from './policy.ts'
+import type { MergeReserve } from './reserve.ts'
 
 /** The tables of an overlay that changes are read for this share of the time at most. Only they show a TRIM. */
 const READING_SHARE = 1 / 200
@@ -35,8 +36,13 @@ export type DiskSet = {
 /** Of a top overlay. `coveredBytes` is as of `readAt`, its time of change. */
 type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
 
+type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
+  /** The reserve of this folder first, then those of the other file systems on which a merge writes its records. */
+  readonly reserves: () => readonly MergeReserve[]
+}
+
 export class DiskUpkeep {
-  readonly #ports: MergePorts
+  readonly #ports: MergePorts & UpkeepPorts
   readonly #work: WorkInProgress
   /** Seals and merges, by the name of their disks. */
   readonly #merging = turnsByKey<string>()
@@ -46,8 +52,8 @@ export class DiskUpkeep {
   /** By the path of the overlay. */
   readonly #seen = new Map<string, Seen>()
 
-  constructor(ports: MergePorts, work: WorkInProgress) {
-    this.#ports = ports
+  constructor(ports: UpkeepPorts, work: WorkInProgress) {
+    this.#ports = { ...ports, refillReserves: () => this.#refillReserves() }
     this.#work = work
   }
 
@@ -132,6 +138,7 @@ export class DiskUpkeep {
         if (need === 'urgent' || (need === 'due' && !leaving.has(set.name)))
           due.push({ set, slot, isUrgent: need === 'urgent' })
       }
+    await this.#sizeReserve(sets)
     let failure: unknown
     for (const { set, slot } of due.toSorted((a, b) => Number(b.isUrgent) - Number(a.isUrgent)))
       try {
@@ -142,6 +149,43 @@ export class DiskUpkeep {
       }
     if (failure !== undefined) throw failure
     return false
+  }
+
+  async #sizeReserve(sets: readonly DiskSet[]): Promise<void> {
+    const sizes = sets.flatMap(({ disks, folder }) =>
+      disks().map(({ bytes }, slot) => ({
+        bytes,
+        overlayBytes: this.#seen.get(diskPath(folder, slot))?.bytes ?? 0,
+      })),
+    )
+    await this.#ports.reserves()[0]?.refill(reserveBytesFor(sizes))
+  }
+
+  /** Runs a part of a merge, and repeats it with more room for as long as a reserve has some. */
+  async #withRoom<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+    await this.#drawReserves(false)
+    try {
+      for (;;)
+        try {
+          return await work()
+        } catch (error) {
+          if (signal.aborted || !isLackOfRoom(error) || !(await this.#drawReserves(true))) throw error
+        }
+    } finally {
+      await this.#refillReserves()
+    }
+  }
+
+  /** @returns Whether there is more room now. */
+  async #drawReserves(hasFailed: boolean): Promise<boolean> {
+    let hasDrawn = false
+    for (const reserve of this.#ports.reserves())
+      if ((await reserve.isShort(hasFailed)) && (await reserve.draw())) hasDrawn = true
+    return hasDrawn
+  }
+
+  async #refillReserves(): Promise<void> {
+    for (const reserve of this.#ports.reserves()) await reserve.refill()
   }
 
   async #needOf(set: DiskSet, slot: number, grownBytes: number): Promise<ReturnType<typeof needOf>> {
@@ -170,7 +214,7 @@ export class DiskUpkeep {
       if (set.disks()[slot] === undefined)
         throw new GodwitError({ code: 'BUSY', vm: set.name, by: 'a change of its disks' })
       return this.#work.track(set.name, 'reading', (onProgress) =>
-        work(this.#merge(set, slot, signal, onProgress)),
+        this.#withRoom(signal, () => work(this.#merge(set, slot, signal, onProgress))),
       )
     }).finally(() => {
       this.#runs.delete(run)
@@ -203,4 +247,10 @@ export class DiskUpkeep {
     const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
     return new Merge({ name, folder, slot, read, save, alone, signal, onProgress }, this.#ports)
   }
+}
+
+/** QEMU and LevelDB pass on only the text of the system's error. */
+function isLackOfRoom(error: unknown): boolean {
+  const failure = failureOf(error)
+  return failure.code === 'DISK_FULL' || /No space left|Disk quota exceeded/.test(describeFailure(failure))
 }

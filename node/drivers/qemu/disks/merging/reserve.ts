@@ -1,0 +1,77 @@
+/**
+ * The room that is kept for merges on the file system of one folder of disks. A guest that rewrites its data can fill that file system,
+ * and only a merge gives the room back, but a merge has to write first. So a file of noise takes some room in advance:
+ *
+ *   `reserve` ──draw: a merge lacks room──▶ `reserve.drawn`, half as large ──refill: it has its size again──▶ `reserve`
+ *
+ * Only half is drawn at a time, because a guest that still runs may take that room before the merge does. That guest is then paused.
+ *
+ * Invariant: a guest that a full disk has paused stays paused while the file is named `reserve.drawn` (../../run-state.ts).
+ */
+import { randomBytes } from 'node:crypto'
+import { appendFile, open, rename, stat, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { exists } from '../../../../../storage/files/system/durable.ts'
+import { freeBytes } from '../../../common/host-files.ts'
+import { turns } from '../../../common/waits.ts'
+import { reserveBytesFor, WORKING_BYTES } from './policy.ts'
+
+const WHOLE = 'reserve'
+const DRAWN = 'reserve.drawn'
+/** The file grows by this much at a time. It has noise, because zeros take no room on a file system that compresses. */
+const PIECE_BYTES = 1024 ** 2
+
+/** @param folder A folder of disks. */
+export const isReserveDrawn = (folder: string): Promise<boolean> => exists(join(folder, DRAWN))
+
+export class MergeReserve {
+  readonly #folder: string
+  readonly #inTurn = turns()
+  #wantedBytes = reserveBytesFor([])
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  /** Whether the file system has less room than a merge may need. @param hasFailed A merge has just failed for lack of room. */
+  async isShort(hasFailed: boolean): Promise<boolean> {
+    return (await freeBytes(this.#folder)) < (hasFailed ? this.#wantedBytes : WORKING_BYTES)
+  }
+
+  /** Gives up half of the reserve. @returns False if nothing was left of it. */
+  draw(): Promise<boolean> {
+    return this.#inTurn(async () => {
+      const { bytes, path } = await this.#file()
+      if (bytes === 0) return false
+      const drawn = join(this.#folder, DRAWN)
+      await rename(path, drawn)
+      await using file = await open(drawn, 'r+')
+      await file.truncate(bytes > PIECE_BYTES ? Math.floor(bytes / 2) : 0)
+      // Some file systems hand out freed blocks only after their journal is written.
+      await file.sync()
+      return true
+    })
+  }
+
+  /** Brings the file to this size as far as there is room, and leaves what a running merge works with. It never fails. */
+  refill(wantedBytes = this.#wantedBytes): Promise<void> {
+    this.#wantedBytes = wantedBytes
+    return this.#inTurn(() => this.#refill()).catch(() => {})
+  }
+
+  async #refill(): Promise<void> {
+    const { bytes, path } = await this.#file()
+    for (let size = bytes; size < this.#wantedBytes; size += PIECE_BYTES) {
+      if ((await freeBytes(this.#folder)) < WORKING_BYTES + PIECE_BYTES) return
+      await appendFile(path, randomBytes(PIECE_BYTES), { mode: 0o600 })
+    }
+    if (bytes > 2 * this.#wantedBytes) await truncate(path, this.#wantedBytes)
+    if (path.endsWith(DRAWN)) await rename(path, join(this.#folder, WHOLE))
+  }
+
+  async #file(): Promise<{ path: string; bytes: number }> {
+    const path = join(this.#folder, (await isReserveDrawn(this.#folder)) ? DRAWN : WHOLE)
+    const found = await stat(path).catch(() => undefined)
+    return { path, bytes: found?.size ?? 0 }
+  }
+}

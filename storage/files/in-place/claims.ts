@@ -1,0 +1,61 @@
+/**
+ * Decides which chunks the store may hold in the files of one pool. The store has one record for each chunk, however many VMs and
+ * points share that chunk, and a pool can be lost while the rest of the host goes on.
+ *
+ * Invariants:
+ * - A chunk that something outside a pool needs is not moved into that pool. So a clone never takes the chunks of a snapshot with it.
+ * - Before a merge overwrites a chunk that the pool's own points need, and that the store has only in another pool, the chunk is stored.
+ *
+ * The data folder counts as a pool, but its files may hold any chunk, because nothing in the store can be read without that folder.
+ */
+import type { ChunkId } from '../../../protocols/ids.ts'
+import type { ChunkNames } from '../../images/chunk-names.ts'
+import { type CollectionPorts, keepBases } from '../chunks/garbage-collection.ts'
+import { fileOf, type Place } from '../chunks/segment-frame.ts'
+
+/** `own`: the chunks that the VMs of a pool and their points need. `others`: the chunks that everything else needs. */
+export type Needed = { readonly own: ChunkNames; readonly others: ChunkNames }
+
+export class Claims {
+  readonly #store: CollectionPorts
+  readonly #folder: string
+  /** The name of the pool; undefined for the data folder. */
+  readonly #pool: string | undefined
+  readonly #needed: Needed
+
+  /** @param folder The folder of the store's links in the pool (held-files.ts). */
+  static async of(store: CollectionPorts, folder: string, needed: Needed): Promise<Claims> {
+    for (const chunks of [needed.own, needed.others]) await keepBases(store, chunks)
+    return new Claims(store, folder, needed)
+  }
+
+  private constructor(store: CollectionPorts, folder: string, needed: Needed) {
+    this.#store = store
+    this.#folder = folder
+    this.#pool = store.files.mountOf({ folder }).name
+    this.#needed = needed
+  }
+
+  /** Whether the chunk's record may become a reference into the pool. A chunk that cannot be read from the store now always may. */
+  async mayTake(id: ChunkId): Promise<boolean> {
+    if (this.#pool === undefined || !this.#needed.others.has(id)) return true
+    const end = (await this.#store.chains.entriesOf(id))?.at(-1)?.[1]
+    return end === undefined || this.#isInPool(end)
+  }
+
+  /** Whether the pool's own VMs or points need the chunk, and the store reads it from a file of another pool. */
+  async isBorrowed(id: ChunkId): Promise<boolean> {
+    if (!this.#needed.own.has(id)) return false
+    const end = (await this.#store.chains.entriesOf(id, 'also absent'))?.at(-1)?.[1]
+    const file = fileOf(end)
+    if (end === undefined || file === undefined) return false
+    return !this.#isInPool(end) && !this.#store.files.isInDataFolder(file)
+  }
+
+  #isInPool(place: Place): boolean {
+    const { files, segments } = this.#store
+    const file = fileOf(place)
+    if (file !== undefined) return files.folderOf(file) === this.#folder
+    return segments.poolOf(place.segment) === this.#pool
+  }
+}
