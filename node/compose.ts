@@ -136,6 +136,7 @@ export class Node {
       ...shared,
       bugs,
       vms: guests.vms,
+      damage: () => images.retention.damageReport(),
       loadHistory,
       traffic,
     })

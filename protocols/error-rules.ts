@@ -1046,6 +1046,19 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) => `godwit image pull ${f.image}`,
   },
   CHUNK_CORRUPT: { retry: true, exit: 1, say: (f) => `chunk ${f.chunk} from ${f.from} is corrupt` },
+  DISK_DAMAGED: {
+    retry: false,
+    exit: 1,
+    say: (f) => `${f.what} has damaged blocks that no other peer has supplied`,
+    next: () => 'the same command with --skip-damaged, which writes zeros for these blocks and lists them',
+  },
+  SNAPSHOT_DAMAGED: {
+    retry: false,
+    exit: 7,
+    say: (f) =>
+      `snapshot ${f.snapshot} was made, but cannot be restored: a disk of ${f.vm} has damaged blocks`,
+    next: (f) => `godwit vm export ${f.vm} FOLDER --point ${f.snapshot} --skip-damaged`,
+  },
   QUOTA: {
     retry: true,
     exit: 4,

@@ -264,6 +264,8 @@ export type Failure =
   | { code: 'IMAGE_INVALID'; path: string; why: string }
   | { code: 'CHUNK_MISSING'; image: string; chunks: number }
   | { code: 'CHUNK_CORRUPT'; chunk: string; from: string }
+  | { code: 'DISK_DAMAGED'; what: string }
+  | { code: 'SNAPSHOT_DAMAGED'; vm: string; snapshot: string }
   /** `quotaBytes`: null when the disk is full, not the quota. */
   | {
       code: 'QUOTA'

@@ -13,6 +13,7 @@ import type {
   Collection,
   ManifestDraft,
   ManifestStore,
+  Damaged,
   Packed,
   IncompleteManifest,
   Scrub,
@@ -95,6 +96,8 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   readonly #held: Map<ChunkId, Uint8Array>
   readonly #holds = new ChunksInUse()
   #unsynced: ChunkId[] = []
+  /** Chunks that were found damaged. */
+  #lost = new Set<ChunkId>()
   /** The last chunk that was scrubbed. */
   #scrubbed: ChunkId | ''
 
@@ -128,6 +131,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
       if (frame === undefined)
         throw new GodwitError({ code: 'CHUNK_MISSING', image: `with chunk ${id}`, chunks: 1 })
       if (frame !== DAMAGED) return frame
+      this.#lost.add(id)
       this.#held.delete(id)
       throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
     })
@@ -213,12 +217,17 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
         chunks++
         bytes += Math.max(1, frame.length)
         this.#scrubbed = id
-        if (frame === DAMAGED) this.#held.delete(id)
+        if (frame === DAMAGED && this.#held.delete(id)) this.#lost.add(id)
       }
       if (bytes >= bytesMax) return { chunks, bytes, damaged, wrapped: false }
       this.#scrubbed = ''
       return { chunks, bytes, damaged, wrapped: true }
     })
+  }
+
+  damaged(done: Done<Damaged>): void {
+    for (const id of this.#lost) if (this.#held.has(id)) this.#lost.delete(id)
+    this.answer(CHUNK_MS, done, () => ({ chunks: [...this.#lost], lastFoundMs: 0 }))
   }
 
   /** The ids in the store, for checkers. */
@@ -248,7 +257,9 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   /** The same disk in the next life of its host. Nothing is lost without a crash. */
   reopen(): SimChunkStore {
     this.dead = true
-    return new SimChunkStore(this.world, this.name, this.#held, this.#scrubbed)
+    const next = new SimChunkStore(this.world, this.name, this.#held, this.#scrubbed)
+    next.#lost = this.#lost
+    return next
   }
 }
 

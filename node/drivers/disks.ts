@@ -119,7 +119,7 @@ export type ImageData = { readonly image: ImageId; readonly dataBytes: number }
 export type PoolState = {
   readonly name: string
   readonly path: string
-  /** For VMs; 0 once the configuration no longer names it. */
+  /** For VMs; 0 once the configuration no longer names it, and with `shares`. */
   readonly capacityBytes: number
   readonly totalBytes: number
   readonly freeBytes: number
@@ -128,6 +128,8 @@ export type PoolState = {
   /** Also of kept copies and synchronous copies. */
   readonly hasDisks: boolean
   readonly hasChunks: boolean
+  /** It lies on the file system of the pool `with`, whose capacity it uses. `mark`: the file that says so is meant, until that exists. */
+  readonly shares?: { readonly with: string; readonly mark: string }
   /** `why` follows its name: `is missing`. `link` is what an operator deletes to give it up. */
   readonly away?: { readonly why: string; readonly link: string }
 }

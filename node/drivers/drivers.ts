@@ -11,7 +11,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { inOrder } from '../base/tasks.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import type { Disks } from './disks.ts'
+import type { Disks, PoolState } from './disks.ts'
 import type { Capture, Driver, Granted } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
@@ -28,6 +28,11 @@ type NameIn = (spec: VmSpec) => string | undefined
 const LACKS_LENGTH_MAX = 200
 /** Too little for the files of a new VM. */
 const POOL_FULL_BYTES = 16 * 1024 ** 2
+
+function faultOf({ away, freeBytes }: PoolState): { fault?: string } {
+  if (away !== undefined) return { fault: away.why }
+  return freeBytes < POOL_FULL_BYTES ? { fault: 'is full' } : {}
+}
 
 export class Drivers {
   readonly all: readonly Driver[]
@@ -111,15 +116,15 @@ export class Drivers {
       return driver === this.main ? [] : { name, ...(lacks && { lacks }) }
     })
     const main = this.main.abilities?.()
-    const pools = (this.main.disks.pools?.() ?? []).flatMap(
-      ({ away, capacityBytes: bytes, freeBytes, name }) =>
-        bytes === 0 && away === undefined
-          ? []
-          : {
-              name,
-              bytes,
-              ...(away ? { fault: away.why } : freeBytes < POOL_FULL_BYTES && { fault: 'is full' }),
-            },
+    const states = this.main.disks.pools?.() ?? []
+    const pools = states
+      .filter(
+        ({ away, capacityBytes, shares }) =>
+          shares === undefined && (capacityBytes > 0 || away !== undefined),
+      )
+      .map((pool) => ({ name: pool.name, bytes: pool.capacityBytes, ...faultOf(pool) }))
+    const sharedPools = states.flatMap((pool) =>
+      pool.shares ? { name: pool.name, with: pool.shares.with, ...faultOf(pool) } : [],
     )
     const folders = this.all.flatMap((driver) => driver.folders ?? [])
     return (
@@ -128,6 +133,7 @@ export class Drivers {
         ...(folders.length > 0 && { folders }),
         ...(runtimes.length > 0 && { runtimes }),
         ...(pools.length > 0 && { pools }),
+        ...(sharedPools.length > 0 && { sharedPools }),
       }
     )
   }

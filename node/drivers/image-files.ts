@@ -8,6 +8,7 @@ import { type Done, must } from '../../protocols/outcome.ts'
 import type { SourceTerms } from '../../storage/files/import/image-source.ts'
 import { verifyImage } from '../../storage/files/export/export.ts'
 import { exportImage } from '../../storage/files/export/image-stream.ts'
+import { soundBlocksOf } from '../../storage/files/export/skipped-blocks.ts'
 import type { PieceHashes } from '../../migration/gateway/piece-hashes.ts'
 import {
   importImage,
@@ -17,7 +18,7 @@ import {
 } from '../../storage/files/import/ingest.ts'
 import { answer, toPromise } from '../../storage/images/answer-promise.ts'
 import type { BlockLists } from '../../storage/images/block-lists.ts'
-import type { ExportFormat, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'
+import type { ExportFormat, Extent, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 
 type OnProgress = (doneBytes: number, totalBytes: number) => void
@@ -39,10 +40,14 @@ export type ImageFiles = {
     done: Done<Imported>,
     terms?: ImportTerms,
   ): { cancel(): void }
-  /** Writes the disk to a file, or to the standard output of a command. */
+  /** Writes the disk to a file, or to the standard output of a command. With `onSkipped` damaged blocks become zeros, and are passed to it. */
   export(
     manifest: Manifest,
-    to: { readonly path: string; readonly format: ExportFormat },
+    to: {
+      readonly path: string
+      readonly format: ExportFormat
+      readonly onSkipped?: (extent: Extent) => void
+    },
     onProgress: OnProgress,
     done: Done<void>,
   ): { cancel(): void }
@@ -81,7 +86,10 @@ export function imageFiles(
     },
     export(manifest, to, onProgress, done) {
       const abort = new AbortController()
-      const options = { onProgress, signal: abort.signal }
+      const { onSkipped } = to
+      const standIn =
+        onSkipped && ((index: number) => soundBlocksOf({ ...stores, lists }, manifest, index, onSkipped))
+      const options = { onProgress, signal: abort.signal, standIn }
       answer(done, async () => must(await exportImage(manifest, stores.chunks, to, options)))
       return { cancel: () => abort.abort(new GodwitError({ code: 'CANCELLED', what: 'the export' })) }
     },

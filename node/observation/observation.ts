@@ -92,6 +92,7 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
+  readonly damage: () => Sample['damage']
   readonly jobs: { list(): JobView[] }
   readonly vms: Vms
   readonly traffic: Pick<SiteTraffic, 'report'>

@@ -10,7 +10,14 @@ import {
   SAMPLE_JOBS_MAX,
   SAMPLE_VMS_MAX,
 } from '../../protocols/limits.ts'
-import type { Digest, FailedCheck, PoolFault, Sample } from '../../protocols/telemetry/messages.ts'
+import type {
+  Digest,
+  FailedCheck,
+  PoolFault,
+  Sample,
+  StoreDamage,
+  UnmountedPool,
+} from '../../protocols/telemetry/messages.ts'
 import type { PoolState } from '../drivers/disks.ts'
 import { shortened } from '../base/text.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
@@ -44,6 +51,7 @@ export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 type Sampled = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
+  readonly damage: () => StoreDamage | undefined
   readonly loadHistory: Pick<LoadHistory, 'disk'>
   readonly jobs: { list(): JobView[] }
   readonly traffic: Pick<SiteTraffic, 'report'>
@@ -57,7 +65,7 @@ export function ownSample(
     drivers,
     routers,
   }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
-  { agreement: { site }, bugs, loadHistory, jobs, traffic, vms }: Sampled,
+  { agreement: { site }, bugs, damage, loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
   header: Header,
@@ -84,6 +92,8 @@ export function ownSample(
     ...withBug(bugs.mark()),
     ...withUnknownFolder(drivers.disks.unknownFolder?.()),
     ...withPoolFault(poolFaultOf(drivers, vms)),
+    ...withUnmountedPool(unmountedPoolOf(drivers)),
+    ...withDamage(damage()),
     ...withFailedChecks(host.failedChecks?.()),
     ...measured,
     ...(abilities && { abilities }),
@@ -127,6 +137,18 @@ export const withUnknownFolder = (folder: string | undefined): { unknownDisksFol
 
 export const withPoolFault = (poolFault: PoolFault | undefined): { poolFault?: PoolFault } =>
   poolFault === undefined ? {} : { poolFault }
+
+export const withUnmountedPool = (
+  unmountedPool: UnmountedPool | undefined,
+): { unmountedPool?: UnmountedPool } => (unmountedPool === undefined ? {} : { unmountedPool })
+
+export function unmountedPoolOf({ disks }: Pick<Drivers, 'disks'>): UnmountedPool | undefined {
+  const pool = disks.pools?.().find(({ away, shares }) => away === undefined && Boolean(shares?.mark))
+  return pool?.shares && { pool: pool.name, path: pool.path, ...pool.shares }
+}
+
+export const withDamage = (damage: StoreDamage | undefined): { damage?: StoreDamage } =>
+  damage === undefined ? {} : { damage }
 
 export const withFailedChecks = (failedChecks: FailedCheck[] = []): { failedChecks?: FailedCheck[] } =>
   failedChecks.length === 0 ? {} : { failedChecks }
@@ -203,6 +225,8 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.routerFault?.network,
     it.unknownDisksFolder,
     ...(it.poolFault === undefined ? [] : [it.poolFault.pool, it.poolFault.link]),
+    ...(it.unmountedPool === undefined ? [] : [it.unmountedPool.pool]),
+    ...(it.damage === undefined ? [] : [it.damage.vms, it.damage.others, it.damage.points[0]]),
     diskAlarms(it, site.wallMs ?? 0),
     ...(it.failedChecks ?? []),
   ])
@@ -244,6 +268,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
     abilities,
     alerts,
     bug,
+    damage,
     failedChecks,
     unknownDisksFolder,
     version,
@@ -255,6 +280,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
         abilities?.deviceFaults,
         alerts,
         bug?.kind,
+        damage?.vms,
         failedChecks,
         unknownDisksFolder,
         version,
@@ -360,6 +386,8 @@ export function ownDigest(
           ...withBug(sample.bug),
           ...withUnknownFolder(sample.unknownDisksFolder),
           ...withPoolFault(sample.poolFault),
+          ...withUnmountedPool(sample.unmountedPool),
+          ...withDamage(sample.damage),
           ...withFailedChecks(sample.failedChecks),
         }),
       }

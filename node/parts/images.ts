@@ -142,6 +142,8 @@ export class Images {
           vms,
           pointUsers: (image) => points.holdings.usersOf(image),
           pointsWith: (image) => points.holdings.describeUsers(image),
+          points: () =>
+            points.holdings.vms().flatMap((vm) => points.holdings.of(vm).map(({ point }) => point)),
           outgrown: (vm) => deps.guests().outgrown(vm),
           imagesOfVms: (isWanted) => deps.guests().imagesOfVms(isWanted),
         }
@@ -157,6 +159,7 @@ export class Images {
   }
 
   start(): void {
+    this.retention.start()
     this.#listing?.start()
     this.publications.start()
   }

@@ -11,28 +11,35 @@ import type { Host, PlaceRequest } from './request.ts'
 export function whyNoPool(host: Host, request: PlaceRequest): Words | undefined {
   const { capacity, committed, id, logs, published, vms } = host
   if (published === undefined || request.spec === undefined) return undefined
-  const pools = published.abilities?.pools ?? []
+  const { pools = [], sharedPools = [] } = published.abilities ?? {}
+  const all = [...pools, ...sharedPools]
+  /** The pool whose capacity a VM with this pool takes; undefined for the data folder. */
+  const roomOf = (named: string | undefined): (typeof pools)[number] | undefined => {
+    const counted = sharedPools.find(({ name }) => name === named)?.with ?? named
+    return pools.find(({ name }) => name === counted)
+  }
   const [wanted, own] = [poolIn({ spec: request.spec }), logs?.site.vms[request.id ?? '']]
   const stays = own?.host === id && poolIn(own) === wanted
-  const pool = pools.find(({ name }) => name === wanted)
+  const pool = all.find(({ name }) => name === wanted)
   if (wanted !== undefined && pool === undefined && (request.isNew === true || (own?.host === id && !stays)))
-    return `has no pool ${wanted}${pools.length === 0 ? '' : `, only ${pools.map(({ name }) => name).join(', ')}`}`
-  if (pools.length === 0 || (stays && request.diskBytes <= demandOf(own).diskBytes)) return undefined
+    return `has no pool ${wanted}${all.length === 0 ? '' : `, only ${all.map(({ name }) => name).join(', ')}`}`
+  if (all.length === 0 || (stays && request.diskBytes <= demandOf(own).diskBytes)) return undefined
   if (pool?.fault !== undefined) return `its pool ${pool.name} ${pool.fault}`
   const copies = Object.values(logs?.site.vms ?? {}).filter(
     (vm) => standbyOf(vm) === id && vm.id !== request.id,
   )
-  const beside = [...vms, ...copies].filter((vm) => pools.find(({ name }) => name === poolIn(vm)) === pool)
+  const room = roomOf(wanted)
+  const beside = [...vms, ...copies].filter((vm) => roomOf(poolIn(vm)) === room)
   const why = CAPACITY.disk(
     {
       ...host,
       capacity: {
         ...capacity,
-        diskBytes: pool?.bytes ?? pools.reduce((rest, { bytes }) => rest - bytes, capacity.diskBytes),
+        diskBytes: room?.bytes ?? pools.reduce((rest, { bytes }) => rest - bytes, capacity.diskBytes),
       },
       committed: { ...committed, diskBytes: beside.reduce((sum, vm) => sum + demandOf(vm).diskBytes, 0) },
     },
     request,
   )
-  return why && `${spelled(why)} in ${pool === undefined ? 'its data folder' : `pool ${pool.name}`}`
+  return why && `${spelled(why)} in ${room === undefined ? 'its data folder' : `pool ${room.name}`}`
 }

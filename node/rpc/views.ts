@@ -78,6 +78,20 @@ export const peerView = z.object({
     .object({ pool: z.string(), path: z.string(), why: z.string(), stops: z.string(), link: z.string() })
     .optional()
     .describe('a pool that is missing, hangs or is nearly full, and the VMs that it stops'),
+  unmountedPool: z
+    .object({ pool: z.string(), path: z.string(), with: z.string(), mark: z.string() })
+    .optional()
+    .describe('a pool on the file system of another one, and the file that would say that this is meant'),
+  damage: z
+    .object({
+      vms: z.array(z.string()),
+      vmsTotal: z.number(),
+      points: z.array(z.object({ vm: z.string(), point: z.string() })),
+      pointsTotal: z.number(),
+      others: z.array(z.string()),
+    })
+    .optional()
+    .describe('the first VMs, recovery points and images that need data which its disk has damaged'),
   failedChecks: z
     .array(z.object({ name: z.string(), state: z.string(), why: z.string() }))
     .optional()

@@ -9,6 +9,7 @@
 import { codec } from '../codec.ts'
 import { name, peerId, siteId, vmId } from '../ids.ts'
 import {
+  DAMAGE_NAMES_MAX,
   DIGEST_VERSIONS_MAX,
   DIGEST_VMS_MAX,
   FLEETS_MAX,
@@ -88,6 +89,10 @@ const abilities = record({
   pools: optional(
     looseList(record({ name: text(32), bytes: counter, fault: optional(clipped(200)) }), 2 * HOST_POOLS_MAX),
   ),
+  /** Pools that use the capacity of the pool `with`. Earlier versions do not see them, and so count their VMs in the data folder. */
+  sharedPools: optional(
+    looseList(record({ name: text(32), with: text(32), fault: optional(clipped(200)) }), HOST_POOLS_MAX),
+  ),
   /** The names of its folders that containers may mount. */
   folders: optional(looseList(text(32), HOST_FOLDERS_MAX)),
 })
@@ -105,6 +110,18 @@ const poolFault = record({
   why: clipped(200),
   stops: clipped(400),
   link: clipped(400),
+})
+
+/** The first of a host's pools that lies on the file system of the pool `with`, until an operator makes the file `mark`. */
+const unmountedPool = record({ pool: text(32), path: clipped(400), with: text(32), mark: clipped(400) })
+
+/** What needs chunks that the host's disk has damaged. `point`: the name of a snapshot, or else the id. `others`: images and the like. */
+const damage = record({
+  vms: looseList(name, DAMAGE_NAMES_MAX),
+  vmsTotal: counter,
+  points: looseList(record({ vm: name, point: clipped(128) }), DAMAGE_NAMES_MAX),
+  pointsTotal: counter,
+  others: looseList(clipped(160), DAMAGE_NAMES_MAX),
 })
 
 /** One of a host's `hostChecks`, with the first line of its output. `unknown`: the program could not tell. */
@@ -262,6 +279,8 @@ export const sample = codec(
     routerFault: optional(routerFault),
     unknownDisksFolder: optional(unknownDisksFolder),
     poolFault: optional(poolFault),
+    unmountedPool: optional(unmountedPool),
+    damage: optional(damage),
     failedChecks: optional(failedChecks),
     bug: optional(bug),
     ...measured,
@@ -321,6 +340,8 @@ const digestedHost = record({
   routerFault: optional(routerFault),
   unknownDisksFolder: optional(unknownDisksFolder),
   poolFault: optional(poolFault),
+  unmountedPool: optional(unmountedPool),
+  damage: optional(damage),
   failedChecks: optional(failedChecks),
   bug: optional(bug),
 })
@@ -375,4 +396,6 @@ export type Abilities = Of<typeof abilities>
 export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
 export type PoolFault = Of<typeof poolFault>
+export type UnmountedPool = Of<typeof unmountedPool>
+export type StoreDamage = Of<typeof damage>
 export type FailedCheck = Of<typeof failedCheck>

@@ -54,6 +54,8 @@ export type ChunkStore = {
    * chunk. Removes chunks that changed on disk. One call at a time.
    */
   scrub(scrub: Scrub, done: Done<Scrubbed>): void
+  /** The chunks that the disk has damaged and that are not whole again, whichever call has found them, also before a restart. */
+  damaged?(done: Done<Damaged>): void
   /** What a new chunk may be a patch on, instead of `like` in its `Packed`: it then need not be compressed whole. Call it under a hold. */
   baseOf?(like: ChunkId, done: Done<NewBase | undefined>): void
   /** For each pair, a patch from its second chunk to its first, if the store has that without reading either. */
@@ -61,6 +63,9 @@ export type ChunkStore = {
   /** Until this is first true the store writes only whole frames, which earlier versions read. */
   linkWhile?(isAllowed: () => boolean): void
 }
+
+/** `lastFoundMs`: when the newest of them was found, by the wall clock. */
+export type Damaged = { readonly chunks: readonly ChunkId[]; readonly lastFoundMs: number }
 
 export type Packed = {
   readonly id: ChunkId

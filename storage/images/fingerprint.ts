@@ -10,6 +10,7 @@
  */
 import { hash } from 'node:crypto'
 import { isZeros } from '../zeros.ts'
+import type { Extent } from './image-reader.ts'
 
 /** File systems align to 4 KiB, so a file at another place is shifted by a multiple of it. */
 export const BLOCK_BYTES = 4_096
@@ -17,6 +18,15 @@ export const FINGERPRINT_BYTES = 6
 
 /** Number of blocks in `bytes` bytes; the last one may be short. */
 export const blockCount = (bytes: number): number => Math.ceil(bytes / BLOCK_BYTES)
+
+/** The numbers of the blocks that these extents touch. */
+export function blocksIn(extents: readonly Extent[]): number[] {
+  const blocks = new Set<number>()
+  for (const { length, start } of extents)
+    for (let block = Math.floor(start / BLOCK_BYTES); block < blockCount(start + length); block++)
+      blocks.add(block)
+  return [...blocks]
+}
 
 /** Computes the fingerprint of each block. On the calling thread: 0.7 ms for each MiB that is not zeros. */
 export function fingerprintsOf(content: Uint8Array): Uint8Array {

@@ -35,11 +35,12 @@ export function markChunks(
   eachImage(manifests, mark, (outcome) => done(outcome.ok ? (damage ?? ok(marked)) : outcome), without)
 }
 
-/** Images that contain one of these chunks. Skips manifests that are damaged. */
+/** Images that contain one of these chunks. Skips manifests that are damaged, and the images in `without`. */
 export function imagesWith(
   chunks: ChunkNames,
   manifests: ManifestStore,
   done: Done<Pick<Manifest, 'image' | 'bytes'>[]>,
+  without?: ReadonlySet<ImageId>,
 ): void {
   const found: Pick<Manifest, 'image' | 'bytes'>[] = []
   /** Only parts without such a chunk: the walk ends at the first other one. */
@@ -59,7 +60,7 @@ export function imagesWith(
     }
     manifests.walk(image, take, walked, seen)
   }
-  eachImage(manifests, check, (outcome) => done(outcome.ok ? ok(found) : outcome))
+  eachImage(manifests, check, (outcome) => done(outcome.ok ? ok(found) : outcome), without)
 }
 
 /** Also images that are stored meanwhile: one may have taken over the chunks of an image that is deleted before its turn. */

@@ -56,7 +56,7 @@ export function patchTo(
 /** One patch that does what these do one after the other; undefined if more than half of the blocks change. */
 export function joinedPatches(patches: readonly Uint8Array[], chunkBytes: number): Uint8Array | undefined {
   const [content, changed] = [Buffer.alloc(chunkBytes), new Set<number>()]
-  if (!patches.every((frame) => apply(frame, content, (at) => changed.add(at)))) return undefined
+  if (!patches.every((frame) => applyPatch(frame, content, (at) => changed.add(at)))) return undefined
   return patchOf(content, (at) => changed.has(at), chunkBytes / 2)
 }
 
@@ -99,11 +99,11 @@ export function rebuilt(id: ChunkId, chain: Chain): Uint8Array | undefined {
 
 function applied([whole, ...patches]: Chain): Buffer | undefined {
   const content = whole && unpacked(whole, CHUNK_BYTES + 64)
-  return content && patches.every((frame) => apply(frame, content)) ? content : undefined
+  return content && patches.every((frame) => applyPatch(frame, content)) ? content : undefined
 }
 
 /** @returns Whether it is a patch. */
-function apply(frame: Uint8Array, content: Buffer, onBlock?: (at: number) => void): boolean {
+export function applyPatch(frame: Uint8Array, content: Buffer, onBlock?: (at: number) => void): boolean {
   const patch = unpacked(frame, 4 * BLOCK_BYTES)
   if (patch === undefined) return false
   let from = bitsBytes(content)

@@ -11,14 +11,18 @@ import type { Extent } from '../images/image-reader.ts'
 import { ParserInput } from './parser-input.ts'
 import { type AgreedTerms, negotiate, type ExportTerms } from './negotiation.ts'
 import { addRequest, replies, type Request, type Run, type Transmission } from './replies.ts'
-import { COMMAND, nbdFault, type Parser, requestFrame } from './wire.ts'
+import { COMMAND, DONT_FRAGMENT, nbdFault, type Parser, requestFrame } from './wire.ts'
 
 export type NbdExport = {
   readonly bytes: number
   /** Whether the server provides a context that was requested. */
   has(context: string): boolean
-  /** Fills `into` with the disk's content from `position` on. The caller must not use the buffer meanwhile. */
-  read(position: number, into: Uint8Array): Promise<void>
+  /**
+   * Fills `into` with the disk's content from `position` on. The caller must not use the buffer meanwhile.
+   *
+   * @param isUnfragmented Only for QEMU, which then sends holes as data. It answers a bad sector with an error then, and otherwise hangs up.
+   */
+  read(position: number, into: Uint8Array, isUnfragmented?: boolean): Promise<void>
   /** Writes `content` from `position` on, without an order among writes that are not awaited. It is on disk after `flush`. */
   write(position: number, content: Uint8Array): Promise<void>
   flush(): Promise<void>
@@ -80,8 +84,14 @@ function operations(connection: Connection, at: string): Omit<NbdExport, 'bytes'
   }
   return {
     has,
-    read: (position, into) =>
-      inParts(position, into, (part, at, done) => ({ kind: 'read', position: at, into: part, done })),
+    read: (position, into, isUnfragmented = false) =>
+      inParts(position, into, (part, at, done) => ({
+        kind: 'read',
+        position: at,
+        into: part,
+        isUnfragmented,
+        done,
+      })),
     write: (position, content) =>
       inParts(position, content, (part, at, done) => ({ kind: 'write', position: at, content: part, done })),
     flush: () => toPromise<void>((done) => connection.request({ kind: 'flush', done })),
@@ -213,7 +223,9 @@ class Connection {
       if (this.#failure === undefined) this.#pump()
     }
     addRequest(this.#pending, cookie, callFirst(request, answered))
-    this.#socket.write(requestFrame(COMMANDS[request.kind], cookie, position, length))
+    const flags =
+      request.kind === 'read' && request.isUnfragmented && this.agreed.structured ? DONT_FRAGMENT : 0
+    this.#socket.write(requestFrame(COMMANDS[request.kind], cookie, position, length, flags))
     if (request.kind === 'write') this.#socket.write(request.content)
   }
 

@@ -18,6 +18,7 @@ type ReadRequest = {
   readonly position: number
   /** Filled by the answer; the caller must not use it until `done`. */
   readonly into: Uint8Array
+  readonly isUnfragmented?: boolean
   readonly done: Done<void>
 }
 type StatusRequest = {

@@ -2,11 +2,17 @@
  * Numbers and frames of the NBD protocol, as far as Godwit needs them (github.com/NetworkBlockDevice/nbd,
  * doc/proto.md; with its names). All integers are big-endian.
  */
-import { GodwitError } from '../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
 
 /** The server broke the protocol, or refused a request. `at` names the export to the operator. */
 export const nbdFault = (at: string, why: string): GodwitError =>
   new GodwitError({ code: 'IO', path: at, why: `NBD: ${why}`.slice(0, 300) })
+
+/** Whether the server has answered a request with EIO, which is 5 in the protocol. The connection is still usable then. */
+export function isReadError(error: unknown): boolean {
+  const failure = failureOf(error)
+  return failure.code === 'IO' && /^NBD: error 5\b/.test(failure.why)
+}
 
 /**
  * A parser yields buffers, which are filled from the stream one after the other, and throws an `nbdFault` for invalid
@@ -82,12 +88,21 @@ export const CHUNK = {
   ERROR_OFFSET: 0x8002,
 } as const
 
+/** Flag of a READ: the answer is to be one chunk. */
+export const DONT_FRAGMENT = 4
 /** Flag of `base:allocation`: the range reads as zeros. */
 export const STATE_ZERO = 2
 
-export function requestFrame(command: number, cookie: bigint, position: number, length: number): Buffer {
+export function requestFrame(
+  command: number,
+  cookie: bigint,
+  position: number,
+  length: number,
+  flags = 0,
+): Buffer {
   const frame = Buffer.alloc(28)
   frame.writeUInt32BE(REQUEST_MAGIC, 0)
+  frame.writeUInt16BE(flags, 4)
   frame.writeUInt16BE(command, 6)
   frame.writeBigUInt64BE(cookie, 8)
   frame.writeBigUInt64BE(BigInt(position), 16)

@@ -7,6 +7,7 @@ import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { agreed, YES } from '../input/confirmation.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
+import { EXIT_PARTIAL, SKIP_DAMAGED, skipParams } from '../output/skipped-text.ts'
 import type { Session } from '../session.ts'
 import { remoteOf } from '../socket-path.ts'
 import { withInput, withOutput } from '../standard-streams.ts'
@@ -134,6 +135,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
         otherwise: 'raw',
       },
       { ...YES, summary: 'replace an existing file without a question' },
+      SKIP_DAMAGED,
       DETACH,
     ],
     examples: [
@@ -213,16 +215,23 @@ const lacksProxy = ({ io }: Session, error: unknown): boolean =>
 
 async function exportImage(session: Session): Promise<number> {
   const typed = session.word('path')
-  const params = { name: session.word('image'), format: session.text('format') ?? 'raw' }
-  if (typed === '-')
-    return withOutput(session, (path) =>
-      start(session, 'image.export', { ...params, path }, 'standard output'),
-    )
+  const params = {
+    name: session.word('image'),
+    format: session.text('format') ?? 'raw',
+    ...skipParams(session),
+  }
+  let isPartial = false
+  // An export that has skipped blocks is complete as a file, so its last bytes are waited for as after a success.
+  const write = async (path: string, needs?: Needs): Promise<number> => {
+    const exit = await start(session, 'image.export', { ...params, path }, needs)
+    isPartial = exit === EXIT_PARTIAL
+    return isPartial ? 0 : exit
+  }
+  const withSkipped = (exit: number): number => (isPartial ? EXIT_PARTIAL : exit)
+  if (typed === '-') return withSkipped(await withOutput(session, (path) => write(path, 'standard output')))
   const path = resolve(session.io.cwd, typed)
   if (existsSync(path) && !(await agreed(session, `Replace ${typed}?`))) return 1
-  return writtenByPeer(session, path, (way, needs) =>
-    start(session, 'image.export', { ...params, path: way }, needs),
-  )
+  return withSkipped(await writtenByPeer(session, path, write))
 }
 
 /** Lists such as SHA256SUMS have the digits alone. */

@@ -8,6 +8,8 @@ import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd, summary } from '../waits/job.ts'
 import type { Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
+import { skippedIn } from '../../rpc/skipped-parts.ts'
+import { EXIT_PARTIAL, warnOfSkipped } from '../output/skipped-text.ts'
 import { tellChoice } from '../output/choice-text.ts'
 
 const JOB = {
@@ -183,8 +185,10 @@ export async function finish(
 ): Promise<number> {
   const end = await follow(session, id, { ...terms, needsCommand: needs !== undefined })
   if ('exit' in end) return end.exit
+  const damaged = skippedIn(end.job)
   if (needs === 'standard output') session.note(summary(end.job).trimEnd())
   else if (session.isText) session.io.out(summary(end.job))
-  else await session.showItem('job', end.job)
-  return 0
+  else await session.showItem('job', { ...end.job, ...(damaged.length > 0 && { damaged }) })
+  warnOfSkipped(session, damaged)
+  return damaged.length > 0 ? EXIT_PARTIAL : 0
 }

@@ -17,6 +17,8 @@ import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
+import { EXIT_PARTIAL, SKIP_DAMAGED, skipParams, warnOfSkipped } from '../output/skipped-text.ts'
+import { type SkippedPart, skippedIn } from '../../rpc/skipped-parts.ts'
 import { exitOf, type JobEnd } from '../waits/job.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
@@ -51,10 +53,12 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
         otherwise: 'qcow2',
       },
       ...CHOICE_OPTIONS,
+      SKIP_DAMAGED,
     ],
     examples: [
       ['vm export web ./web', 'as it is now'],
       ['vm export web ./web --at 10:42 --format raw', 'as it was then'],
+      ['vm export web ./web --skip-damaged', 'from a disk with a bad sector'],
     ],
     timeout: JOB_TIMEOUT,
     run: exportVm,
@@ -135,8 +139,9 @@ async function exportVm(session: Session): Promise<number> {
   } catch (error) {
     throw inFolder(error, folder)
   } finally {
-    if (exit !== 0) await removeFiles(folder, files)
-    if (exit !== 0 && isNew) await rmdir(folder).catch(() => {})
+    const isWritten = exit === 0 || exit === EXIT_PARTIAL
+    if (!isWritten) await removeFiles(folder, files)
+    if (!isWritten && isNew) await rmdir(folder).catch(() => {})
   }
 }
 
@@ -172,11 +177,21 @@ async function writeFiles(
   const contents = await session.get('point.contents', of)
   const spec = JSON.parse(contents.spec) as VmSpec
   const disks = []
+  const damaged: (SkippedPart & { disk: number })[] = []
   for (const [index, { media, slot }] of withSlots(spec).entries()) {
     const format = media === 'cdrom' ? 'raw' : (session.text('format') ?? 'qcow2')
     const image = `disk${slot}.${media === 'cdrom' ? 'iso' : format}`
-    const write = (path: string): Promise<number> =>
-      runStep(session, 'point.export', { ...of, slot, path, format }).then(exitOf)
+    const write = async (path: string): Promise<number> => {
+      const end = await runStep(session, 'point.export', {
+        ...of,
+        slot,
+        path,
+        format,
+        ...skipParams(session),
+      })
+      if ('job' in end) damaged.push(...skippedIn(end.job).map((part) => ({ disk: slot ?? index, ...part })))
+      return exitOf(end)
+    }
     const exit = await writtenByPeer(session, place(image), write, PRIVATE.file)
     if (exit !== 0) return exit
     const { image: _, ...rest } = spec.disks[index] ?? {}
@@ -197,8 +212,13 @@ async function writeFiles(
   const path = place(SPEC_FILE)
   await onFile(path, () => writeWhole(path, (file) => file.writeFile(text), PRIVATE.file))
   if (session.isText) session.io.out(`exported ${spec.name} to ${session.word('folder')}\n`)
-  else await session.show('point', shown)
-  return 0
+  else
+    await session.show('point', {
+      ...shown,
+      value: { ...shown.value, ...(damaged.length > 0 && { damaged }) },
+    })
+  warnOfSkipped(session, damaged)
+  return damaged.length > 0 ? EXIT_PARTIAL : 0
 }
 
 async function importVm(session: Session): Promise<number> {

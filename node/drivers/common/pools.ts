@@ -4,6 +4,7 @@
  *
  *   pools/<name>         a symbolic link to that folder. Without it the peer begins a new one
  *   pools/<name>.json    its size and what it holds, for the time that it is away
+ *   pools/<name>.shared  made by an operator: the pool is meant to lie on the file system of the data folder, or of another pool
  *
  *   away ──a look succeeds: read it, once──▶ present ──its folder is gone, or a look fails or takes HANG_MS──▶ away
  *
@@ -15,9 +16,11 @@ import { mkdir, open, readdir, readlink, rename, rm, statfs, symlink } from 'nod
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { DEFAULT_POOL, POOL_COVERED } from '../../../protocols/pools.ts'
 import { exists, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
 import type { Mount } from '../../../storage/files/system/mount.ts'
 import type { PoolState } from '../disks.ts'
+import { fileSystemOf } from './file-system.ts'
 import { readJson } from './host-files.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
 
@@ -27,7 +30,14 @@ const TIMES = { lookMs: 10_000, hangMs: 30_000, startMs: 10_000 }
 const READS_MAX = 8
 const READ_TURN_MS = 24 * 3_600_000
 
-const recordSchema = z.object({ totalBytes: z.number(), contents: z.array(z.string()) })
+const recordSchema = z.object({
+  totalBytes: z.number(),
+  contents: z.array(z.string()),
+  /** The pool on whose file system it lies, or empty. Absent in the records of version 0.2.0, like the next. */
+  sharesWith: z.string().optional(),
+  hasChunks: z.boolean().optional(),
+})
+type PoolRecord = z.infer<typeof recordSchema>
 
 export type Room = { readonly totalBytes: number; readonly freeBytes: number }
 
@@ -50,7 +60,8 @@ export async function openPools({
   if (Object.keys(paths).length > 0) await mkdir(records, { recursive: true, mode: 0o700 })
   const found = await readdir(records).catch((): string[] => [])
   const names = new Set([...Object.keys(paths), ...found.filter((name) => !name.includes('.'))])
-  const opened = [...names].map(async (name) => {
+  const fileSystems = new Map([[DEFAULT_POOL, names.size === 0 ? undefined : await fileSystemOf(dataDir)]])
+  const read = [...names].map(async (name) => {
     const link = join(records, name)
     const known = await readlink(link).catch(() => undefined)
     const record = known === undefined ? undefined : await readJson(`${link}.json`, recordSchema)
@@ -58,10 +69,15 @@ export async function openPools({
     const path = isNamed ? (paths[name] as string) : dirname(known ?? '')
     const folder = join(path, basename(known ?? `godwit-${randomBytes(6).toString('hex')}`))
     const capacity = Object.hasOwn(capacitiesGiB, name) ? (capacitiesGiB[name] ?? 0) * 1024 ** 3 : undefined
-    const terms = { name, link, folder, known, times, capacity, isNamed }
-    return new Pool(terms, record)
+    return { terms: { name, link, folder, known, times, capacity, isNamed, fileSystems }, record }
   })
-  const pools = await Promise.all(opened)
+  const all = await Promise.all(read)
+  // Of two pools on one file system, the one that had it first counts its room.
+  const isSettled = (record: PoolRecord | undefined): number =>
+    Number(record !== undefined && !record.sharesWith)
+  for (const { terms } of all.toSorted((a, b) => isSettled(b.record) - isSettled(a.record)))
+    if (terms.isNamed) fileSystems.set(terms.name, undefined)
+  const pools = all.map(({ record, terms }) => new Pool(terms, record))
   await Promise.all(pools.map((pool) => pool.watch()))
   return pools
 }
@@ -76,6 +92,8 @@ type Terms = {
   readonly capacity: number | undefined
   /** By the configuration. */
   readonly isNamed: boolean
+  /** Shared by all pools: the file system of each at its last look. The first pool on a file system counts its room. */
+  readonly fileSystems: Map<string, string | undefined>
 }
 
 export class Pool implements Mount {
@@ -94,14 +112,20 @@ export class Pool implements Mount {
   #looking: Promise<void> | undefined
   #isMeasuring = false
   #hasChunks = false
+  /** As it was when this peer started. */
+  readonly #atStart: PoolRecord | undefined
+  /** Whether an operator has said that it may share a file system. */
+  #mayShare = false
+  #hasLooked = false
   /** Reads its disks. Others take it for away until then. */
   #load: (() => Promise<void>) | undefined
 
-  constructor(terms: Terms, record: z.infer<typeof recordSchema> | undefined) {
+  constructor(terms: Terms, record: PoolRecord | undefined) {
     this.name = terms.name
     this.folder = terms.folder
     this.contents = record?.contents ?? []
     this.#terms = terms
+    this.#atStart = record
     this.#room = { totalBytes: record?.totalBytes ?? 0, freeBytes: 0 }
   }
 
@@ -189,22 +213,44 @@ export class Pool implements Mount {
     if (!isNamed && this.contents.length === 0 && !this.#hasChunks) return undefined
     const vms = this.contents.flatMap((path) => /^vms\/(.+)/.exec(path)?.[1] ?? [])
     const away = this.isAway && { away: { why: this.#fault ?? 'is being read', link } }
+    const other = this.#sharesWith()
+    // An operator who has also given it a capacity has divided the file system.
+    const isCounted = other === '' || (this.#mayShare && this.#terms.capacity !== undefined)
+    const shares = !isCounted && { shares: { with: other, mark: this.#mayShare ? '' : `${link}.shared` } }
     const used = { vms, hasDisks: this.contents.length > 0, hasChunks: this.#hasChunks }
     return {
       name: this.name,
       path: dirname(this.folder),
-      capacityBytes: isNamed ? capacity : 0,
+      capacityBytes: isNamed && isCounted ? capacity : 0,
       ...this.#room,
       ...used,
       ...away,
+      ...shares,
     }
+  }
+
+  /** The name of the pool that counts the room of its file system; empty if it does so itself. */
+  #sharesWith(): string {
+    const { fileSystems, isNamed, name } = this.#terms
+    const own = fileSystems.get(name)
+    if (own === undefined) return isNamed ? (this.#atStart?.sharesWith ?? '') : ''
+    const first = fileSystems.keys().find((each) => fileSystems.get(each) === own)
+    return first === name ? '' : (first ?? '')
   }
 
   /** Synced. */
   record(contents: readonly string[]): Promise<void> {
     this.contents = [...new Set(contents)].toSorted()
     return this.#recording(async () => {
-      const text = JSON.stringify({ totalBytes: this.#room.totalBytes, contents: this.contents })
+      // Until its first look it is not known whether a pool of version 0.2.0 shares a file system.
+      const sharesWith = this.#hasLooked ? this.#sharesWith() : this.#atStart?.sharesWith
+      const hasChunks = this.#hasChunks || this.#atStart?.hasChunks
+      const text = JSON.stringify({
+        totalBytes: this.#room.totalBytes,
+        contents: this.contents,
+        sharesWith,
+        hasChunks,
+      })
       if (text !== this.#recorded)
         await writeWhole(`${this.#terms.link}.json`, (file) => file.writeFile(text), 0o600)
       this.#recorded = text
@@ -234,9 +280,10 @@ export class Pool implements Mount {
 
   #look(): Promise<void> {
     return (this.#looking ??= this.#probeAndLoad()
-      .catch(({ code, message }: NodeJS.ErrnoException) =>
-        this.#fail(code === 'ENOENT' ? 'is missing' : `fails: ${message}`),
-      )
+      .catch(async ({ code, message }: NodeJS.ErrnoException) => {
+        if (code !== 'ENOENT') return this.#fail(`fails: ${message}`)
+        return this.#fail((await this.#isCovered()) ? POOL_COVERED : 'is missing')
+      })
       .finally(() => (this.#looking = undefined)))
   }
 
@@ -252,12 +299,13 @@ export class Pool implements Mount {
 
   async #probe(): Promise<void> {
     const { folder, known, link } = this.#terms
-    if (known === undefined && !(await exists(folder))) {
+    if ((known === undefined || (await this.#mayBeginAgain())) && !(await exists(folder))) {
       await mkdir(folder, { mode: 0o700 })
       await syncFolder(dirname(folder))
     }
     await this.#measure()
     await writeProbe(join(folder, 'probe'))
+    await this.#lookAtFileSystem()
     if (known === folder) return
     await this.record(this.contents)
     await rm(`${link}.new`, { force: true })
@@ -265,6 +313,31 @@ export class Pool implements Mount {
     await rename(`${link}.new`, link)
     await syncFolder(dirname(link))
     this.#terms.known = folder
+  }
+
+  async #lookAtFileSystem(): Promise<void> {
+    const { capacity, fileSystems, isNamed, link, name } = this.#terms
+    if (isNamed) fileSystems.set(name, await fileSystemOf(this.folder))
+    // With version 0.2.0 a capacity of its own was the way to divide a file system.
+    const isEarlier = this.#atStart !== undefined && this.#atStart.sharesWith === undefined
+    if (!this.#hasLooked && isEarlier && capacity !== undefined && this.#sharesWith() !== '')
+      await writeWhole(`${link}.shared`, async () => {}, 0o600)
+    this.#mayShare = await exists(`${link}.shared`)
+    this.#hasLooked = true
+  }
+
+  /** Whether it lay on the file system of another pool, and a different one is now mounted over its folder. */
+  async #isCovered(): Promise<boolean> {
+    const before = this.#terms.fileSystems.get(this.#sharesWith())
+    if (before === undefined) return false
+    const now = await fileSystemOf(dirname(this.folder)).catch(() => undefined)
+    return now !== undefined && now !== before
+  }
+
+  /** A covered pool that holds nothing gets a folder on the disk that was meant. Its disks are read once, so only a start can do that. */
+  async #mayBeginAgain(): Promise<boolean> {
+    const isEmpty = this.contents.length === 0 && this.#atStart?.hasChunks !== true
+    return !this.#hasLooked && isEmpty && this.#isCovered()
   }
 
   async #measure(): Promise<void> {

@@ -1,21 +1,21 @@
 /** Jobs that need a whole image on this peer: `image export`, `image verify`, and `image publish` (publish.ts). */
 import type { Cost } from '../../../protocols/move/messages.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { cancellable, type Routine } from '../../base/routine.ts'
 import type { BadChunks } from '../../drivers/image-files.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
+import { exportImage, progressOf } from './export-image.ts'
 import { findImage } from './catalog.ts'
 import { readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const IMAGE_JOBS = {
-  'image.export': (context, { params: { format, name, path } }) =>
-    runOnImage(context, name, 'image-export', (job, manifest) =>
-      cancellable<void>(job.signal, (done) =>
-        context.ports.images.export(manifest, { path, format }, progressOf(job, 'exporting'), done),
-      ),
+  'image.export': (context, { params }) =>
+    startOnImage(context, params.name, 'image-export', (job, image, pull) =>
+      exportImage(context, job, { ...params, image, what: `image ${params.name}`, pull }),
     ),
 
   'image.verify': (context, { params: { name } }) =>
@@ -23,6 +23,7 @@ export const IMAGE_JOBS = {
       const { missing, corrupt } = yield* cancellable<BadChunks>(job.signal, (done) =>
         context.ports.images.verify(manifest, progressOf(job, 'verifying'), done),
       )
+      yield* context.retention.damage.refresh()
       if (corrupt > 0)
         refuse({ code: 'DATA_CORRUPT', what: `image ${name}`, why: `${corrupt} chunks are damaged` })
       if (missing > 0) refuse({ code: 'CHUNK_MISSING', image: name, chunks: missing })
@@ -30,11 +31,24 @@ export const IMAGE_JOBS = {
 } satisfies Handlers
 
 /** Starts a job that downloads what is missing of the image, and then runs `work`, which may add to the job's result. */
-export function* runOnImage(
+export function runOnImage(
   context: Context,
   typed: string,
   kind: JobView['kind'],
   work: (job: Job, manifest: Manifest) => Routine<JobResult | void>,
+): Routine<{ job: string }> {
+  return startOnImage(context, typed, kind, function* (job, image, pull) {
+    yield* pull()
+    return yield* work(job, yield* readManifest(context.ports.manifests, image))
+  })
+}
+
+/** As `runOnImage`, but `work` calls `pull` itself. */
+function* startOnImage(
+  context: Context,
+  typed: string,
+  kind: JobView['kind'],
+  work: (job: Job, image: ImageId, pull: () => Routine<Cost>) => Routine<JobResult | void>,
 ): Routine<{ job: string }> {
   const { image, bytes, name } = must(findImage(context, typed))
   return yield* startJob(context, { kind, subject: name }, function* (job) {
@@ -53,13 +67,7 @@ export function* runOnImage(
       job.progress({ phase: 'pulling', step, dedupBytes, compressedBytes, wireBytes, sources })
     }
     const wanted = { images: [{ image, bytes }], onWait: job.onWait }
-    yield* cancellable(job.signal, (done) => context.pull(wanted, onCost, done))
-    const manifest = yield* readManifest(context.ports.manifests, image)
-    return { image, name, ...(yield* work(job, manifest)) }
+    const pull = (): Routine<Cost> => cancellable(job.signal, (done) => context.pull(wanted, onCost, done))
+    return { image, name, ...(yield* work(job, image, pull)) }
   })
 }
-
-export const progressOf =
-  (job: Job, phase: string) =>
-  (doneBytes: number, totalBytes: number): void =>
-    job.progress({ phase, doneBytes, totalBytes })

@@ -4,7 +4,8 @@ import { TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { findImage } from './catalog.ts'
-import { progressOf, runOnImage } from './image-jobs.ts'
+import { progressOf } from './export-image.ts'
+import { runOnImage } from './image-jobs.ts'
 import type { Handlers } from './context.ts'
 
 export const IMAGE_PUBLISHING = {

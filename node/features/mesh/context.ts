@@ -1,8 +1,9 @@
 /** What this feature sees of its peer. It may import only the features that it names here. */
+import type { StoreDamage } from '../../../protocols/telemetry/messages.ts'
 import type { Context as OfPeer, HandlersOf } from '../../toolkit/context.ts'
 import type { RoomView } from '../../rpc/views.ts'
 
 export type Context = OfPeer & {
-  readonly retention: { readonly quota: { view(): RoomView } }
+  readonly retention: { readonly quota: { view(): RoomView }; damageReport(): StoreDamage | undefined }
 }
 export type Handlers = HandlersOf<Context>

@@ -14,11 +14,14 @@ import { describeHalt } from '../../cluster/raft/open-log.ts'
 import { answerWith } from '../../observation/missed-digests.ts'
 import {
   withBug,
+  withDamage,
   withFault,
   poolFaultOf,
   withFailedChecks,
   withPoolFault,
   withUnknownFolder,
+  withUnmountedPool,
+  unmountedPoolOf,
 } from '../../observation/own-reports.ts'
 import { countBy, totalsOf } from '../../observation/vm-facts.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
@@ -112,6 +115,8 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
         self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
       ),
       ...withPoolFault(self ? poolFaultOf(ports.drivers, context.vms) : (sample ?? told)?.poolFault),
+      ...withUnmountedPool(self ? unmountedPoolOf(ports.drivers) : (sample ?? told)?.unmountedPool),
+      ...withDamage(self ? context.retention.damageReport() : (sample ?? told)?.damage),
       ...withFailedChecks(self ? ports.host.failedChecks?.() : (sample ?? told)?.failedChecks),
       ...withBug(self ? context.bugs.mark() : (sample ?? told)?.bug),
       ...(isWitness(host) && { witness: true }),

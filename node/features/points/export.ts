@@ -5,7 +5,7 @@ import { newUlid } from '../../../protocols/ids.ts'
 import { UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
-import { cancellable, waitFor } from '../../base/routine.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
@@ -15,13 +15,13 @@ import { withKernel } from '../../vm/kernel-disc.ts'
 import { sharesKernel } from '../../vm/runtimes.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
-import { readManifest } from '../images/store/stored-chunks.ts'
+import { exportImage } from '../images/export-image.ts'
 import { latestLayout } from '../placement/host-abilities.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
 import { readBytes, storeBytes } from './host/attachments.ts'
-import { captureSoon, describePoint, fetchPoint } from './point-jobs.ts'
+import { captureSoon, describePoint, pullImages, usePoint } from './point-jobs.ts'
 import type { Handlers } from './context.ts'
 
 /** As long as the command waits for the export of a disk. */
@@ -52,17 +52,16 @@ export const VM_EXPORT = {
   },
 
   *'point.export'(context, { params }) {
-    const { format, path, slot } = params
-    const { images, manifests } = context.ports
+    const { slot } = params
     const found = yield* findPoint(context, params.name, params)
     return yield* startJob(context, { kind: 'export', subject: found.name }, function* (job) {
-      const point = yield* fetchPoint(context, job, found)
+      const point = yield* readPoint(context, found)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
-      const manifest = yield* readManifest(manifests, disk.image)
-      const progress = (doneBytes: number, totalBytes: number): void =>
-        job.progress({ phase: 'exporting', doneBytes, totalBytes })
-      yield* cancellable(job.signal, (done) => images.export(manifest, { path, format }, progress, done))
-      return describePoint(point)
+      usePoint(context, job, point)
+      // Damage in another disk of the point must not keep this one from being written.
+      const pull = (): Routine => pullImages(context, job, [disk], otherHolders(context, found))
+      const terms = { ...params, image: disk.image, what: `disk ${slot} of ${found.name}`, pull }
+      return { ...describePoint(point), ...(yield* exportImage(context, job, terms)) }
     })
   },
 

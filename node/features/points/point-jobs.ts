@@ -1,4 +1,5 @@
 /** What the jobs on recovery points share: the capture and the download of a point, and the wait for a VM's start. */
+import type { DiskState } from '../../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -82,9 +83,14 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
 export function* pullPoint(context: Context, job: Job, point: Point, holders: PeerId[]): Routine {
   job.endIfCancelled('the download of the recovery point')
   usePoint(context, job, point)
+  yield* pullImages(context, job, contentOf(point.disks, point), holders)
+}
+
+/** Downloads images of a point that the caller protects with `usePoint`. */
+export function* pullImages(context: Context, job: Job, images: DiskState, holders: PeerId[]): Routine {
   yield* cancellable(job.signal, (done) =>
     context.pull(
-      { images: contentOf(point.disks, point), onWait: job.onWait, holders, purpose: 'replicas' },
+      { images, onWait: job.onWait, holders, purpose: 'replicas' },
       (cost) => job.progress({ ...cost, phase: 'pulling' }),
       done,
     ),

@@ -3,7 +3,7 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { SNAPSHOTS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { parallel, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, waitFor } from '../../base/routine.ts'
 import type { Taken } from '../../drivers/moment.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -38,6 +38,10 @@ export const SNAPSHOTS = {
       const moment = { freeze, memory, taken, ...(member && { meet: member.meet }) }
       const order = { cause: 'snapshot', snapshot, moment, ...(description && { description }) } as const
       const point = yield* reportingTo((made) => member?.end(made), captureSoon(context, job, vm.id, order))
+      const { damage } = context.retention
+      yield* attempt(damage.refresh())
+      if (point.disks.some(({ image }) => damage.images.has(image)))
+        refuse({ code: 'SNAPSHOT_DAMAGED', vm: vm.name, snapshot })
       const guest = `${point.guest}${memory ? ', with its memory' : ''}`
       return { ...describePoint(point), guest, ...(notFrozen && { notFrozen }) }
     })

@@ -5,7 +5,18 @@ import { CONTAINER_ARCHS } from '../../../storage/images/container-settings.ts'
 import { REGISTRY_SECRET_MAX } from '../../../storage/images/container-source.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
 import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
-import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob, typedName } from './row.ts'
+import {
+  bwlimit,
+  flag,
+  imageById,
+  listOf,
+  named,
+  type Rows,
+  sources,
+  skipDamaged,
+  startsJob,
+  typedName,
+} from './row.ts'
 
 const secret = z.string().max(REGISTRY_SECRET_MAX)
 
@@ -120,6 +131,7 @@ export const IMAGES = {
     params: named.extend({
       path: z.string().min(1).max(4096),
       format: z.enum(EXPORT_FORMATS).default('raw'),
+      skipDamaged,
     }),
     ...startsJob,
     reaches: 'files',

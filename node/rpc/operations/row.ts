@@ -48,6 +48,10 @@ export const typedName = z.string().min(1).max(256)
 export const named = z.strictObject({ name: typedName })
 /** Off unless it is given. */
 export const flag = z.boolean().default(false)
+export const skipDamaged = z
+  .boolean()
+  .optional()
+  .describe('write zeros for damaged blocks; `damaged` in the result of the job lists them as OFFSET+LENGTH')
 export const sponsor = z
   .string()
   .max(64)

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
-import { changesVm, named, type Rows, startsJob, typedName } from './row.ts'
+import { changesVm, named, type Rows, skipDamaged, startsJob, typedName } from './row.ts'
 import { VMS } from './vms.ts'
 
 const ofPoint = named.extend({ point: typedName })
@@ -29,6 +29,7 @@ export const VM_EXPORT = {
         .max(DISKS_MAX - 1),
       path: z.string().min(1).max(4096),
       format: z.enum(EXPORT_FORMATS),
+      skipDamaged,
     }),
     ...startsJob,
     reaches: 'files',

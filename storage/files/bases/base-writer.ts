@@ -18,6 +18,7 @@ import type { DiskSize } from '../../images/merkle.ts'
 import { rebuilt } from '../../images/patch.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import { syncFolder } from '../system/durable.ts'
+import { readFully } from '../system/bad-sectors.ts'
 import { writeAt } from '../export/export.ts'
 import { type FrameKeys, frameKeys } from '../chunks/frame-keys.ts'
 import { type FramePlace, FramePlaces, IN_FILE, POSITION_BYTES } from '../chunks/frame-places.ts'
@@ -122,7 +123,7 @@ export class BaseWriter {
       const content = await this.#contentOf(index)
       const part = into.subarray(at - position, end - position)
       // The last sector may be longer than the disk.
-      if (content === undefined) await this.#file.read(part, 0, part.length, at)
+      if (content === undefined) await readFully(this.#file, at, part)
       else part.set(content.subarray(at - index * chunkBytes, end - index * chunkBytes))
       at = end
     }

@@ -9,8 +9,25 @@ import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { decodeLink, encodeLink, type Place, type Position } from './segment-frame.ts'
 import { openDatabase, type Change, type Database } from '../../level/database.ts'
 
+/** Of a damaged chunk (chunk-damage.ts). */
+export type Damage = {
+  /** As in `Remains`. */
+  readonly lost: readonly number[]
+  /** The chunk that has what was still readable. */
+  readonly remains?: ChunkId | undefined
+  /** The record that has failed its check. */
+  readonly place?: Place | undefined
+  /** A capture could not read the chunk, so its true id is unknown. */
+  readonly wasNeverRead: boolean
+  readonly foundMs: number
+}
+
 export type ChunkIndex = {
   readonly checkpoint: Position
+  /** The damaged chunks at the time when the index was opened. */
+  readonly damage: ReadonlyMap<ChunkId, Damage>
+  /** Synced. Undefined takes the chunk off the list. */
+  saveDamage(id: ChunkId, damage: Damage | undefined): Promise<void>
   get(id: ChunkId): Promise<Place | undefined>
   /** The place of each chunk, in the order of `ids`. */
   places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
@@ -38,6 +55,8 @@ const CHECKPOINT_KEY = Buffer.from('checkpoint')
 const SCRUBBED_KEY = Buffer.from('scrubbed')
 const OWN_KEYS = 3
 const KEY_BYTES = 32
+/** Precedes the id of a damaged chunk. These keys sort after all chunks, so the pages of earlier versions stay complete. */
+const DAMAGE_PREFIX = Buffer.alloc(KEY_BYTES, 0xff)
 const PLACE_BYTES = 16
 /** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */
 const KEYS_MAX = 4_096
@@ -54,10 +73,26 @@ export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex
   if (!opened.ok) return opened
   const [found, version = []] = await opened.value.getMany([CHECKPOINT_KEY, VERSION_KEY])
   const checkpoint = found === undefined ? { segment: 0, offset: 0 } : decode(found)
-  return ok(indexOn(opened.value, checkpoint, Number(Buffer.from(version).toString())))
+  const damage = await damageIn(opened.value)
+  return ok({ ...indexOn(opened.value, checkpoint, Number(Buffer.from(version).toString())), damage })
 }
 
-function indexOn(database: Database<Uint8Array>, checkpoint: Position, openedAt: number): ChunkIndex {
+async function damageIn(database: Database<Uint8Array>): Promise<Map<ChunkId, Damage>> {
+  const damage = new Map<ChunkId, Damage>()
+  for (let past: Uint8Array | undefined = DAMAGE_PREFIX; past !== undefined;) {
+    const page: (readonly [Uint8Array, Uint8Array])[] = await database.page(past, KEYS_MAX)
+    for (const [key, value] of page)
+      damage.set(idOf(key.subarray(KEY_BYTES)), JSON.parse(Buffer.from(value).toString()) as Damage)
+    past = page.at(-1)?.[0]
+  }
+  return damage
+}
+
+function indexOn(
+  database: Database<Uint8Array>,
+  checkpoint: Position,
+  openedAt: number,
+): Omit<ChunkIndex, 'damage'> {
   let version = openedAt
   let scrub: { readonly upTo: ChunkId | ''; readonly steps: number } | undefined
   const writeScrubbed = async (): Promise<void> => {
@@ -67,6 +102,11 @@ function indexOn(database: Database<Uint8Array>, checkpoint: Position, openedAt:
   const places = combineLookups((ids: readonly ChunkId[]) => database.getMany(ids.map(keyOf)))
   return {
     checkpoint,
+    saveDamage(id, damage) {
+      const key = Buffer.concat([DAMAGE_PREFIX, keyOf(id)])
+      if (damage === undefined) return database.batch([{ type: 'del', key }], true)
+      return database.batch([{ type: 'put', key, value: Buffer.from(JSON.stringify(damage)) }], true)
+    },
     async get(id) {
       const found = await places(id)
       return found === undefined ? undefined : decode(found)

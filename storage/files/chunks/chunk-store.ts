@@ -18,6 +18,7 @@ import type {
   ChunkStore,
   Collected,
   Collection,
+  Damaged,
   NewBase,
   Packed,
   Scrub,
@@ -27,6 +28,7 @@ import type {
 import { type Hold, ChunksInUse } from '../../images/chunks-in-use.ts'
 import { openChunkIndex, type ChunkIndex } from './chunk-index.ts'
 import { ChunkChains, type Entry, type NewRecord } from './chunk-chains.ts'
+import { ChunkDamage, type Salvage } from './chunk-damage.ts'
 import { collect, type CollectionPorts } from './garbage-collection.ts'
 import { HeldFiles } from '../in-place/held-files.ts'
 import { InPlace } from '../in-place/in-place.ts'
@@ -46,6 +48,7 @@ export type FileChunkStore = ChunkStore & {
   readonly chains: Pick<ChunkChains, 'contentOf' | 'entriesOf'>
   readonly files: HeldFiles
   readonly inPlace: InPlace
+  readonly salvage: Salvage
   /** Whether patches and references may be written (`linkWhile`). */
   mayLink(): boolean
   /** Synced. From then on earlier versions refuse the data folder. */
@@ -106,6 +109,7 @@ class SegmentedChunkStore implements FileChunkStore {
   readonly files = new HeldFiles()
   readonly chains: ChunkChains
   readonly inPlace: InPlace
+  readonly salvage: ChunkDamage
   damagedInPlace = 0
   readonly #parts: CollectionPorts
   #isLinkAllowed = (): boolean => false
@@ -160,7 +164,7 @@ class SegmentedChunkStore implements FileChunkStore {
       placeOf: (id: ChunkId) => this.#whilePresent(() => this.#placeOf(id)),
     }
     this.chains = new ChunkChains(reading)
-    this.#parts = {
+    const parts: CollectionPorts = {
       ...reading,
       index,
       chains: this.chains,
@@ -170,6 +174,14 @@ class SegmentedChunkStore implements FileChunkStore {
       forget: (entries) => this.#forget(entries),
       isStopped: () => this.#closing !== undefined,
     }
+    this.salvage = new ChunkDamage({
+      ...parts,
+      index,
+      saveDamage: (id, damage) => this.#enqueue(() => index.saveDamage(id, damage)),
+      drop: (id, place) => this.#removeDamaged(id, place),
+      put: (packed) => toPromise((done) => this.put([packed], done)),
+    })
+    this.#parts = parts
     this.inPlace = new InPlace(this.#parts)
   }
 
@@ -313,7 +325,17 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   collect(collection: Collection, done: Done<Collected>): void {
-    this.#answer(done, () => collect(this.#parts, collection))
+    this.#answer(done, async () => {
+      // The patches on a damaged chunk are rebuilt from records that the collection may remove.
+      await this.salvage.list().catch(() => {})
+      return collect(this.#parts, collection)
+    })
+  }
+
+  damaged(done: Done<Damaged>): void {
+    this.#answer(done, async () =>
+      ok({ chunks: await this.salvage.list(), lastFoundMs: this.salvage.lastFoundMs }),
+    )
   }
 
   scrub({ bytesMax, bytesPerSecondMax }: Scrub, done: Done<Scrubbed>): void {
@@ -335,7 +357,9 @@ class SegmentedChunkStore implements FileChunkStore {
         const isBroken =
           frame === 'missing' &&
           baseOf(next[1]) !== undefined &&
-          !(await this.chains.entriesOf(past, 'also absent'))
+          (await this.#placeOf(past)) !== undefined &&
+          !(await this.chains.entriesOf(past, 'also absent')) &&
+          !(await this.salvage.noteBadBase(past, next[1]))
         if (frame === 'damaged' || isBroken) damaged.push(past)
         const { chunkBytes, frameBytes, link } = next[1]
         const readBytes = link !== undefined && frame !== 'missing' ? chunkBytes : frameBytes
@@ -343,6 +367,7 @@ class SegmentedChunkStore implements FileChunkStore {
         bytes += readBytes
         await paced(readBytes)
       }
+      if (wrapped) await this.salvage.readAgain()
       await this.#enqueue(() => this.#index.setScrubbed(past))
       return ok({ chunks, bytes, damaged, wrapped })
     })
@@ -415,8 +440,8 @@ class SegmentedChunkStore implements FileChunkStore {
     else if (this.#isUnindexedFull()) this.#startCheckpoint()
   }
 
-  /** A damaged chunk is removed from the store before this resolves. */
-  async #frameOf(id: ChunkId): Promise<Uint8Array | 'missing' | 'damaged'> {
+  /** A damaged chunk is removed from the store, and listed, before this resolves. One that could be rebuilt is read once more. */
+  async #frameOf(id: ChunkId, isRebuilt = false): Promise<Uint8Array | 'missing' | 'damaged'> {
     for (let place = await this.#placeOf(id); place !== undefined;) {
       const frame =
         place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id)
@@ -429,10 +454,12 @@ class SegmentedChunkStore implements FileChunkStore {
       }
       // The damage may be further down the chain. Once that is repaired, the patches on it are of use again.
       const base = baseOf(place)
-      if (base !== undefined && !((await this.#frameOf(base)) instanceof Uint8Array)) return 'damaged'
+      const isBaseBad = base !== undefined && !((await this.#frameOf(base)) instanceof Uint8Array)
       if (fileOf(place) !== undefined) this.damagedInPlace++
-      await this.#removeDamaged(id, place)
-      return 'damaged'
+      const isWhole = await (isBaseBad
+        ? this.salvage.noteBadBase(id, place)
+        : this.salvage.noteBadRecord(id, place))
+      return isWhole && !isRebuilt ? this.#frameOf(id, true) : 'damaged'
     }
     return 'missing'
   }

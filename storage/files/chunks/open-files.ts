@@ -1,9 +1,10 @@
 /** Keeps files open for reading, and closes the least recently used: a large store has thousands of segments. */
 import { open, type FileHandle } from 'node:fs/promises'
+import { readAround } from '../system/bad-sectors.ts'
 
 export type OpenFiles = {
-  /** Fills `buffer`; returns fewer bytes at the file's end, and 0 for a missing file. */
-  read(number: number, buffer: Uint8Array, position: number): Promise<number>
+  /** Fills `buffer`, with zeros for a bad sector and past the file's end. @returns Whether the file exists. */
+  read(number: number, buffer: Uint8Array, position: number): Promise<boolean>
   /** The file was deleted: current reads finish, later ones open it again. */
   forget(number: number): Promise<void>
   close(): Promise<void>
@@ -43,10 +44,10 @@ export function openFiles(pathOf: (number: number) => string): OpenFiles {
     async read(number, buffer, position) {
       const entry = use(number)
       try {
-        const { bytesRead } = await (await entry.file).read(buffer, 0, buffer.length, position)
-        return bytesRead
+        await readAround(await entry.file, position, buffer)
+        return true
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0
+        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
         throw error
       } finally {
         entry.uses--

@@ -1,6 +1,7 @@
 /** Scans a segment for frames that the index does not have, after a crash or a lost index. */
 import { type FileHandle, open } from 'node:fs/promises'
 import type { ChunkId } from '../../../protocols/ids.ts'
+import { readAround } from '../system/bad-sectors.ts'
 import type { FrameKeys } from './frame-keys.ts'
 import {
   checksum,
@@ -27,12 +28,12 @@ export async function scanSegment(
   // The index may point past the end of a file that lost its tail.
   let end = Math.min(from, size)
   for (let offset = end; offset + HEADER_BYTES <= size;) {
-    await file.read(head, 0, HEADER_BYTES, offset)
+    await readAround(file, offset, head)
     const header = decodeHeader(head)
     if (header === undefined || offset + HEADER_BYTES + header.frameBytes > size) break
     const { id, frameBytes, chunkBytes, crc, linkBytes } = header
     const frame = Buffer.allocUnsafe(frameBytes)
-    await file.read(frame, 0, frameBytes, offset + HEADER_BYTES)
+    await readAround(file, offset + HEADER_BYTES, frame)
     const next = offset + HEADER_BYTES + frameBytes
     if (checksum(head, frame) === crc) {
       found(id, {
@@ -54,8 +55,8 @@ export async function keyOfSegment(path: string, { byId }: FrameKeys): Promise<n
   const file = await open(path, 'r')
   try {
     const head = Buffer.alloc(HEAD_BYTES)
-    const { bytesRead } = await file.read(head, 0, HEAD_BYTES, 0)
-    const key = keyIn(head.subarray(0, bytesRead))
+    await readAround(file, 0, head)
+    const key = keyIn(head)
     if (key === undefined || key === 0 || byId.has(key)) return key
     // An unknown key keeps the peer from starting, so make sure that it is not just a damaged header.
     let isSound = false
@@ -68,10 +69,10 @@ export async function keyOfSegment(path: string, { byId }: FrameKeys): Promise<n
 
 async function scanFirst(file: FileHandle, found: () => void): Promise<void> {
   const head = Buffer.alloc(HEADER_BYTES)
-  await file.read(head, 0, HEADER_BYTES, 0)
+  await readAround(file, 0, head)
   const header = decodeHeader(head)
   if (header === undefined) return
   const payload = Buffer.alloc(header.frameBytes)
-  const { bytesRead } = await file.read(payload, 0, header.frameBytes, HEADER_BYTES)
-  if (bytesRead === payload.length && checksum(head, payload) === header.crc) found()
+  await readAround(file, HEADER_BYTES, payload)
+  if (checksum(head, payload) === header.crc) found()
 }

@@ -23,7 +23,7 @@ import { keyOfSegment, scanSegment } from './segment-scan.ts'
 export type Segments = {
   /** Resolves when the kernel has the frame. Rejects when the disk is full; then nothing of the frame remains. */
   append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place>
-  /** Undefined when the frame is missing or changed on disk. */
+  /** Undefined when the frame is missing, changed on disk or in a bad sector. */
   read(id: ChunkId, place: Place): Promise<Uint8Array | undefined>
   /** Resolves with the end of what is on disk, when all earlier appends are. Rejects when some of them were lost. */
   sync(): Promise<Position>
@@ -236,15 +236,15 @@ class SegmentFiles implements Segments {
   async read(id: ChunkId, { segment, offset, frameBytes }: Place): Promise<Uint8Array | undefined> {
     const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
     const record = Buffer.from(buffer, 0, byteLength)
-    const read = await this.#files.read(segment, record, offset)
+    const exists = await this.#files.read(segment, record, offset)
     // It takes some seconds until a pool counts as away.
-    if (read === 0 && this.#homes.isInPool(segment))
+    if (!exists && this.#homes.isInPool(segment))
       throw new GodwitError({
         code: 'IO',
         path: pathOf(this.#homes.folder, segment),
         why: 'it is missing in its pool',
       })
-    const frame = read === record.length ? frameIn(record, id, this.#keys) : undefined
+    const frame = exists ? frameIn(record, id, this.#keys) : undefined
     // A decrypted frame is in a buffer of its own.
     if (frame?.buffer !== buffer) giveBack(record)
     return frame

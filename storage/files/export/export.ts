@@ -22,6 +22,8 @@ export type ExportOptions = {
   /** Bytes of the disk, done and in total. Chunks of zeros count as done. */
   readonly onProgress?: (doneBytes: number, bytes: number) => void
   readonly signal?: AbortSignal
+  /** Gives the content for the chunk at an index, if that is damaged or missing. Without it such a chunk fails the export. */
+  readonly standIn?: ((index: number) => Promise<Uint8Array>) | undefined
 }
 
 /** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
@@ -39,16 +41,16 @@ export async function materialise(
   manifest: Manifest,
   chunks: ChunkStore,
   path: string,
-  { onProgress, signal }: ExportOptions = {},
+  { onProgress, signal, standIn }: ExportOptions = {},
 ): Promise<Outcome<void>> {
   const hold = chunks.hold()
   try {
-    const missing = await countMissing(manifest, chunks)
+    const missing = standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) return failed({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
     await writeWhole(path, async (file) => {
       await file.truncate(manifest.bytes)
       await eachChunk(manifest, { signal, onProgress }, async (id, index) => {
-        const content = await contentOf(manifest, chunks, id, index)
+        const content = await contentOf(manifest, chunks, id, index, standIn)
         await writeAt(file, content, index * manifest.chunkBytes)
         free(content)
       })
@@ -122,12 +124,19 @@ export async function contentOf(
   chunks: ChunkStore,
   id: ChunkId,
   index: number,
+  standIn?: ExportOptions['standIn'],
 ): Promise<Uint8Array> {
-  const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done))
-  const content = await unpack(id, frame, chunkLength(manifest, index))
-  giveBack(frame)
-  if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
-  return content
+  try {
+    const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done))
+    const content = await unpack(id, frame, chunkLength(manifest, index))
+    giveBack(frame)
+    if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
+    return content
+  } catch (error) {
+    const { code } = failureOf(error)
+    if (standIn === undefined || (code !== 'CHUNK_MISSING' && code !== 'CHUNK_CORRUPT')) throw error
+    return standIn(index)
+  }
 }
 
 /** Calls `run` for every chunk with content, PARALLEL_CHUNKS at a time, until one fails. */

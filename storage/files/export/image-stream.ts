@@ -29,7 +29,7 @@ export async function exportImage(
   try {
     const pipe = await connectPipe(path, options.signal)
     if (pipe === undefined && format === 'raw') return await materialise(manifest, chunks, path, options)
-    const missing = await countMissing(manifest, chunks)
+    const missing = options.standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
     const parts =
       format === 'raw' ? rawParts(manifest, chunks, options) : qcow2Parts(manifest, chunks, options)
@@ -77,14 +77,14 @@ type Content = { readonly index: number; readonly content: Uint8Array }
 async function* contents(
   manifest: Manifest,
   chunks: ChunkStore,
-  { signal }: ExportOptions,
+  { signal, standIn }: ExportOptions,
 ): AsyncGenerator<Content> {
   const count = chunkCount(manifest)
   const reading: Promise<Content>[] = []
   let next = nextContent(manifest, 0)
   const read = async (index: number): Promise<Content> => {
     const id = chunkAt(manifest, index) ?? ''
-    return { index, content: await contentOf(manifest, chunks, id, index) }
+    return { index, content: await contentOf(manifest, chunks, id, index, standIn) }
   }
   const start = (): void => {
     if (next >= count) return

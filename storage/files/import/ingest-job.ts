@@ -10,11 +10,12 @@ import type { Read } from '../../images/image-reader.ts'
 import { chunkLength, HASH_BYTES } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
 import { isZeroHash } from '../../images/runs.ts'
+import type { Salvage } from '../chunks/chunk-damage.ts'
 import type { Located } from '../in-place/in-place.ts'
 import { withWorker } from '../workers/pack-pool.ts'
 
 export type Stores = {
-  readonly chunks: ChunkStore
+  readonly chunks: ChunkStore & { readonly salvage?: Salvage }
   readonly manifests: ManifestStore
   /** zstd level for new chunks. */
   readonly level?: number

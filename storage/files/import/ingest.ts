@@ -35,6 +35,7 @@ import {
 } from '../../images/manifest.ts'
 import { type DiskSize, GROUP_CHUNKS } from '../../images/merkle.ts'
 import { fileFailure } from '../system/durable.ts'
+import { DamagedChunks, type ReadAround } from './damaged-chunks.ts'
 import { claim, type SourceTerms } from './image-source.ts'
 import { JOB_BYTES, type JobOptions, runJob, type Stores } from './ingest-job.ts'
 import { WORKERS } from '../workers/pack-pool.ts'
@@ -121,7 +122,7 @@ export async function importImage(
  */
 export async function ingestRanges(
   disk: { readonly base: Manifest; readonly bytes: number; readonly changed: ChangedExtents },
-  read: Read,
+  read: ReadAround,
   stores: Stores,
   options: Omit<ImportOptions, 'pieces' | 'confirm'> = {},
 ): Promise<Outcome<Ingested>> {
@@ -145,9 +146,17 @@ export async function ingestRanges(
     // If the old or the new disk ends inside a chunk, that chunk differs between them.
     for (const end of base.bytes === bytes ? [] : [base.bytes, bytes])
       if (end % chunkBytes !== 0) toRead.add({ start: end - 1, length: 1 })
+    const damaged = new DamagedChunks(next, { base, changed, read }, stores.chunks.salvage)
+    await damaged.mendBase(toRead)
     if (base.bytes === bytes && toRead.count + zeros.length === 0 && stores.manifests.has(base.image))
       return ok({ manifest: base, dataBytes: dataBytesOf(base), newBytes: 0 })
-    return ok(await ingest({ disk: next, toRead, source: { read }, base, zeros }, stores, options))
+    return ok(
+      await ingest(
+        { disk: next, toRead, source: { read: damaged.read }, base, zeros, damaged },
+        stores,
+        options,
+      ),
+    )
   } catch (error) {
     return failed(readFailure(error, base.image))
   }
@@ -176,11 +185,16 @@ type Task = {
   readonly base?: Manifest
   /** Runs of chunks that are zeros, whatever the base has. */
   readonly zeros?: readonly Extent[]
+  readonly damaged?: DamagedChunks
 }
-type Disk = DiskSize & { readonly draft: ManifestDraft; readonly base: Manifest | undefined }
+type Disk = DiskSize & {
+  readonly draft: ManifestDraft
+  readonly base: Manifest | undefined
+  readonly damaged: DamagedChunks | undefined
+}
 
 async function ingest(
-  { disk, toRead, source, base, zeros = [] }: Task,
+  { disk, toRead, source, base, zeros = [], damaged }: Task,
   stores: Stores,
   options: ImportOptions,
 ): Promise<Ingested> {
@@ -195,7 +209,14 @@ async function ingest(
     )
     try {
       for (const run of zeros) await clearHashes(run, draft)
-      const ingested = await ingestChunks({ ...disk, draft, base }, toRead, source, stores, options, hold)
+      const ingested = await ingestChunks(
+        { ...disk, draft, base, damaged },
+        toRead,
+        source,
+        stores,
+        options,
+        hold,
+      )
       if (base !== undefined && !manifests.has(base.image))
         await confirmChunks(ingested.manifest, stores.chunks)
       return ingested
@@ -211,11 +232,14 @@ async function ingest(
 /** The base was deleted, so a collection may have taken the chunks that were not read. @throws GodwitError CHUNK_MISSING */
 async function confirmChunks(manifest: Manifest, chunks: Stores['chunks']): Promise<void> {
   const count = chunkCount(manifest)
+  const damaged = new Set(await chunks.salvage?.list())
   for (let at = nextContent(manifest, 0); at < count;) {
     const ids: ChunkId[] = []
     for (; at < count && ids.length < LOOKUP_IDS; at = nextContent(manifest, at + 1))
       ids.push(chunkAt(manifest, at) as ChunkId)
-    const missing = (await toPromise<boolean[]>((done) => chunks.has(ids, done))).filter((has) => !has)
+    const missing = (await toPromise<boolean[]>((done) => chunks.has(ids, done))).filter(
+      (has, each) => !has && !damaged.has(ids[each] as ChunkId),
+    )
     if (missing.length > 0)
       throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing.length })
   }
@@ -271,6 +295,7 @@ async function ingestChunks(
     await file?.close()
   }
   signal?.throwIfAborted()
+  await disk.damaged?.settle(disk.draft)
   await options.confirm?.()
   await toPromise<void>((done) => stores.chunks.sync(done, hold))
   const manifest = await toPromise<Manifest>((done) => disk.draft.finish(done))

@@ -10,6 +10,9 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../../protocols/limits.ts'
 import { type Done, failed } from '../../../../protocols/outcome.ts'
+import type { Point } from '../../../../protocols/points.ts'
+import type { StoreDamage } from '../../../../protocols/telemetry/messages.ts'
+import { Runner } from '../../../base/routine.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
@@ -21,6 +24,7 @@ import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
 import type { Downloads, Pull } from './downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
+import { DamagedImages } from './damaged-images.ts'
 import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
 import { KeptCopies } from './kept-copies.ts'
@@ -69,10 +73,12 @@ type Sources = {
   readonly site: string
   readonly agreement: Agreement
   readonly jobs: Jobs
-  readonly vms: Pick<Vms, 'isSettled'>
+  readonly vms: Pick<Vms, 'grants' | 'isSettled'>
   readonly pointUsers: PointUsers
   /** The same points, for people. */
   readonly pointsWith: (image: ImageId) => readonly string[]
+  /** All points that this peer holds; those of each VM in their order. */
+  readonly points: () => readonly Point[]
   /** Images that the VM's disks or its copy on this host no longer need. */
   readonly outgrown: (vm: VmId) => readonly ImageId[]
   readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
@@ -86,6 +92,7 @@ export class Retention {
   readonly pruning: Pruning
   readonly keptCopies: KeptCopies
   readonly quota: StorageQuota
+  readonly damage: DamagedImages
   readonly maintenance: StoreMaintenance
   readonly #sources: () => Sources
   readonly #ports: Ports
@@ -117,7 +124,8 @@ export class Retention {
       ...sources().pointsWith(image),
       ...(this.references().get(image) ?? []).filter(({ kind }) => kind !== 'point').map(describeOwner),
     ]
-    const upkeep = { ...ports, imageDamaged, usersOf, tidy: () => this.discard([]) }
+    this.damage = new DamagedImages({ ...ports, imageDamaged })
+    const upkeep = { ...ports, damage: this.damage, usersOf, tidy: () => this.discard([]) }
     this.maintenance = new StoreMaintenance(upkeep, garbage, this.guard(ports.downloads.pull), ports.counts)
     ports.disks.upkeep?.follow({
       mark: (done) => garbage.mark(undefined, done),
@@ -137,6 +145,33 @@ export class Retention {
       ...ofNoVm.flatMap(({ images = [] }) => images),
     ]
     return { own: [...imagesOfVms(isOwn)], others }
+  }
+
+  /** Damage that was found before this start is reported at once. After a failure the next turn of the maintenance finds it. */
+  start(): void {
+    new Runner(this.#ports.clock).run(this.damage.refresh(), () => {})
+  }
+
+  /** What needs chunks that the disk has damaged. */
+  damageReport(): StoreDamage | undefined {
+    return this.damage.report(() => {
+      const [{ points, vms }, references] = [this.#sources(), this.references()]
+      const own = vms
+        .grants()
+        .map(({ name, vm }) => ({ id: vm, name, images: this.#ports.disks.neededImages(vm) }))
+      const othersOf = (image: ImageId): string[] => {
+        const named = this.#facts.imageName(image)
+        const owners = (references.get(image) ?? []).flatMap((owner) => {
+          if (owner.kind === 'vm')
+            return own.some(({ name }) => name === owner.name) ? [] : `standby of ${owner.name}`
+          return owner.kind === 'kept' || owner.kind === 'volume' || owner.kind === 'fleet'
+            ? describeOwner(owner)
+            : []
+        })
+        return named === '' ? owners : [`image ${named}`, ...owners]
+      }
+      return { vms: own, points: points(), othersOf }
+    })
   }
 
   use(...images: ImageId[]): Use {

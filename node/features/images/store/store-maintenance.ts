@@ -13,7 +13,7 @@
  * needs it fetches the missing chunks as well. When a manifest is damaged, it is fetched first, and its damaged chunks
  * after that. A damaged chunk that no manifest refers to is not replaced.
  */
-import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
+import type { ImageId } from '../../../../protocols/ids.ts'
 import {
   COLLECT_LIVE_MAX,
   COLLECT_MS,
@@ -28,7 +28,6 @@ import type { Cost } from '../../../../protocols/move/messages.ts'
 import { must, refuse } from '../../../../protocols/outcome.ts'
 import { type Missing, missingOf } from '../../../../migration/availability/missing-chunks.ts'
 import { isSameSize } from '../../../../storage/images/changes.ts'
-import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
 import type {
   ChunkStore,
   Collected,
@@ -36,11 +35,11 @@ import type {
   Scrubbed,
 } from '../../../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../../../storage/images/manifest.ts'
-import { imagesWith } from '../../../../storage/images/mark.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import { shortened } from '../../../base/text.ts'
 import type { Counters } from '../../../observation/counters.ts'
+import type { DamagedImages } from './damaged-images.ts'
 import type { Pull } from './downloads.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
@@ -56,7 +55,7 @@ type Ports = {
   readonly events: Events
   /** Called before each turn. */
   readonly tidy?: () => void
-  readonly imageDamaged?: (image: ImageId) => void
+  readonly damage: DamagedImages
   /** The VMs, points and others that need an image, for people. */
   readonly usersOf?: (image: ImageId) => readonly string[]
 }
@@ -79,7 +78,7 @@ export class StoreMaintenance {
   readonly #pull: Pull
   readonly #counts: Counters
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
-  /** Number of damaged chunks found since the start of this peer. */
+  /** Number of damaged chunks at the last turn. */
   #damagedChunks = 0
   #collectAtMs: number
   /** The earliest time to collect what deleted images have left. */
@@ -107,38 +106,39 @@ export class StoreMaintenance {
     if (!scrubbed.ok && !this.#isFailing)
       this.#note('chunks', `reading the store again failed: ${scrubbed.failure.code}`)
     this.#isFailing = !scrubbed.ok
-    const { bytes, damaged, wrapped } = must(scrubbed)
+    const { bytes, wrapped } = must(scrubbed)
     this.#counts.grow('godwit_store_scrubbed_bytes_total', bytes)
-    this.#counts.grow('godwit_store_damaged_chunks_total', damaged.length)
-    this.#damagedChunks += damaged.length
     const nowMs = this.#ports.clock.nowMs()
     const isDaily = wrapped && nowMs >= this.#collectAtMs
     const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
-    if (damaged.length > 0) yield* this.#markDamagedImages(damaged)
+    yield* this.#noteDamage()
     yield* this.#repair()
+    if (this.#damagedChunks > 0) yield* this.#noteDamage()
     if (isDue) yield* this.#collect(isDaily)
   }
 
-  *#markDamagedImages(damaged: readonly ChunkId[]): Routine {
-    const chunks = new ChunkNames()
-    for (const id of damaged) chunks.add(id)
-    const found = yield* attempt(
-      waitFor<Pick<Manifest, 'image' | 'bytes'>[]>((done) => imagesWith(chunks, this.#ports.manifests, done)),
-    )
-    const images = found.ok ? found.value : []
-    this.#note('chunks', `the disk has damaged ${damaged.length} chunks, of ${images.length} images`)
-    for (const { image, bytes } of images) {
-      this.#damagedImages.set(image, { bytes, retryAtMs: 0 })
-      this.#ports.imageDamaged?.(image)
+  /** Takes over the damage that the scrub or any other reader has found, also before a restart. */
+  *#noteDamage(): Routine {
+    const { damage } = this.#ports
+    yield* attempt(damage.refresh())
+    const found = damage.chunkCount - this.#damagedChunks
+    this.#damagedChunks = damage.chunkCount
+    if (found > 0) {
+      this.#counts.grow('godwit_store_damaged_chunks_total', found)
+      this.#note('chunks', `the disk has damaged ${found} chunks, of ${damage.images.size} images`)
     }
+    for (const [image, bytes] of damage.images)
+      if (!this.#damagedImages.has(image)) this.#damagedImages.set(image, { bytes, retryAtMs: 0 })
   }
 
   /**
    * Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. Thousands of points may
-   * share a chunk, so each is compared with `complete`, the last image that was found to lack nothing.
+   * share a chunk, so each is compared with `complete`, the last image that was found to lack nothing. A download that finds no
+   * source takes long, so after HOUSEKEEPING_MS the other images wait for the next turn, and the scrub and the collection go on.
    */
   *#repair(): Routine {
-    const { chunks, manifests } = this.#ports
+    const { chunks, clock, manifests } = this.#ports
+    const endMs = clock.nowMs() + HOUSEKEEPING_MS
     const damagedChunks = this.#damagedChunks
     let complete: Manifest | undefined
     function* needsChunks(image: ImageId): Routine<boolean> {
@@ -156,6 +156,7 @@ export class StoreMaintenance {
       if (damaged.bytes === undefined || (yield* needsChunks(image))) {
         yield* this.#fetch(image, damaged)
         complete = undefined
+        if (clock.nowMs() >= endMs) return
       } else this.#damagedImages.delete(image)
     }
   }
@@ -180,6 +181,9 @@ export class StoreMaintenance {
     const outcome = yield* attempt(waitFor<Cost>((done) => this.#pull({ images: [wanted] }, () => {}, done)))
     if (!outcome.ok) {
       damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
+      // Images that have not been tried go first.
+      this.#damagedImages.delete(image)
+      this.#damagedImages.set(image, damaged)
       const users = this.#ports.usersOf?.(image) ?? []
       note(
         `stays damaged: ${outcome.failure.code}${users.length === 0 ? '' : `; that harms ${shortened(users.join(', '), USERS_LENGTH_MAX)}`}`,

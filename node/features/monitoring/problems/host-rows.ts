@@ -1,4 +1,5 @@
 /** Problems of hosts: silence, disks, hardware, hypervisors and networks. */
+import { DEFAULT_POOL, POOL_COVERED } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
@@ -148,7 +149,11 @@ export const HOST_ROWS = {
     title: (peers) => `A pool is away on ${placesOf(peers)}`,
     text: ([{ name, poolFault }]) => {
       const { link, path, pool, stops, why } = poolFault ?? {}
-      return `Pool ${pool} of ${name}, ${path}, ${why}. That stops ${stops || 'no VM'}. Mount it, and all goes on by itself. If it is lost, delete ${link} and restart the peer.`
+      const advice =
+        why === POOL_COVERED
+          ? `If the pool holds nothing, restart the peer. Otherwise unmount that disk, stop the pool's VMs and the peer, move the contents of ${path} onto the disk with their hard links, and mount it again.`
+          : `Mount it, and all goes on by itself. If it is lost, delete ${link} and restart the peer.`
+      return `Pool ${pool} of ${name}, ${path}, ${why}. That stops ${stops || 'no VM'}. ${advice}`
     },
     ...remedy(forMissingPool),
   }),
@@ -199,6 +204,17 @@ export const HOST_ROWS = {
     on: ([peer]) => peer,
     next: () => ['godwit', 'peer', 'restart'],
     does: () => 'clear it; guests run on',
+  }),
+  'unmounted-pool': row<PeerView>({
+    level: 'watch',
+    of: ({ peers }) => peers.filter((peer) => peer.unmountedPool !== undefined && !isOut(peer)),
+    title: (peers) => `The disk of a pool may not be mounted on ${placesOf(peers)}`,
+    text: ([{ name, unmountedPool }]) => {
+      const { mark, path, pool, with: other } = unmountedPool ?? {}
+      const shared = other === DEFAULT_POOL ? 'the data folder' : `pool ${other}`
+      return `Pool ${pool} of ${name}, ${path}, is on the same file system as ${shared}, so it adds no room. Is its disk mounted? If not, mount it and restart the peer before you put data into the pool. If this is meant, create the empty file ${mark}.`
+    },
+    ...remedy(forMissingPool),
   }),
   'host-check': row<PeerView>({
     level: 'watch',

@@ -9,6 +9,7 @@ import { ABSENCES } from './absences.ts'
 import { LOST_DATA } from './lost-data.ts'
 import { APART_MAX, type Cases, type Known, placeOf, type Row } from './row.ts'
 import { BUDGET_ROWS } from './budget-rows.ts'
+import { DAMAGE_ROWS } from './damage-rows.ts'
 import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
 import { PEER_ROWS } from './peer-rows.ts'
@@ -26,6 +27,7 @@ const rows = {
   ...SITE_ROWS,
   ...ABSENCES,
   ...HOST_ROWS,
+  ...DAMAGE_ROWS,
   ...VM_ROWS,
   ...LOST_DATA,
   ...PROTECTION_ROWS,

@@ -1,6 +1,7 @@
 /** Damaged chunks are found and fetched from other peers, and garbage is deleted. */
 import test from 'ava'
 import { Counters } from '../../../../node/observation/counters.ts'
+import { DamagedImages } from '../../../../node/features/images/store/damaged-images.ts'
 import { GarbageCollection } from '../../../../node/features/images/store/garbage-collection.ts'
 import {
   STORE_MAINTENANCE,
@@ -48,7 +49,13 @@ function scene(seed: number) {
   const { chunks, manifests } = peer
   const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.world) })
   const maintenance = new StoreMaintenance(
-    { clock, chunks, manifests, events: eventLog({ clock, journal, log: silentLog }) },
+    {
+      clock,
+      chunks,
+      manifests,
+      damage: new DamagedImages({ chunks, manifests }),
+      events: eventLog({ clock, journal, log: silentLog }),
+    },
     garbage,
     pull,
     counts,
@@ -117,15 +124,38 @@ test('damage that no peer can repair is tried again until one can', (t) => {
 })
 
 test('an incomplete image is not completed because one of its chunks was damaged', (t) => {
-  const { image, stage, peer, maintenance, counts, asked } = scene(6)
-  for (const id of idsOf(image, range(0, 20))) peer.chunks.damage(id)
-  for (const id of idsOf(image, range(0, 19))) peer.chunks.read(id, () => {})
+  const { other, stage, peer, maintenance, counts, asked } = scene(6)
+  // Only this image has the damaged chunk, and the peer never had 19 of its others.
+  peer.manifests.put(imageOf([100, ...range(200, 219)]).manifest, () => {})
+  peer.manifests.remove(other.manifest.image, () => {})
+  peer.chunks.damage(idsOf(other, [0])[0] as ChunkId)
   stage.world.run(stage.world.nowMs + 100)
-  t.is(peer.chunks.held().size, 50 - 19)
   maintenance.start()
   stage.world.run(stage.world.nowMs + 3 * MINUTE)
   t.is(counts.values().godwit_store_damaged_chunks_total, 1)
   t.deepEqual(asked, [])
+})
+
+test('damage that a read has found before the scrub is repaired too', (t) => {
+  const { image, stage, peer, maintenance } = scene(7)
+  const [bad = ''] = idsOf(image, [17])
+  peer.chunks.damage(bad)
+  peer.chunks.read(bad, () => {})
+  maintenance.start()
+  stage.world.run(stage.world.nowMs + 3 * MINUTE)
+  t.true(holds(peer, image))
+})
+
+test('hundreds of points that no peer can repair do not keep the scrub from going on', (t) => {
+  const { other, stage, peer, maintenance, counts } = scene(8)
+  for (const last of range(0, 200))
+    peer.manifests.put(imageOf([100, last % 40, Math.floor(last / 40)]).manifest, () => {})
+  peer.chunks.damage(idsOf(other, [0])[0] as ChunkId)
+  maintenance.start()
+  stage.world.run(stage.world.nowMs + 10 * MINUTE)
+  const scrubbed = counts.values().godwit_store_scrubbed_bytes_total
+  stage.world.run(stage.world.nowMs + 10 * MINUTE)
+  t.true(counts.values().godwit_store_scrubbed_bytes_total > scrubbed)
 })
 
 test('a damaged manifest is fetched again, with the damaged chunks of its image', (t) => {

@@ -131,6 +131,14 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'failed-router': peer({ routerFault: { network: 'shop', why: 'dnsmasq is not installed' } }),
   'peer-bug': peer({ bug: { kind: 'crash', why: 'TypeError: done is not a function', atMs: NOW } }),
+  'unmounted-pool': peer({
+    unmountedPool: {
+      pool: 'bulk',
+      path: '/tank/godwit',
+      with: 'default',
+      mark: '/var/lib/godwit/pools/bulk.shared',
+    },
+  }),
   'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
   'filling-disk': peer({
@@ -138,6 +146,24 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     diskFreeBytes: 80 * GIB,
     diskGrowthBytes: 13 * GIB,
     diskFullAt: '2026-11-27T12:00:00.000Z',
+  }),
+  'damaged-vm': peer({
+    damage: {
+      vms: ['web'],
+      vmsTotal: 1,
+      points: [{ vm: 'web', point: 'monday' }],
+      pointsTotal: 1,
+      others: [],
+    },
+  }),
+  'damaged-data': peer({
+    damage: {
+      vms: [],
+      vmsTotal: 0,
+      points: [{ vm: 'web', point: 'monday' }],
+      pointsTotal: 3,
+      others: ['image debian-12'],
+    },
   }),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),

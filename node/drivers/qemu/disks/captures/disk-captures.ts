@@ -31,7 +31,9 @@ import {
 } from './frozen-disks.ts'
 import { openOverlay, type Overlay } from '../files/overlays.ts'
 import { qemuImg } from '../../../common/tools.ts'
-import type { Read } from '../../../../../storage/images/image-reader.ts'
+import type { ReadAround } from '../../../../../storage/files/import/damaged-chunks.ts'
+import { readByBlocks } from '../../../../../storage/files/system/bad-sectors.ts'
+import { isReadError } from '../../../../../storage/nbd/wire.ts'
 
 /** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
 const STALL_MS = 300_000
@@ -173,9 +175,9 @@ function ingestDisk(
   { onProgress: report, reserve, stores, stallMs = STALL_MS, turn }: Place,
 ): Promise<CapturedDisk> {
   const what = `storing the next part of ${disk.path}`
-  const read: Read = async (at, into) => {
+  const read: ReadAround = async (at, into) => {
     if (reserve !== undefined) await keepReserve(reserve.path, reserve.share)
-    return frozen.content.read(at, into)
+    return readByBlocks((from, part) => frozen.content.read(from, part, true), at, into, isReadError)
   }
   return within(what, stallMs, (progressed) => {
     const onProgress: OnProgress = (...bytes) => {
@@ -190,7 +192,7 @@ function ingestDisk(
 async function ingestChanges(
   { image, overlays = 1, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
-  read: Read,
+  read: ReadAround,
   stores: Stores,
   options: Pick<ImportOptions, 'onProgress' | 'signal'>,
 ): Promise<CapturedDisk> {

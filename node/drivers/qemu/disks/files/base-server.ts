@@ -7,6 +7,7 @@ import { mkdir, open, rename } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { answerReads } from '../../../../../storage/files/bases/base-connection.ts'
+import { readFully } from '../../../../../storage/files/system/bad-sectors.ts'
 
 /** @returns Ends the server. Its socket stays, because another server may have replaced it. */
 export async function serveBase(base: string, path: string): Promise<() => void> {
@@ -20,8 +21,11 @@ export async function serveBase(base: string, path: string): Promise<() => void>
   }
   try {
     const { size: bytes } = await file.stat()
-    const read = async (position: number, length: number): Promise<Uint8Array> =>
-      (await file.read(Buffer.alloc(length), 0, length, position)).buffer
+    const read = async (position: number, length: number): Promise<Uint8Array> => {
+      const content = Buffer.alloc(length)
+      await readFully(file, position, content)
+      return content
+    }
     server.on('connection', (socket) => {
       answerReads(socket, { path: base, bytes, read, failed: () => void socket.destroy() })
       sockets.add(socket.unref())

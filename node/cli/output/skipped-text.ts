@@ -1,0 +1,28 @@
+/** What `vm export` and `image export` share of `--skip-damaged`. */
+import type { SkippedPart } from '../../rpc/skipped-parts.ts'
+import type { Session } from '../session.ts'
+
+export const SKIP_DAMAGED = {
+  flags: '--skip-damaged',
+  summary: 'write zeros for blocks that are damaged and that no peer has, list them, and exit with 7',
+} as const
+
+/** The command has done only a part of its work. */
+export const EXIT_PARTIAL = 7
+
+/** An older peer does not know the parameter, so it is sent only when it is wanted. */
+export const skipParams = (session: Session): { skipDamaged?: true } =>
+  session.has('skipDamaged') ? { skipDamaged: true } : {}
+
+/** Also with --quiet. */
+export function warnOfSkipped(
+  session: Session,
+  parts: readonly (SkippedPart & { readonly disk?: number })[],
+): void {
+  session.warn(
+    parts.map(({ disk, length, offset }) => {
+      const where = disk === undefined ? 'the image' : `disk ${disk}`
+      return `${where} is damaged at offset ${offset}, length ${length}: the export has zeros there`
+    }),
+  )
+}

@@ -1,0 +1,107 @@
+/** Which images of this peer contain a chunk that its disk has damaged, and which VMs, recovery points and names that harms. */
+import { imagesOf } from '../../../../protocols/disk-state.ts'
+import type { ImageId } from '../../../../protocols/ids.ts'
+import { DAMAGE_NAMES_MAX } from '../../../../protocols/limits.ts'
+import { contentOf, type Point } from '../../../../protocols/points.ts'
+import type { StoreDamage } from '../../../../protocols/telemetry/messages.ts'
+import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
+import type { ChunkStore, Damaged, ManifestStore } from '../../../../storage/images/chunk-store.ts'
+import type { Manifest } from '../../../../storage/images/manifest.ts'
+import { imagesWith } from '../../../../storage/images/mark.ts'
+import { type Routine, waitFor } from '../../../base/routine.ts'
+
+type Ports = {
+  readonly chunks: Pick<ChunkStore, 'damaged'>
+  readonly manifests: ManifestStore
+  /** Called for each image that has turned out to be damaged. */
+  readonly imageDamaged?: (image: ImageId) => void
+}
+
+/** What refers to the images of this peer. */
+type Users = {
+  /** The VMs of this host, with the images under their disks. */
+  readonly vms: readonly { readonly id: string; readonly name: string; readonly images: readonly ImageId[] }[]
+  /** The points of each VM, the oldest first. */
+  readonly points: readonly Point[]
+  /** Everything else that needs an image, for people. */
+  readonly othersOf: (image: ImageId) => readonly string[]
+}
+
+export class DamagedImages {
+  readonly #ports: Ports
+  #damaged: Damaged = { chunks: [], lastFoundMs: 0 }
+  /** The images that were searched for these chunks. */
+  #searched: ReadonlySet<ImageId> = new Set()
+  /** The size of each damaged image. */
+  #images: ReadonlyMap<ImageId, number> = new Map()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+  }
+
+  /** As of the last `refresh`, like the next two. */
+  get chunkCount(): number {
+    return this.#damaged.chunks.length
+  }
+
+  get images(): ReadonlyMap<ImageId, number> {
+    return this.#images
+  }
+
+  /** Undefined while nothing needs a damaged image. */
+  report(usersOf: () => Users): StoreDamage | undefined {
+    if (this.#images.size === 0) return undefined
+    const { othersOf, points, vms } = usersOf()
+    const isDamaged = (image: ImageId): boolean => this.#images.has(image)
+    // The image under a disk keeps the damage until the next merge, but a later point shows that the guest has overwritten it.
+    const isOverwritten = (vm: string): boolean => {
+      const newest = points.findLast(
+        (point) => point.vm === vm && imagesOf(point.disks).every((image) => this.#searched.has(image)),
+      )
+      return (
+        newest !== undefined &&
+        newest.cause !== 'restore' &&
+        newest.atMs > this.#damaged.lastFoundMs &&
+        !imagesOf(newest.disks).some(isDamaged)
+      )
+    }
+    const harmedVms = vms.filter(({ id, images }) => images.some(isDamaged) && !isOverwritten(id))
+    const harmedPoints = points
+      .filter((point) => imagesOf(contentOf(point.disks, point)).some(isDamaged))
+      .toSorted((a, b) => Number(a.snapshot === undefined) - Number(b.snapshot === undefined))
+    const others = [...new Set([...this.#images.keys()].flatMap(othersOf))]
+    if (harmedVms.length + harmedPoints.length + others.length === 0) return undefined
+    return {
+      vms: harmedVms.slice(0, DAMAGE_NAMES_MAX).map(({ name }) => name),
+      vmsTotal: harmedVms.length,
+      points: harmedPoints
+        .slice(0, DAMAGE_NAMES_MAX)
+        .map(({ id, name, snapshot }) => ({ vm: name, point: snapshot ?? id })),
+      pointsTotal: harmedPoints.length,
+      others: others.slice(0, DAMAGE_NAMES_MAX),
+    }
+  }
+
+  /** Asks the store again. While the damaged chunks stay the same, only new manifests are read. */
+  *refresh(): Routine {
+    const { chunks, imageDamaged, manifests } = this.#ports
+    if (chunks.damaged === undefined) return
+    const damaged = yield* waitFor<Damaged>((done) => chunks.damaged?.(done))
+    const isSame = damaged.chunks.join() === this.#damaged.chunks.join()
+    const images = new Map(isSame ? [...this.#images].filter(([image]) => manifests.has(image)) : [])
+    const searched = new Set(damaged.chunks.length === 0 ? [] : manifests.list())
+    if (searched.size > 0) {
+      const names = new ChunkNames()
+      for (const id of damaged.chunks) names.add(id)
+      const without = isSame ? this.#searched : undefined
+      const found = yield* waitFor<Pick<Manifest, 'image' | 'bytes'>[]>((done) =>
+        imagesWith(names, manifests, done, without),
+      )
+      for (const { bytes, image } of found) images.set(image, bytes)
+    }
+    for (const image of images.keys()) if (!this.#images.has(image)) imageDamaged?.(image)
+    this.#damaged = damaged
+    this.#searched = searched
+    this.#images = images
+  }
+}

@@ -1,0 +1,232 @@
+/**
+ * The chunks that the disk has damaged, and what remains of each. The store forgets the record of such a chunk, so that it can be fetched
+ * again. This list stays in the index until the chunk is whole again, or no manifest names it:
+ *
+ *   a read fails its check ─▶ listed, its remains copied ─▶ the patches on it are rebuilt, or listed too
+ *
+ * The remains are stored as a chunk of their own, because a merge or a collection may overwrite the damaged place.
+ *
+ * Invariant: content is stored under the id of a damaged chunk only if it matches that id.
+ */
+import { giveBack } from '../../../protocols/buffers.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { chunkIdOf, pack, unpack } from '../../images/chunk-content.ts'
+import type { ChunkNames } from '../../images/chunk-names.ts'
+import type { Packed } from '../../images/chunk-store.ts'
+import { blockCount, BLOCK_BYTES, blocksIn } from '../../images/fingerprint.ts'
+import { applyPatch } from '../../images/patch.ts'
+import { isZeros } from '../../zeros.ts'
+import type { ChunkIndex, Damage } from './chunk-index.ts'
+import type { CollectionPorts } from './garbage-collection.ts'
+import { baseOf, type Place } from './segment-frame.ts'
+
+/** A disk with more damaged chunks is lost. Further ones only count as missing. */
+const LISTED_MAX = 16_384
+/** Remains take room, so only the first chunks keep theirs: 256 MiB. */
+const REMAINS_MAX = 1_024
+const PAGE = 1_024
+
+/** What is left of a chunk. `lost`: the numbers of its blocks of 4 KiB that are wrong, or may be. */
+export type Remains = { readonly content: Uint8Array; readonly lost: readonly number[] }
+
+/** Saves what can be saved of damaged chunks. */
+export type Salvage = {
+  /** The chunks that are damaged, and not whole again. */
+  list(): Promise<ChunkId[]>
+  /** Nothing is lost of a whole chunk, and everything of a missing one. */
+  remainsOf(id: ChunkId, chunkBytes: number): Promise<Remains>
+  /** Stores a chunk of a disk that may not have been read completely. With lost blocks the returned id is that of a damaged chunk. */
+  putRemains(remains: Remains): Promise<ChunkId>
+  /**
+   * Offers what a disk has in the place of a damaged chunk, which mends the chunk if it matches.
+   *
+   * @returns Whether the id came from `putRemains`, and the disk can now read the lost blocks.
+   */
+  offer(id: ChunkId, content: Uint8Array): Promise<boolean>
+}
+
+type Ports = Pick<CollectionPorts, 'chains' | 'files' | 'inUse' | 'isStopped' | 'placeOf' | 'segments'> & {
+  readonly index: Pick<ChunkIndex, 'damage' | 'page'>
+  readonly checkpoint: () => Promise<void>
+  readonly saveDamage: ChunkIndex['saveDamage']
+  /** Removes this record of the chunk from the index. */
+  readonly drop: (id: ChunkId, place: Place) => Promise<void>
+  readonly put: (packed: Packed) => Promise<void>
+}
+
+export class ChunkDamage implements Salvage {
+  readonly #store: Ports
+  readonly #listed: Map<ChunkId, Damage>
+  /** Whether the index may have patches on a damaged chunk that have not been looked at. */
+  #hasNews: boolean
+  #examining: Promise<void> = Promise.resolve()
+
+  constructor(store: Ports) {
+    this.#store = store
+    this.#listed = new Map(store.index.damage)
+    this.#hasNews = this.#listed.size > 0
+  }
+
+  /** This record has failed its check. @returns Whether the chunk could be rebuilt, and has a new record. */
+  async noteBadRecord(id: ChunkId, place: Place): Promise<boolean> {
+    const remains = await this.#fromRecord(id, place)
+    if (remains.lost.length > 0) await this.#add(id, remains, place)
+    this.#hasNews = true
+    await this.#store.drop(id, place)
+    if (remains.lost.length === 0) await this.#put(remains.content)
+    return remains.lost.length === 0
+  }
+
+  /** The chunk under this patch is damaged. A patch that replaces the bad block loses nothing. @returns As `noteBadRecord`. */
+  async noteBadBase(id: ChunkId, place: Place): Promise<boolean> {
+    if (this.#listed.has(id)) return false
+    const remains = await this.#fromRecord(id, place)
+    if (remains.lost.length === 0) await this.#put(remains.content)
+    else await this.#add(id, remains)
+    return remains.lost.length === 0
+  }
+
+  async list(): Promise<ChunkId[]> {
+    this.#examining = this.#examining.catch(() => {}).then(() => this.#examinePatches())
+    await this.#examining
+    const ids = [...this.#listed.keys()]
+    const whole = await this.#store.chains.areWhole(ids)
+    for (const [at, id] of ids.entries()) if (whole[at] === true) await this.#remove(id)
+    return [...this.#listed.keys()]
+  }
+
+  get lastFoundMs(): number {
+    return this.#listed.values().reduce((last, { foundMs }) => Math.max(last, foundMs), 0)
+  }
+
+  /** Reads the damaged places again: the fault may have been in a cable, or an operator may have put a good copy of the file back. */
+  async readAgain(): Promise<void> {
+    for (const [id, { place }] of this.#listed) {
+      if (place === undefined || this.#store.isStopped()) continue
+      // Its file may have been deleted, or be in a pool that is away.
+      const remains = await this.#fromRecord(id, place).catch(() => undefined)
+      if (remains?.lost.length === 0) await this.#put(remains.content)
+    }
+  }
+
+  /** Forgets the damage of chunks that nothing needs. */
+  async forgetUnused(marked: ChunkNames): Promise<void> {
+    for (const id of this.#listed.keys())
+      if (!marked.has(id) && !this.#store.inUse.isInUse(id)) await this.#remove(id)
+  }
+
+  /** The chunks that hold remains. No manifest names them. */
+  remainsIds(): ChunkId[] {
+    return [...this.#listed.values()].flatMap(({ remains }) => remains ?? [])
+  }
+
+  async remainsOf(id: ChunkId, chunkBytes: number): Promise<Remains> {
+    const { chains, placeOf } = this.#store
+    const whole = await chains.contentOf(id)
+    if (whole !== undefined) return { content: whole, lost: [] }
+    const listed = this.#listed.get(id)
+    if (listed !== undefined) {
+      const content = listed.remains === undefined ? undefined : await chains.contentOf(listed.remains)
+      return content === undefined ? allLost(chunkBytes) : { content, lost: listed.lost }
+    }
+    const place = await placeOf(id)
+    return place === undefined ? allLost(chunkBytes) : this.#fromRecord(id, place)
+  }
+
+  async putRemains(remains: Remains): Promise<ChunkId> {
+    if (remains.lost.length === 0) return this.#put(remains.content)
+    // No content has this id, so the chunk is missing for every peer and every version.
+    const id = chunkIdOf(Buffer.from(`unreadable ${chunkIdOf(remains.content)} ${remains.lost.join()}`))
+    this.#store.inUse.markUsed(id)
+    if (!this.#listed.has(id)) await this.#add(id, remains, undefined, true)
+    return id
+  }
+
+  async offer(id: ChunkId, content: Uint8Array): Promise<boolean> {
+    const [offered, listed] = [chunkIdOf(content), this.#listed.get(id)]
+    if (offered === id) await this.#put(content)
+    return listed?.wasNeverRead === true && offered !== listed.remains
+  }
+
+  async #examinePatches(): Promise<void> {
+    if (!this.#hasNews) return
+    const { chains, checkpoint, index, isStopped } = this.#store
+    this.#hasNews = false
+    try {
+      await checkpoint()
+      for (let page = await index.page('', PAGE); page.length > 0 && !isStopped();) {
+        const patches = page.filter(([, place]) => baseOf(place) !== undefined)
+        const whole = await chains.areWhole(patches.map(([id]) => id))
+        for (const [at, [id, place]] of patches.entries())
+          if (whole[at] !== true && (await this.#restsOnDamage(place))) await this.noteBadBase(id, place)
+        page = await index.page(page.at(-1)?.[0] ?? '', PAGE)
+      }
+    } catch (error) {
+      this.#hasNews = true
+      throw error
+    }
+  }
+
+  /** A chain is also broken while the pool of its file is away, which is no damage. */
+  async #restsOnDamage(place: Place): Promise<boolean> {
+    const base = baseOf(place)
+    return base !== undefined && (await this.#store.chains.entriesOf(base, 'also absent')) === undefined
+  }
+
+  async #fromRecord(id: ChunkId, place: Place): Promise<Remains> {
+    const { content, lost } = await this.#readRecord(id, place)
+    if (chunkIdOf(content) === id) return { content, lost: [] }
+    // Without an error from the disk, any block may be the wrong one.
+    return { content, lost: lost.length > 0 ? lost : allLost(content.length).lost }
+  }
+
+  async #readRecord(id: ChunkId, place: Place): Promise<Remains> {
+    const { files, segments } = this.#store
+    const { chunkBytes, link } = place
+    if (link !== undefined && 'file' in link) {
+      const content = await files.read(link.file, link.position, chunkBytes)
+      return { content, lost: blocksIn([]) }
+    }
+    const frame = await segments.read(id, place)
+    if (frame === undefined) return allLost(chunkBytes)
+    try {
+      if (link === undefined) {
+        const content = await unpack(id, frame, chunkBytes)
+        return content === undefined ? allLost(chunkBytes) : { content, lost: [] }
+      }
+      const under = await this.remainsOf(link.base, chunkBytes)
+      const [content, lost] = [Buffer.from(under.content), new Set(under.lost)]
+      applyPatch(frame, content, (at) => lost.delete(at / BLOCK_BYTES))
+      return { content, lost: [...lost] }
+    } finally {
+      giveBack(frame)
+    }
+  }
+
+  async #add(id: ChunkId, { content, lost }: Remains, place?: Place, wasNeverRead = false): Promise<void> {
+    this.#store.inUse.markUsed(id)
+    if (this.#listed.size >= LISTED_MAX) return
+    const isKept = this.#listed.size < REMAINS_MAX && (wasNeverRead || !isZeros(content))
+    // On a full disk the damage is listed without its remains.
+    const remains = isKept ? await this.#put(content).catch(() => undefined) : undefined
+    const damage = { lost, place, remains, wasNeverRead, foundMs: Date.now() }
+    this.#listed.set(id, damage)
+    await this.#store.saveDamage(id, damage)
+  }
+
+  async #remove(id: ChunkId): Promise<void> {
+    this.#listed.delete(id)
+    await this.#store.saveDamage(id, undefined)
+  }
+
+  async #put(content: Uint8Array): Promise<ChunkId> {
+    const id = chunkIdOf(content)
+    await this.#store.put({ id, frame: pack(content), chunkBytes: content.length })
+    return id
+  }
+}
+
+const allLost = (chunkBytes: number): Remains => ({
+  content: Buffer.alloc(chunkBytes),
+  lost: Array.from({ length: blockCount(chunkBytes) }, (_, block) => block),
+})

@@ -1,0 +1,55 @@
+/** What an export with `--skip-damaged` writes in place of a damaged chunk: its sound blocks, and zeros for the others. */
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { toPromise } from '../../images/answer-promise.ts'
+import type { BlockLists } from '../../images/block-lists.ts'
+import { BLOCK_BYTES, blockCount, fingerprintAt, fingerprintsOf } from '../../images/fingerprint.ts'
+import type { Extent } from '../../images/image-reader.ts'
+import { chunkAt, chunkCount, chunkLength, type Manifest } from '../../images/manifest.ts'
+import type { Stores } from '../import/ingest.ts'
+
+type Sources = Stores & { readonly lists: BlockLists }
+
+/** @param onSkipped Gets each part of the disk for which the result has zeros. */
+export async function soundBlocksOf(
+  sources: Sources,
+  manifest: Manifest,
+  index: number,
+  onSkipped: (extent: Extent) => void,
+): Promise<Uint8Array> {
+  const [id, chunkBytes] = [chunkAt(manifest, index) as ChunkId, chunkLength(manifest, index)]
+  const blocks = Array.from({ length: blockCount(chunkBytes) }, (_, block) => block)
+  const remains = await sources.chunks.salvage?.remainsOf(id, chunkBytes)
+  const content = new Uint8Array(chunkBytes)
+  content.set(remains?.content ?? [])
+  const known = await fingerprintsFor(sources, id, index)
+  const found = fingerprintsOf(content)
+  const wrong = known && blocks.filter((block) => fingerprintAt(known, block) !== fingerprintAt(found, block))
+  for (const block of wrong ?? remains?.lost ?? blocks) {
+    const start = block * BLOCK_BYTES
+    const length = Math.min(BLOCK_BYTES, chunkBytes - start)
+    content.fill(0, start, start + length)
+    onSkipped({ start: index * manifest.chunkBytes + start, length })
+  }
+  return content
+}
+
+/** A chunk's hash cannot tell which of its blocks is wrong. The block list of an image with the same chunk at that place can. */
+async function fingerprintsFor(
+  sources: Sources,
+  id: ChunkId,
+  index: number,
+): Promise<Uint8Array | undefined> {
+  for (const image of sources.lists.list())
+    try {
+      const listed = await toPromise<Manifest>((done) => sources.manifests.get(image, done))
+      if (index >= chunkCount(listed) || chunkAt(listed, index) !== id) continue
+      const [first, count] = [
+        (index * listed.chunkBytes) / BLOCK_BYTES,
+        blockCount(chunkLength(listed, index)),
+      ]
+      return await toPromise<Uint8Array>((done) => sources.lists.read(image, first, count, done))
+    } catch {
+      // The image was deleted meanwhile, or its list is damaged too. Another image may have the chunk.
+    }
+  return undefined
+}
