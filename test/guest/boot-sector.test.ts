@@ -2,7 +2,8 @@ import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import test from 'ava'
 import { folderOf } from '../storage/folder.ts'
-import { bootSector } from './boot-sector.ts'
+import { MERGE_AFTER_MIB } from '../../protocols/limits.ts'
+import { bootSector, BURST_MIB } from './boot-sector.ts'
 import { buildGuestImage, heartbeats, readCounter } from './guest.ts'
 
 const MIB = 1024 * 1024
@@ -17,6 +18,11 @@ for (const busy of [undefined, 'memory', 'disk'] as const) {
     t.true(sector.includes('godwit-guest '))
   })
 }
+
+test('a guest that obeys fits its sector, and its burst is enough for a merge', (t) => {
+  t.is(bootSector(undefined, true).length, 512)
+  t.true(BURST_MIB > MERGE_AFTER_MIB)
+})
 
 test('an image is sparse, and the same for the same seed', async (t) => {
   const folder = await folderOf(t)

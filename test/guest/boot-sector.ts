@@ -9,6 +9,7 @@
  *   godwit-guest disk error       int 13h refused; it counts no further
  *
  * A guest that obeys reads its serial port, and suspends itself or shuts down at a byte of ORDERS. It boots when it is woken.
+ * The order `write` makes it write BURST_MIB of new noise over its data, and it does not count meanwhile.
  *
  * A busy guest counts every 10 ms, and stores its count only when it is shut down. With each step it writes to the next 2 pages of its
  * memory, or with each 16th to the next 4 KiB of its disk, or to their first sector. All begin again after 16 MiB. One that commits writes
@@ -22,7 +23,11 @@ export const COUNTER_LBA = 2048
 export const COUNTER_OFFSET = 8
 export const COUNTER_MAGIC = 'GODWITCT'
 export const SECTOR_BYTES = 512
-export const ORDERS = { sleep: 'z', off: 'o' } as const
+export const ORDERS = { sleep: 'z', off: 'o', write: 'w' } as const
+/** The data of a guest's image begins here, and so does what the order `write` writes. */
+export const DATA_LBA = 32_768
+/** This is more than the overlay of a small disk holds before it is merged. */
+export const BURST_MIB = 40
 
 /** Where the BIOS loads the sector. */
 const ORIGIN = 0x7c00
@@ -40,6 +45,9 @@ const TIMER_DIVISOR = 11_932
 const WRITTEN_LBA = 2 << 16
 /** Selector of the segment that ends only at 4 GiB. */
 const WHOLE_MEMORY = 8
+/** The noise of a burst is made in this segment, and written from there 64 KiB at a time. */
+const [NOISE_SEGMENT, NOISE_SECTORS] = [0x1000, 128]
+const BURST_END_LBA = DATA_LBA + (BURST_MIB * 1024 ** 2) / SECTOR_BYTES
 
 export type Busy = 'memory' | 'disk' | 'sectors' | 'commits'
 /** Writes of each step of a guest that commits, and the steps after which it begins again. */
@@ -53,6 +61,7 @@ const short = (name: string): Part => ({ short: name })
 const near = (name: string): Part => ({ near: name })
 const address = (name: string): Part => ({ address: name })
 const word = (value: number): Part[] => [value & 0xff, value >> 8]
+const dword = (value: number): Part[] => [...word(value & 0xffff), ...word(value >>> 16)]
 const text = (value: string): Part[] => [...Buffer.from(value, 'latin1'), 0]
 
 // prettier-ignore
@@ -84,10 +93,32 @@ const OBEY: Part[][] = [
   [0xa8, 0x01, 0x74, short('obeyed')],              // test al, DR; jz obeyed
   [0xba, ...word(COM1), 0xec],                      // mov dx, RBR; in al, dx
   [0x3c, ORDERS.off.charCodeAt(0), 0x74, short('off')], // cmp al, 'o'; je off
+  [0x3c, ORDERS.write.charCodeAt(0), 0x0f, 0x84, near('burst')], // cmp al, 'w'; je burst
   [0x3c, ORDERS.sleep.charCodeAt(0), 0x75, short('obeyed')], // cmp al, 'z'; jne obeyed
   [0xba, ...word(PM1_CONTROL)],                     // mov dx, PM1_CONTROL
   [0xb8, ...word(0x2400), 0xef],                    // mov ax, SLP_EN | SLP_TYP 1 (S3); out dx, ax
   [label('obeyed')],
+]
+
+/** The count seeds the noise, so that each burst writes other bytes. */
+// prettier-ignore
+const BURST: Part[][] = [
+  [label('burst'), 0x68, ...word(NOISE_SEGMENT), 0x07], // push NOISE_SEGMENT; pop es
+  [0x66, 0x8b, 0x2e, ...word(COUNT)],               // mov ebp, [COUNT]
+  [0xbb, address('noise-lba')],                     // mov bx, noise-lba
+  [0x66, 0xc7, 0x07, ...dword(DATA_LBA)],           // mov dword [bx], DATA_LBA
+  [0x31, 0xff],                                     // xor di, di
+  [label('noise')],
+  [0x66, 0x69, 0xed, ...dword(69_069), 0x66, 0x45], // imul ebp, ebp, 69069; inc ebp
+  [0x66, 0x89, 0xe8, 0x66, 0xab],                   // mov eax, ebp; stosd
+  [0x85, 0xff, 0x75, short('noise')],               // test di, di; jnz noise: di wraps at the end of the segment
+  [0xb8, ...word(0x4300)],                          // mov ax, 0x4300
+  [0xbe, address('noise-packet'), 0xe8, near('access')], // mov si, noise-packet; call access
+  [0x66, 0x81, 0x07, ...dword(NOISE_SECTORS)],      // add dword [bx], NOISE_SECTORS
+  [0x66, 0x81, 0x3f, ...dword(BURST_END_LBA)],      // cmp dword [bx], BURST_END_LBA
+  [0x72, short('noise'), 0xe9, near('step')],       // jb noise; jmp step
+  [label('noise-packet'), ...word(16), ...word(NOISE_SECTORS), ...word(0), ...word(NOISE_SEGMENT)],
+  [label('noise-lba'), ...dword(0), ...dword(0)],
 ]
 
 // prettier-ignore
@@ -243,6 +274,8 @@ const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean): Part[
   [0x58, 0xba, ...word(COM1), 0xee],                // pop ax; mov dx, THR; out dx, al
   [label('return')],
   [0xc3],                                           // ret
+
+  ...(obeys ? BURST : []),
 
   [label('drive'), 0],
   // The disk address packet of int 13h: its size, one sector, buffer 0000:BUFFER, LBA in 64 bits.

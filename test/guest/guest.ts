@@ -10,13 +10,14 @@ import {
   COUNTER_LBA,
   COUNTER_MAGIC,
   COUNTER_OFFSET,
+  DATA_LBA,
   SECTOR_BYTES,
 } from './boot-sector.ts'
 import { uefiParts } from './uefi-program.ts'
 
 const MIB = 1024 * 1024
 /** Where the incompressible data begins. */
-const DATA_AT = 16 * MIB
+const DATA_AT = DATA_LBA * SECTOR_BYTES
 
 export type GuestImage = {
   /** Size of the disk. */
@@ -28,7 +29,9 @@ export type GuestImage = {
   readonly count?: number
   /** It counts faster, and writes to this. */
   readonly busy?: Busy
-  /** It obeys orders on its serial port, and boots with UEFI as well (uefi-program.ts). */
+  /** It obeys the ORDERS of boot-sector.ts on its serial port. */
+  readonly obeys?: boolean
+  /** It obeys orders, and boots with UEFI as well (uefi-program.ts). */
   readonly isVersatile?: boolean
   /** It survives a timer interrupt that arrives twice, as under KVM in an emulated host. */
   readonly ownsTicks?: boolean
@@ -40,7 +43,8 @@ const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed:
 export async function buildGuestImage(path: string, image: GuestImage = GUEST_IMAGE): Promise<void> {
   const file = await open(path, 'w')
   try {
-    await file.write(bootSector(image.busy, image.isVersatile, image.ownsTicks), 0, SECTOR_BYTES, 0)
+    const obeys = image.obeys ?? image.isVersatile
+    await file.write(bootSector(image.busy, obeys, image.ownsTicks), 0, SECTOR_BYTES, 0)
     if (image.isVersatile === true)
       for (const [offset, bytes] of uefiParts()) await file.write(bytes, 0, bytes.length, offset)
     await file.write(counterSector(image.count ?? 0), 0, SECTOR_BYTES, COUNTER_LBA * SECTOR_BYTES)
