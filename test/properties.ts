@@ -2,7 +2,7 @@
  * fast-check with a fixed seed, so that a commit passes or fails for what it changed. `GODWIT_SEED` names another seed, or is `new`
  * for a fresh one in each property (`npm run test:properties`). The title of each property shows its seed.
  *
- * `npm test` runs the first cases of each property, and the long tier all.
+ * The quick and integration tiers run the first cases of each property, and the long tier all.
  */
 import { fc, testProp as declare } from '@fast-check/ava'
 import { LONG } from './tier.ts'

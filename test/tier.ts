@@ -1,13 +1,13 @@
 /**
- * The two tiers of a test. `npm test` runs one seed of each kind; `npm run test:full` runs the same files with `GODWIT_LONG=1`, which
- * adds the other seeds, and the tests that take long.
+ * The long tier within a file; tier-table.ts has the tiers of whole files. The quick and integration tiers run one seed of each kind.
+ * `npm run test:full` runs the same files with `GODWIT_LONG=1`, which adds the other seeds, and the tests that take long.
  */
 import test from 'ava'
 
 export const LONG = process.env['GODWIT_LONG'] === '1'
 
 /**
- * Seeds from 1 to `last`; in `npm test` only those that are kept. A seed that has found a fault is a kind of its own, so name it
+ * Seeds from 1 to `last`; outside the long tier only those that are kept. A seed that has found a fault is a kind of its own, so name it
  * in `kept`.
  */
 export const seedsUpTo = (last: number, kept: readonly number[] = [1]): readonly number[] =>
@@ -17,5 +17,5 @@ export const seedsUpTo = (last: number, kept: readonly number[] = [1]): readonly
 export const long = LONG ? test : test.skip
 export const longSerial = LONG ? test.serial : test.serial.skip
 
-/** For the rows of a table of which one stands for the others in `npm test`. */
+/** For the rows of a table of which one stands for the others outside the long tier. */
 export const longUnless = (isKept: boolean): typeof long => (isKept ? test : long)

@@ -14,7 +14,7 @@ export type RaftScenario = {
   readonly summary: string
   /** Differences from the quiet setup (`still`). */
   readonly world?: (seed: number) => Partial<Setup>
-  /** Takes more than a few seconds, and is not part of `npm test`. */
+  /** Takes more than a few seconds, and runs only in the long tier. */
   readonly isLong?: true
   /** Voters of the group; 5 by default. */
   readonly voters?: number

@@ -12,11 +12,11 @@ export async function importGuest(
   mesh: Mesh,
   peer: Peer,
   name: string,
-  image: { randomMiB?: number; seed?: number } = {},
+  image: { randomMiB?: number; seed?: number; obeys?: boolean } = {},
 ): Promise<void> {
-  const { randomMiB = 2, seed = 1 } = image
+  const { randomMiB = 2, seed = 1, obeys = false } = image
   const path = join(mesh.folder, `${name}.raw`)
-  await buildGuestImage(path, { bytes: 64 * MIB, randomBytes: randomMiB * MIB, seed })
+  await buildGuestImage(path, { bytes: 64 * MIB, randomBytes: randomMiB * MIB, seed, obeys })
   await finished(mesh, peer, (await mesh.ask<{ job: string }>(peer, 'image.import', { name, path })).job)
 }
 

@@ -1,7 +1,7 @@
 /**
  * kill -9 of either side in the middle of a move: after a restart the move is done or it is cancelled, and the guest never
  * goes back and never runs twice. The guest writes each count to its disk before it prints it, so two that run from one
- * disk print the same count twice. `npm test` has one case, the long tier each side in each half of the move.
+ * disk print the same count twice. The integration tier has one case, the long tier each side in each half of the move.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'

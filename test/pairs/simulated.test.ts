@@ -5,7 +5,7 @@ import { play } from './play.ts'
 import { simulated } from './simulated.ts'
 import { longSerial } from '../tier.ts'
 
-/** Moves take most of the time, so one stands for the others in `npm test`. CI runs all, as `test:pairs`. */
+/** Moves take most of the time, so one stands for the others in the integration tier. CI runs all, as `test:pairs`. */
 const isLongOnly = (action: string): boolean =>
   /\bmove|^drain./.test(action) && !action.startsWith('live move to another site')
 

@@ -3,7 +3,7 @@ import { PEERS } from '../../simulator/peers.ts'
 import { LONG, longUnless } from '../tier.ts'
 
 // Goal: voters are chosen, spread, replaced and handed over automatically, and clients do not notice a planned stop.
-// Method: the `role/` scenarios on whole peers, one of them in `npm test`. `npm run test:voters` runs many seeds of each.
+// Method: the `role/` scenarios on whole peers, one of them in the integration tier. `npm run test:voters` runs many seeds of each.
 for (const [name, peers, isKept] of [
   ['voter-lost-promote-standby', 8, true],
   ['site-lost-2-of-5-voters', 9, false],

@@ -8,7 +8,7 @@ type Job = Parameters<typeof PEERS.run>[0]
 
 type Seeds = Omit<Job, 'firstSeed'> & {
   readonly firstSeed?: number
-  /** The seeds of `npm test`; the first by default. */
+  /** The seeds that run without `GODWIT_LONG=1`; the first by default. */
   readonly kept?: readonly number[]
 }
 

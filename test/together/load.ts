@@ -7,6 +7,7 @@ import { setPriority } from 'node:os'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import test from 'ava'
+import type { Tier } from '../tier-table.ts'
 import { filesOf } from './files.ts'
 import { declareFor } from './titled.ts'
 
@@ -24,7 +25,8 @@ registerHooks({
 })
 
 const require = createRequire(import.meta.url)
-for (const file of filesOf(relative(root, fileURLToPath(test.meta.file)))) {
+const tier = process.env['GODWIT_TIER'] as Tier
+for (const file of filesOf(relative(root, fileURLToPath(test.meta.file)), tier)) {
   declareFor(file)
   require(join(root, file))
 }

@@ -37,7 +37,7 @@ const { scenarioNamed } = await load<{ scenarioNamed: typeof ScenarioNamed }>('s
 
 /** Copies, because `watch` replaces the `apply` of the originals. */
 const machines: Machines = { MESH: { ...MESH }, SITE: { ...SITE } }
-/** How many of the seeds each scenario gets. They are few, because `npm test` applies every entry. */
+/** How many of the seeds each scenario gets. They are few, because an integration test applies every entry. */
 const SHARES = { operators: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
 /** What a host may commit in place of its capacity; each makes one check of capacity refuse. */
 const SMALL_HOSTS = [

@@ -170,7 +170,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
 
 const PHASES = ['seeding', 'updating', 'readying', 'copying', 'promising', 'taking'] as const
 
-// `npm test` has each fault in every other phase.
+// The integration tier has each fault in every other phase.
 for (const [row, [what, fault]] of Object.entries(FAULTS).entries())
   for (const [column, phase] of PHASES.entries())
     longUnless((row + column) % 2 === 0)(
