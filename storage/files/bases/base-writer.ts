@@ -156,7 +156,7 @@ export class BaseWriter {
     chunkBytes: number,
   ): Promise<Uint8Array | undefined> {
     if (segment === IN_FILE)
-      return rawFrame(await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes))
+      return rawFrame((await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)).content)
     const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
     const file = await this.#segments.get(segment)
     const { bytesRead = 0 } = (await file?.read(record, 0, record.length, offset)) ?? {}

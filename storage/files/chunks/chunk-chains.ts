@@ -187,7 +187,7 @@ export class ChunkChains {
     const { link } = place
     noteBulk(place.chunkBytes)
     if (link !== undefined && 'file' in link) {
-      const content = await this.#ports.files.read(link.file, link.position, place.chunkBytes)
+      const { content } = await this.#ports.files.read(link.file, link.position, place.chunkBytes)
       const frame = rawFrame(content)
       free(content)
       return frame

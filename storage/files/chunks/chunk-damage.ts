@@ -18,7 +18,7 @@ import { applyPatch } from '../../images/patch.ts'
 import { isZeros } from '../../zeros.ts'
 import type { ChunkIndex, Damage } from './chunk-index.ts'
 import type { CollectionPorts } from './garbage-collection.ts'
-import { baseOf, type Place } from './segment-frame.ts'
+import { baseOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
 
 /** A disk with more damaged chunks is lost. Further ones only count as missing. */
 const LISTED_MAX = 16_384
@@ -45,7 +45,10 @@ export type Salvage = {
   offer(id: ChunkId, content: Uint8Array): Promise<boolean>
 }
 
-type Ports = Pick<CollectionPorts, 'chains' | 'files' | 'inUse' | 'isStopped' | 'placeOf' | 'segments'> & {
+type Ports = Pick<
+  CollectionPorts,
+  'chains' | 'files' | 'inUse' | 'isStopped' | 'placeOf' | 'replace' | 'segments'
+> & {
   readonly index: Pick<ChunkIndex, 'damage' | 'page'>
   readonly checkpoint: () => Promise<void>
   readonly saveDamage: ChunkIndex['saveDamage']
@@ -59,6 +62,8 @@ export class ChunkDamage implements Salvage {
   readonly #listed: Map<ChunkId, Damage>
   /** Whether the index may have patches on a damaged chunk that have not been looked at. */
   #hasNews: boolean
+  /** Chunks that are listed, and whose bad record is being removed. */
+  readonly #dropping = new Set<ChunkId>()
   #examining: Promise<void> = Promise.resolve()
 
   constructor(store: Ports) {
@@ -70,11 +75,20 @@ export class ChunkDamage implements Salvage {
   /** This record has failed its check. @returns Whether the chunk could be rebuilt, and has a new record. */
   async noteBadRecord(id: ChunkId, place: Place): Promise<boolean> {
     const remains = await this.#fromRecord(id, place)
-    if (remains.lost.length > 0) await this.#add(id, remains, place)
+    if (remains.lost.length === 0) {
+      const record = { frame: pack(remains.content), chunkBytes: place.chunkBytes }
+      await this.#store.replace(id, (now) => (isSamePlace(now, place) ? record : undefined))
+      return true
+    }
+    this.#dropping.add(id)
+    try {
+      await this.#add(id, remains, place)
+      await this.#store.drop(id, place)
+    } finally {
+      this.#dropping.delete(id)
+    }
     this.#hasNews = true
-    await this.#store.drop(id, place)
-    if (remains.lost.length === 0) await this.#put(remains.content)
-    return remains.lost.length === 0
+    return false
   }
 
   /** The chunk under this patch is damaged. A patch that replaces the bad block loses nothing. @returns As `noteBadRecord`. */
@@ -86,10 +100,17 @@ export class ChunkDamage implements Salvage {
     return remains.lost.length === 0
   }
 
+  /** A base has wrong bytes at this place. Version 0.2.0 forgot the record of such a chunk without listing it. */
+  async noteBadPlace(id: ChunkId, chunkBytes: number, link: Link): Promise<void> {
+    if (this.#listed.has(id) || (await this.#store.placeOf(id)) !== undefined) return
+    await this.noteBadRecord(id, { segment: 0, offset: 0, frameBytes: 0, chunkBytes, link })
+  }
+
   async list(): Promise<ChunkId[]> {
     this.#examining = this.#examining.catch(() => {}).then(() => this.#examinePatches())
     await this.#examining
-    const ids = [...this.#listed.keys()]
+    // The record that has failed is still in the index for a moment after its chunk was listed.
+    const ids = [...this.#listed.keys()].filter((id) => !this.#dropping.has(id))
     const whole = await this.#store.chains.areWhole(ids)
     for (const [at, id] of ids.entries()) if (whole[at] === true) await this.#remove(id)
     return [...this.#listed.keys()]
@@ -184,8 +205,8 @@ export class ChunkDamage implements Salvage {
     const { files, segments } = this.#store
     const { chunkBytes, link } = place
     if (link !== undefined && 'file' in link) {
-      const content = await files.read(link.file, link.position, chunkBytes)
-      return { content, lost: blocksIn([]) }
+      const { content, unreadable } = await files.read(link.file, link.position, chunkBytes)
+      return { content, lost: blocksIn(unreadable) }
     }
     const frame = await segments.read(id, place)
     if (frame === undefined) return allLost(chunkBytes)

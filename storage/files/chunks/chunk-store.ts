@@ -164,7 +164,7 @@ class SegmentedChunkStore implements FileChunkStore {
       placeOf: (id: ChunkId) => this.#whilePresent(() => this.#placeOf(id)),
     }
     this.chains = new ChunkChains(reading)
-    const parts: CollectionPorts = {
+    const parts: Omit<CollectionPorts, 'damage'> = {
       ...reading,
       index,
       chains: this.chains,
@@ -181,7 +181,7 @@ class SegmentedChunkStore implements FileChunkStore {
       drop: (id, place) => this.#removeDamaged(id, place),
       put: (packed) => toPromise((done) => this.put([packed], done)),
     })
-    this.#parts = parts
+    this.#parts = { ...parts, damage: this.salvage }
     this.inPlace = new InPlace(this.#parts)
   }
 

@@ -29,6 +29,7 @@ import type { Collected, Collection, PoolShare } from '../../images/chunk-store.
 import type { ChunksInUse, Hold } from '../../images/chunks-in-use.ts'
 import type { Extent } from '../../images/image-reader.ts'
 import type { ChunkChains, Entry, NewRecord } from './chunk-chains.ts'
+import type { ChunkDamage } from './chunk-damage.ts'
 import type { ChunkIndex } from './chunk-index.ts'
 import { limitRate } from '../system/background-rate.ts'
 import { type HeldFiles, type Orphan, punchAround, punchChunks } from '../in-place/held-files.ts'
@@ -50,6 +51,7 @@ export type CollectionPorts = {
   readonly inUse: ChunksInUse
   readonly chains: ChunkChains
   readonly files: HeldFiles
+  readonly damage: Pick<ChunkDamage, 'forgetUnused' | 'noteBadPlace' | 'noteBadRecord' | 'remainsIds'>
   readonly checkpoint: () => Promise<void>
   /** A checkpoint that also fails if records were lost since the hold was taken. */
   readonly sync: (hold: Hold) => Promise<void>
@@ -105,6 +107,7 @@ export async function collect(given: CollectionPorts, collection: Collection): P
     const orphans = await store.files.orphans()
     await store.checkpoint()
     const isDry = collection.dryRun === true
+    if (!isDry) await store.damage.forgetUnused(marked.value)
     await keepBases(store, marked.value, isDry ? undefined : (...chain) => sweep.rebase(...chain))
     if (isDry) return ok(await sweep.garbage(orphans))
     // A patch whose new record was lost needs its earlier bases again.
@@ -131,7 +134,7 @@ export async function collect(given: CollectionPorts, collection: Collection): P
 }
 
 /**
- * Adds the bases of patches in use to `marked`.
+ * Adds the remains of damaged chunks, and the bases of patches in use, to `marked`.
  *
  * @param rebase Is asked to put a patch on a base further down its chain, past patches that only it needs.
  */
@@ -140,6 +143,7 @@ export async function keepBases(
   marked: ChunkNames,
   rebase?: (patch: Entry, base: ChunkId, isBaseUsed: boolean) => Promise<void>,
 ): Promise<void> {
+  for (const id of store.damage.remainsIds()) marked.add(id)
   if (!store.index.mayHave('linked')) return
   const isUsed = (id: ChunkId): boolean => marked.has(id) || store.inUse.isInUse(id)
   for await (const [id, place] of entriesIn(store)) {
@@ -155,7 +159,7 @@ export async function keepBases(
   }
 }
 
-async function* entriesIn({ index, isStopped }: CollectionPorts): AsyncGenerator<Entry> {
+export async function* entriesIn({ index, isStopped }: CollectionPorts): AsyncGenerator<Entry> {
   let past: ChunkId | '' = ''
   for (;;) {
     const page: Entry[] = await index.page(past, PAGE)
@@ -279,7 +283,8 @@ class Sweep {
     const frame = await this.#store.chains.read(id)
     // Its pool has gone away, which is no damage.
     if (frame === 'missing') throw cancelled()
-    return frame === undefined ? this.#store.forget([entry]) : this.#rewrite(entry, { frame, chunkBytes })
+    if (frame === undefined) await this.#store.damage.noteBadRecord(...entry)
+    else await this.#rewrite(entry, { frame, chunkBytes })
   }
 
   /** Ordered by the bytes in use, the smallest first. */
@@ -365,8 +370,8 @@ class Sweep {
     // The index has all of a reference.
     const frame = fileOf(place) === undefined ? await this.#store.segments.read(id, place) : new Uint8Array(0)
     // A frame that changed on disk is as good as missing: its chunk can be fetched again.
-    if (frame === undefined) return this.#store.forget([entry])
-    await this.#rewrite(entry, { frame, chunkBytes, ...(link && { link }) })
+    if (frame === undefined) await this.#store.damage.noteBadRecord(id, place)
+    else await this.#rewrite(entry, { frame, chunkBytes, ...(link && { link }) })
   }
 
   /** Unless the chunk has got another record meanwhile. */

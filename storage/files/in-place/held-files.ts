@@ -15,13 +15,14 @@
 import { randomInt } from 'node:crypto'
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
+import { readAt, type ReadPart } from '../system/bad-sectors.ts'
 import { syncFolder } from '../system/durable.ts'
 import { isSameFile } from '../system/same-file.ts'
 import { punchHoles } from '../system/sparse-files.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
-import { OverlayFile, readAt } from './overlay-file.ts'
+import { OverlayFile } from './overlay-file.ts'
 
 const NAME = /^(\d+)\.(?:raw|on-(\d+)\.qcow2)$/
 /** The unit of `stat().blocks`. */
@@ -147,7 +148,7 @@ export class HeldFiles {
   }
 
   /** Not verified. @throws GodwitError IO when the file is absent. */
-  async read(number: number, position: number, length: number): Promise<Buffer> {
+  async read(number: number, position: number, length: number): Promise<ReadPart> {
     const file = this.#files.get(number)
     if (file === undefined)
       throw new GodwitError({ code: 'IO', path: `held/${number}`, why: 'its disk is missing' })
@@ -157,9 +158,14 @@ export class HeldFiles {
         await using base = await open(file.path)
         return await readAt(base, position, length)
       }
-      await using overlay = await OverlayFile.open(file.path)
-      await overlay.readOver(position, under)
-      return under
+      const { content } = under
+      try {
+        await using overlay = await OverlayFile.open(file.path)
+        return { content, unreadable: await overlay.readOver(position, content, under.unreadable) }
+      } catch (error) {
+        throwUnlessDamage(error)
+        return { content, unreadable: [{ start: 0, length }] }
+      }
     })
   }
 
@@ -205,12 +211,21 @@ export async function punchAround(
 /** Gives back the room of these chunks of an orphan. */
 export async function punchChunks({ path, under }: Orphan, chunks: readonly Extent[]): Promise<void> {
   if (under === undefined) return punchUnlessOpen(path, chunks)
-  await using overlay = await OverlayFile.open(path)
   const holes: Extent[] = []
-  for (const chunk of chunks)
-    for await (const { length, offset } of overlay.pieces(chunk))
-      if (offset !== undefined) holes.push({ start: offset, length })
+  try {
+    await using overlay = await OverlayFile.open(path)
+    for (const chunk of chunks)
+      for await (const { length, offset } of overlay.pieces(chunk))
+        if (offset !== undefined) holes.push({ start: offset, length })
+  } catch (error) {
+    throwUnlessDamage(error)
+  }
   await punchUnlessOpen(path, holes)
+}
+
+/** An overlay was readable when the store took it, so a format that is unsupported now means that its bytes have changed. */
+function throwUnlessDamage(error: unknown): void {
+  if (!['DATA_CORRUPT', 'UNSUPPORTED'].includes(failureOf(error).code)) throw error
 }
 
 /** Skips a file that is open, because a guest may still be reading it. Its room is then freed when the whole file is removed. */

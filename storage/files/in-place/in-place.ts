@@ -16,17 +16,19 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { chunkIdOf, LEVEL } from '../../images/chunk-content.ts'
 import type { ChunkNames } from '../../images/chunk-names.ts'
-import type { Extent } from '../../images/image-reader.ts'
+import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
 import { chunkAt, chunkLength, type Manifest } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
+import { isZeros as hasOnlyZeros } from '../../zeros.ts'
 import { type NewRecord, patched } from '../chunks/chunk-chains.ts'
 import { writeAt } from '../export/export.ts'
-import { type CollectionPorts, keepBases } from '../chunks/garbage-collection.ts'
+import { type CollectionPorts, entriesIn, keepBases } from '../chunks/garbage-collection.ts'
 import { Claims, type Needed } from './claims.ts'
 import { type HeldFile, NO_FILE } from './held-files.ts'
 import { punchHoles } from '../system/sparse-files.ts'
-import { type OverlayFile, readAt } from './overlay-file.ts'
+import { readAt } from '../system/bad-sectors.ts'
+import type { OverlayFile } from './overlay-file.ts'
 import { inWorker, WORKERS } from '../workers/pack-pool.ts'
 import { fileOf, type Place } from '../chunks/segment-frame.ts'
 
@@ -128,7 +130,10 @@ export class InPlace {
     await using file = await open(base.path, 'r+')
     const sound: Located[] = []
     await atOnce(wanted, async (chunk) => {
+      const { chunkBytes, id, position, wholeBytes } = chunk
       if (await this.#isSoundOrMended(file, chunk)) sound.push(chunk)
+      else if (isKept !== undefined)
+        await this.#store.damage.noteBadPlace(id, chunkBytes, { file: base.number, position, wholeBytes })
     })
     await file.datasync()
     const taken = sound.filter((chunk) => !claimed.has(chunk))
@@ -138,10 +143,10 @@ export class InPlace {
 
   async #isSoundOrMended(file: FileHandle, { chunkBytes, id, position }: Located): Promise<boolean> {
     noteBulk(chunkBytes)
-    const content = await readAt(file, position, chunkBytes)
+    const { content, unreadable } = await readAt(file, position, chunkBytes)
     const scan = { chunks: [{ position, length: chunkBytes }], from: content, fingerprints: false }
     const { hashes } = await inWorker('scan', scan, [content.buffer])
-    if (Buffer.from(hashes).toString('hex') === id) return true
+    if (Buffer.from(hashes).toString('hex') === id && unreadable.length === 0) return true
     const mended = await this.#store.chains.contentOf(id)
     if (mended === undefined) return false
     await writeAt(file, mended, position)
@@ -186,7 +191,7 @@ export class InPlace {
   async #grow({ base, disk, file, marked, sync }: Merging): Promise<void> {
     const { size } = await file.stat()
     if (size >= disk.bytes) return
-    const content = await readAt(file, size - (size % disk.chunkBytes), size % disk.chunkBytes)
+    const { content } = await readAt(file, size - (size % disk.chunkBytes), size % disk.chunkBytes)
     await this.#vacate([chunkIdOf(content), base.number, size - content.length], marked, () =>
       frameOf(content),
     )
@@ -240,10 +245,11 @@ export class InPlace {
     index: number,
   ): Promise<Change> {
     const [position, chunkBytes] = [index * disk.chunkBytes, chunkLength(disk, index)]
-    const read = await readAt(file, position, chunkBytes)
+    const { content: read, unreadable: below } = await readAt(file, position, chunkBytes)
     noteBulk(chunkBytes)
     const over = new Uint8Array(read)
-    await overlay.readOver(position, over)
+    const unreadable = await overlay.readOver(position, over, below)
+    if (below.length + unreadable.length > 0) await this.#checkRecords([base, held], position)
     const compared = await inWorker('compare', { before: read, after: over }, [read.buffer, over.buffer])
     const {
       after,
@@ -271,7 +277,11 @@ export class InPlace {
         await this.#store.replace(oldId, () => whole)
       }
     }
-    const writes = runs.flatMap(({ isZeros, length, start }) =>
+    // A bad sector of the base that the guest has overwritten is written in any case. It was compared as zeros, which it does not have.
+    const replaced: ChangedExtent[] = below.filter(
+      (each) => !unreadable.includes(each) && hasOnlyZeros(after, each.start, each.start + each.length),
+    )
+    const writes = [...runs, ...replaced].flatMap(({ isZeros, length, start }) =>
       isZeros ? [] : { position: position + start, data: after.slice(start, start + length) },
     )
     const holes = runs.flatMap(({ isZeros, length, start }) =>
@@ -279,6 +289,15 @@ export class InPlace {
     )
     for (const content of [before, after]) free(content)
     return { id, ...chunk, writes, holes }
+  }
+
+  /** The chunks at a place with a bad sector are not found by the hash of its content. Their remains are saved before it is overwritten. */
+  async #checkRecords(files: readonly HeldFile[], position: number): Promise<void> {
+    const { chains, checkpoint, damage } = this.#store
+    await checkpoint()
+    for await (const [id, place] of entriesIn(this.#store))
+      if (files.some(({ number }) => isAt(place, number, position)) && (await chains.read(id)) === undefined)
+        await damage.noteBadRecord(id, place)
   }
 
   /** A chunk that is held at this place gets another record, or is given up if nothing needs it. */

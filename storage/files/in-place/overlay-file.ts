@@ -8,6 +8,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
+import { readAround, readAt } from '../system/bad-sectors.ts'
 
 const MAGIC = 0x5146_49fb
 const AT = { version: 4, clusterBits: 20, bytes: 24, tables: 36, l1: 40, features: 76 }
@@ -19,8 +20,8 @@ const SUBCLUSTERS = 32
 const COMPRESSED = 0x40
 const READS_AS_ZEROS = 1
 
-/** A part of the disk that the overlay has: zeros, or data at `offset` in the file. */
-export type Piece = ChangedExtent & { readonly offset?: number }
+/** A part of the disk that the overlay has: zeros, or data at `offset` in the file. `isUnreadable`: its entry is in a bad sector. */
+export type Piece = ChangedExtent & { readonly offset?: number; readonly isUnreadable?: true }
 
 /** A cluster with an entry. `entry` and `offset` are in the file; `offset` is 0 without data. */
 type Cluster = {
@@ -30,6 +31,7 @@ type Cluster = {
   /** A bit for each subcluster. */
   readonly data: number
   readonly zeros: number
+  readonly isUnreadable?: true
 }
 
 export class OverlayFile implements AsyncDisposable {
@@ -41,11 +43,11 @@ export class OverlayFile implements AsyncDisposable {
   readonly #entryBytes: number
   readonly #l1: Buffer
 
-  /** @throws GodwitError UNSUPPORTED for a file that Godwit has not made. */
+  /** @throws GodwitError UNSUPPORTED for a file that Godwit has not made; DATA_CORRUPT. */
   static async open(path: string, flags: 'r' | 'r+' = 'r'): Promise<OverlayFile> {
     const file = await open(path, flags)
     try {
-      const header = await readAt(file, 0, HEADER_BYTES)
+      const header = await readPart(file, path, 0, HEADER_BYTES)
       const [bits, bytes] = [header.readUInt32BE(AT.clusterBits), Number(header.readBigUInt64BE(AT.bytes))]
       const isKnown =
         header.readUInt32BE(0) === MAGIC &&
@@ -55,7 +57,7 @@ export class OverlayFile implements AsyncDisposable {
         throw unsupported(path)
       const entryBytes = header.readUInt32BE(AT.features) === EXTENDED_L2 ? 16 : 8
       const tables = Math.min(header.readUInt32BE(AT.tables), Math.ceil(bytes / (4 ** bits / entryBytes)))
-      const l1 = await readAt(file, offsetIn(header, AT.l1), tables * 8)
+      const l1 = await readPart(file, path, offsetIn(header, AT.l1), tables * 8)
       return new OverlayFile(path, file, l1, { bytes, clusterBytes: 2 ** bits, entryBytes })
     } catch (error) {
       await file.close()
@@ -84,14 +86,29 @@ export class OverlayFile implements AsyncDisposable {
       yield* joined(clusters.flatMap((cluster) => this.#piecesOf(cluster, start, end)))
   }
 
-  /** Puts what it has over `content`, which the file under it has from `position` on. */
-  async readOver(position: number, content: Uint8Array): Promise<void> {
-    for await (const { start, length, offset } of this.pieces({ start: position, length: content.length })) {
-      const part = content.subarray(start - position, start - position + length)
-      const { bytesRead } =
-        offset === undefined ? { bytesRead: 0 } : await this.#file.read(part, 0, length, offset)
-      part.fill(0, bytesRead)
+  /**
+   * Puts what it has over `content`, which the file under it has from `position` on. A bad sector with data reads as zeros. One with
+   * entries of a table leaves `content` as it is.
+   *
+   * @param below The parts of `content` that the file under it could not read.
+   * @returns The parts of `content` that are unreadable afterwards.
+   */
+  async readOver(position: number, content: Uint8Array, below: readonly Extent[] = []): Promise<Extent[]> {
+    let unreadable = [...below]
+    for await (const piece of this.pieces({ start: position, length: content.length })) {
+      const { isUnreadable, length, offset } = piece
+      const start = piece.start - position
+      const part = content.subarray(start, start + length)
+      unreadable = unreadable.filter(
+        (each) => each.start < start || each.start + each.length > start + length,
+      )
+      if (isUnreadable) unreadable.push({ start, length })
+      else if (offset === undefined) part.fill(0)
+      else
+        for (const bad of await readAround(this.#file, offset, part))
+          unreadable.push({ start: start + bad.start, length: bad.length })
     }
+    return unreadable
   }
 
   /**
@@ -103,7 +120,9 @@ export class OverlayFile implements AsyncDisposable {
     const unused: Extent[] = []
     for await (const clusters of this.#clusters(start, Math.min(start + length, this.bytes))) {
       const [first, last] = [clusters[0], clusters.at(-1)]
-      if (first === undefined || last === undefined) continue
+      // A write to a part of a bad sector fails. These clusters go with the whole file.
+      if (first === undefined || last === undefined || clusters.some(({ isUnreadable }) => isUnreadable))
+        continue
       const empty = Buffer.alloc(last.entry - first.entry + this.#entryBytes)
       await this.#file.write(empty, 0, empty.length, first.entry)
       for (const { offset } of clusters)
@@ -132,12 +151,14 @@ export class OverlayFile implements AsyncDisposable {
       const from = Math.max(first, table * perTable)
       const count = Math.min(past, (table + 1) * perTable) - from
       const entriesAt = tableAt + (from % perTable) * this.#entryBytes
-      const entries = await readAt(this.#file, entriesAt, count * this.#entryBytes)
+      const { content: entries, unreadable } = await readAt(this.#file, entriesAt, count * this.#entryBytes)
       const clusters: Cluster[] = []
       for (let at = 0; at < entries.length; at += this.#entryBytes) {
         const [offset, { data, zeros }] = [offsetIn(entries, at), this.#statesIn(entries, at)]
         const place = { start: (from + at / this.#entryBytes) * clusterBytes, entry: entriesAt + at }
-        if (offset > 0 || zeros !== 0) clusters.push({ ...place, offset, data, zeros })
+        if (unreadable.some((bad) => at >= bad.start && at < bad.start + bad.length))
+          clusters.push({ ...place, offset: 0, data: -1, zeros: 0, isUnreadable: true })
+        else if (offset > 0 || zeros !== 0) clusters.push({ ...place, offset, data, zeros })
       }
       yield clusters
     }
@@ -152,7 +173,7 @@ export class OverlayFile implements AsyncDisposable {
       : { zeros: -1, data: 0 }
   }
 
-  #piecesOf({ data, offset, start, zeros }: Cluster, from: number, end: number): Piece[] {
+  #piecesOf({ data, isUnreadable, offset, start, zeros }: Cluster, from: number, end: number): Piece[] {
     const count = data === -1 || zeros === -1 ? 1 : SUBCLUSTERS
     const bytes = this.clusterBytes / count
     const pieces: Piece[] = []
@@ -160,7 +181,8 @@ export class OverlayFile implements AsyncDisposable {
       const first = Math.max(from, start + bit * bytes)
       const length = Math.min(end, start + (bit + 1) * bytes) - first
       if (length <= 0) continue
-      if ((zeros >> bit) & 1) pieces.push({ start: first, length, isZeros: true })
+      if (isUnreadable) pieces.push({ start: first, length, isUnreadable })
+      else if ((zeros >> bit) & 1) pieces.push({ start: first, length, isZeros: true })
       else if ((data >> bit) & 1) pieces.push({ start: first, length, offset: offset + first - start })
     }
     return pieces
@@ -175,6 +197,7 @@ function joined(pieces: readonly Piece[]): Piece[] {
     const isNext =
       last !== undefined &&
       last.start + last.length === piece.start &&
+      last.isUnreadable === piece.isUnreadable &&
       piece.offset === (last.offset === undefined ? undefined : last.offset + last.length)
     if (isNext) all[all.length - 1] = { ...last, length: last.length + piece.length }
     else all.push(piece)
@@ -186,15 +209,15 @@ function joined(pieces: readonly Piece[]): Piece[] {
 const offsetIn = (table: Buffer, at: number): number =>
   (table.readUInt32BE(at) & 0x1f_ffff) * 2 ** 32 + ((table.readUInt32BE(at + 4) & ~0x1ff) >>> 0)
 
-/** Zeros stand for what lies past the end of the file. */
-export async function readAt(
-  file: FileHandle,
-  position: number,
-  length: number,
-): Promise<Buffer<ArrayBuffer>> {
-  const content = Buffer.allocUnsafeSlow(length)
-  const { bytesRead } = await file.read(content, 0, length, position)
-  return content.fill(0, bytesRead)
+/** Zeros stand for what lies past the end of the file. @throws GodwitError DATA_CORRUPT */
+async function readPart(file: FileHandle, path: string, position: number, length: number): Promise<Buffer> {
+  const { content, unreadable } = await readAt(file, position, length)
+  if (unreadable.length === 0) return content
+  throw new GodwitError({
+    code: 'DATA_CORRUPT',
+    what: path,
+    why: 'its header or its first table has a bad sector',
+  })
 }
 
 const unsupported = (path: string): GodwitError =>

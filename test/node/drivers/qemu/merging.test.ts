@@ -6,6 +6,8 @@ import test, { type ExecutionContext } from 'ava'
 import { overlayNode } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { Qmp } from '../../../../node/drivers/qemu/qmp.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
+import type { ChunkDamage } from '../../../../storage/files/chunks/chunk-damage.ts'
 import { frameKeys } from '../../../../storage/files/chunks/frame-keys.ts'
 import type { Scrubbed } from '../../../../storage/images/chunk-store.ts'
 import { noise } from '../../../noise.ts'
@@ -126,6 +128,19 @@ test.serial(
     t.true((await host.diskOf(VM, image)).equals(FIRST))
   },
 )
+
+test.serial('damage that an earlier version has found in a base is listed', async (t) => {
+  const { host, image } = await running(t)
+  const file = openSync(join(host.folder, 'disks', 'bases', `${image}.raw`), 'r+')
+  writeSync(file, 'rot', 5 * MIB)
+  closeSync(file)
+  await t.throwsAsync(host.contentOf(image))
+  // As in a store of version 0.2.0, the chunk is now missing and not listed. Reading the base back finds it again.
+  await (host.chunks.salvage as ChunkDamage).forgetUnused(new ChunkNames())
+  t.deepEqual(await host.chunks.salvage.list(), [])
+  await host.holdBases()
+  t.is((await host.chunks.salvage.list()).length, 1)
+})
 
 test.serial('a patch outlasts the damage of its base, and is whole again after the repair', async (t) => {
   const { host, image } = await running(t)

@@ -13,17 +13,27 @@
  */
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { GodwitError } from '../../../../../protocols/errors.ts'
-import type { ImageId } from '../../../../../protocols/ids.ts'
+import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import type { ChunkId, ImageId } from '../../../../../protocols/ids.ts'
+import { must } from '../../../../../protocols/outcome.ts'
 import { exists, syncFolder } from '../../../../../storage/files/system/durable.ts'
 import { copySparse, punchHoles } from '../../../../../storage/files/system/sparse-files.ts'
 import type { Located } from '../../../../../storage/files/in-place/in-place.ts'
+import { materialise } from '../../../../../storage/files/export/export.ts'
+import type { ReadAround } from '../../../../../storage/files/import/damaged-chunks.ts'
+import { readAround } from '../../../../../storage/files/system/bad-sectors.ts'
 import { ingestRanges } from '../../../../../storage/files/import/ingest.ts'
 import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.ts'
 import { lastLine, runToEnd } from '../../../../../storage/files/workers/subprocess.ts'
 import { ChunkSet } from '../../../../../storage/images/chunk-set.ts'
-import type { ChangedExtents, Read } from '../../../../../storage/images/image-reader.ts'
-import { chunkAt, chunkCount, dataBytesOf, type Manifest } from '../../../../../storage/images/manifest.ts'
+import type { ChangedExtents } from '../../../../../storage/images/image-reader.ts'
+import {
+  chunkAt,
+  chunkCount,
+  chunkLength,
+  dataBytesOf,
+  type Manifest,
+} from '../../../../../storage/images/manifest.ts'
 import { freeBytes, keepReserve, manifestOf, spareBytes } from '../../../common/host-files.ts'
 import { unlessAborted } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
@@ -174,10 +184,9 @@ export class Merge {
     await using file = await open(paths.base)
     // An encrypted store takes a copy of each chunk, unless it lacks the room. The merge must end all the same.
     const isInPlace = held.isInPlace || (await this.#isTight())
-    const read: Read = async (position, into) => {
+    const read: ReadAround = async (position, into) => {
       if (!isInPlace) await keepReserve(held.stores.chunks.segmentFiles.home)
-      into.fill(0, (await file.read(into, 0, into.length, position)).bytesRead)
-      await overlay.readOver(position, into)
+      return overlay.readOver(position, into, await readAround(file, position, into))
     }
     const changed: ChangedExtents = async (each) => {
       for await (const piece of overlay.pieces()) each(piece)
@@ -206,13 +215,13 @@ export class Merge {
 
   /** Makes the base the disk's own: the same file under another name, or a copy if other disks use it. @returns Whether it has. */
   async #take(): Promise<boolean> {
-    const { folder, name, signal, slot } = this.#disk
+    const { folder, name, slot } = this.#disk
     const { held, inTurn, isShared, withdraw } = this.#ports
     const { base: image = '', ...layers } = this.#layered().layers
     const [{ base, frozen }, own] = [this.#paths(), join(folder, ownName(slot, layers.number))]
     const facts = await this.facts(await this.coveredBytes(frozen))
     if (facts.isShared && !mayCopy(facts)) return false
-    await (facts.isShared ? copyAs(base, own, signal) : linkAs(base, own))
+    await (facts.isShared ? this.#copyBase(base, own) : linkAs(base, own))
     await this.#disk.save({ ...layers, base: image, own: layers.number })
     await this.#alone((writer) => this.#arrange(writer))
     const take = async (): Promise<void> => {
@@ -223,6 +232,25 @@ export class Merge {
     }
     await held.withoutHolding(image, () => inTurn(take))
     return true
+  }
+
+  /** A base with a bad sector is written from the store instead. What that lacks too becomes zeros, and is listed there as damaged. */
+  async #copyBase(base: string, own: string): Promise<void> {
+    const { signal } = this.#disk
+    const { chunks } = this.#ports.held.stores
+    try {
+      await copyAs(base, own, signal)
+    } catch (error) {
+      if (failureOf(error).code !== 'IO') throw error
+      const image = await this.#baseImage()
+      const standIn = async (index: number): Promise<Uint8Array> => {
+        const id = chunkAt(image, index) as ChunkId
+        // A chunk that is only in a pool that is away is not lost.
+        if (!(await chunks.salvage.list()).includes(id)) throw error
+        return (await chunks.salvage.remainsOf(id, chunkLength(image, index))).content
+      }
+      must(await materialise(image, chunks, own, { signal, standIn }))
+    }
   }
 
   async #mergeSteps(hidden: ChunkSet | undefined): Promise<void> {
