@@ -50,6 +50,22 @@ test('a failed export removes what its peer was writing, and says which disk lac
   t.regex((await exported()).stderr, /web is a file: name a new folder/)
 })
 
+test('an export that has skipped damaged blocks keeps its files, lists the blocks, and exits with 7', async (t) => {
+  const to = join(folder, 'damaged')
+  const peer = await served({
+    'point.contents': { spec: JSON.stringify(spec), variables: '' },
+    'job.show': { ...jobView, state: 'done', result: { damaged: '8192+4096' } },
+  })
+  t.teardown(peer.end)
+  const words = ['vm', 'export', 'web', to, '--point', 'first', '--skip-damaged', '-q', '-o', 'json']
+  const { exit, stderr, stdout } = await type(peer, words)
+  t.is(exit, 7)
+  t.like(peer.peer.asked.find(({ method }) => method === 'point.export')?.params, { skipDamaged: true })
+  t.like(JSON.parse(stdout), { item: { damaged: [{ disk: 0, offset: 8_192, length: 4_096 }] } })
+  t.regex(stderr, /disk 0 is damaged at offset 8192, length 4096/)
+  t.true(existsSync(join(to, 'vm.yaml')))
+})
+
 test('a missing file is named once', async (t) => {
   const peer = await served()
   t.teardown(peer.end)
