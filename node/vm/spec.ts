@@ -4,6 +4,7 @@
  * To add a key:
  *   1. Add a row to spec-options.ts, if its value is a choice, a number, a text or a switch. `vm create` and `vm set` get a flag for it.
  *   2. Apply it: keys that change the guest's hardware in node/drivers/qemu/command-line.ts. Then run `npm run docs`.
+ *   3. Say in isolated-spec.ts whether the clone of a drill keeps it.
  * Logs, offers and grants carry the spec as one text, so the key reaches every host and site. A host of an older version does not
  * start a VM that has it (stored-spec.ts), so a site takes it only from a feature level on (spec-levels.ts).
  *

@@ -1,0 +1,138 @@
+/**
+ * The spec of an isolated clone, which drills and `--as` start. The original spec may come from a limited site, and the clone may run at a
+ * trusted one. Pure.
+ *
+ * Invariant: the clone gets the disks of its recovery point, and CPUs, memory and room. It gets nothing else that its host or site has
+ * under a name. Each key of a spec has a row in the tables below, so a new key does not compile until somebody has decided about it.
+ */
+import { refuse } from '../../protocols/outcome.ts'
+import type { SpecDisk } from './disk-slots.ts'
+import { isOfProgram } from './runtimes.ts'
+import type { VmSpec } from './spec.ts'
+
+/** What the clone has for each key. A function returns its value, or undefined to leave the key out. */
+type Table<T> = {
+  readonly [K in keyof T]-?: 'kept' | 'dropped' | ((value: NonNullable<T[K]>) => T[K])
+}
+type Container = NonNullable<VmSpec['container']>
+type Mount = NonNullable<Container['mounts']>[number]
+
+const SPEC: Table<VmSpec> = {
+  // These describe the guest's own machine.
+  version: 'kept',
+  name: 'kept',
+  machine: 'kept',
+  cpus: 'kept',
+  cpuModel: 'kept',
+  memoryMiB: 'kept',
+  pluggedMiB: 'kept',
+  firmware: 'kept',
+  runtime: 'kept',
+  isolation: 'kept',
+  arch: 'kept',
+  os: 'kept',
+  tpm: 'kept',
+  secureBoot: 'kept',
+  boot: 'kept',
+  freeze: 'kept',
+  watchdog: 'kept',
+  applied: 'kept',
+  disks: (disks) => disks.map((disk) => filtered(disk, DISK)),
+  removedDisks: (disks) => disks.map((disk) => filtered(disk, DISK)),
+  container: (container) => filtered(container, CONTAINER),
+  sidecars: (all) =>
+    Object.fromEntries(Object.entries(all).map(([name, sidecar]) => [name, filtered(sidecar, CONTAINER)])),
+
+  // These say where its data may be, and whose quota it uses. They open nothing to the guest.
+  project: 'kept',
+  pool: 'kept',
+  labels: 'kept',
+  policy: 'kept',
+  // It serves nobody, so it is no member of a group.
+  placement: ({ require }) => require && { require },
+
+  // These would lead to something of the host or the site: bridges, networks and ports, devices, secrets, workloads, other VMs.
+  nics: () => [],
+  tags: 'dropped',
+  services: 'dropped',
+  devices: 'dropped',
+  cloudInit: 'dropped',
+  settings: 'dropped',
+  dependsOn: () => [],
+
+  // The clone is there to be looked at, and leaves nothing behind. Without a rule of its own it would get that of the site.
+  protect: () => ({}),
+  failover: () => 'manual',
+  autostart: () => false,
+  health: 'dropped',
+  uuid: 'dropped',
+  barred: 'dropped',
+}
+
+const DISK: Table<SpecDisk> = {
+  image: 'kept',
+  sizeMiB: 'kept',
+  media: 'kept',
+  bus: 'kept',
+  slot: 'kept',
+  mount: 'kept',
+  readOnly: 'kept',
+  shares: 'kept',
+  seed: 'kept',
+  sidecar: 'kept',
+  mountable: 'kept',
+  // The site may have a volume of that name. The clone gets the data of the point as an ordinary disk.
+  volume: 'dropped',
+  // A start would fetch this image by its id, also one that belongs to another VM.
+  source: 'dropped',
+}
+
+const CONTAINER: Table<Container> = {
+  entrypoint: 'kept',
+  command: 'kept',
+  expand: 'kept',
+  env: 'kept',
+  user: 'kept',
+  workdir: 'kept',
+  system: 'kept',
+  mounts: (mounts) => mounts.flatMap(isolatedMount),
+}
+
+const MOUNT: Table<Mount> = {
+  path: 'kept',
+  text: 'kept',
+  expand: 'kept',
+  executable: 'kept',
+  tmpfs: 'kept',
+  readOnly: 'kept',
+  folder: 'dropped',
+  subpath: 'dropped',
+}
+
+/** @throws GodwitError USAGE for the spec of a driver program, which has no recovery points unless a peer has forged one. */
+export function isolatedSpec(spec: VmSpec, name: string): VmSpec {
+  if (isOfProgram(spec))
+    refuse({ code: 'USAGE', why: `a workload of the driver program ${spec.runtime} cannot be isolated` })
+  return filtered({ ...spec, name, protect: {} }, SPEC)
+}
+
+/**
+ * A folder of the host becomes an empty folder in memory, so that the container still finds its path and can write there. A part of the
+ * folder whose name has an extension is probably a file, over which no folder can be mounted. The container then sees what its image has.
+ */
+function isolatedMount(mount: Mount): Mount[] {
+  const own = filtered(mount, MOUNT)
+  if (mount.folder === undefined) return [own]
+  return /\.[^/]+$/.test(mount.subpath ?? '') ? [] : [{ path: own.path, tmpfs: true }]
+}
+
+/** A key without a row is left out. */
+function filtered<T extends object>(from: T, table: Table<T>): T {
+  const entries = Object.entries(from).flatMap(([key, value]: [string, unknown]) => {
+    const row: unknown = table[key as keyof T]
+    if (row === 'kept') return [[key, value]]
+    const replaced = typeof row === 'function' && value !== undefined ? (row(value) as unknown) : undefined
+    return replaced === undefined ? [] : [[key, replaced]]
+  })
+  return Object.fromEntries(entries) as T
+}
