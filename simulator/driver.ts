@@ -18,6 +18,7 @@ type Host = {
   readonly disks: SimDisks
   readonly engine: Engine
   readonly abilities: Abilities | undefined
+  readonly closedBridges: readonly string[]
   readonly failing: ReadonlySet<string>
 }
 
@@ -31,6 +32,11 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
   return {
     guests: hypervisor,
     disks,
+    checkStart(spec, done) {
+      const closed = spec.nics.find(({ bridge = '' }) => host.closedBridges.includes(bridge))?.bridge
+      const why = `QEMU may not join bridge ${closed}`
+      done(closed === undefined ? ok(undefined) : failed({ code: 'HYPERVISOR', vm: spec.name, why }))
+    },
     follow: ({ poolOf }) => void (disks.wishOf = poolOf),
     capture: (vm, done, { meet, memory } = {}) => {
       if (memory) return done(failed({ code: 'UNSUPPORTED', what: 'the memory of a simulated guest' }))

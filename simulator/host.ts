@@ -123,6 +123,8 @@ export class SimHost {
   engine: Engine = { driver: 'sim', version: '10.0' }
   /** What its guests can have; by default what the first release knew. */
   abilities: Abilities | undefined
+  /** Bridges that exist, and that guests are not allowed to join. */
+  closedBridges: readonly string[] = []
   /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
   /** Absent: its configuration has no `upgrade.signers`. */

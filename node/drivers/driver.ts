@@ -23,6 +23,11 @@ export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
   /** Several drivers may share them. */
   readonly disks: Disks<Handle>
+  /**
+   * Fails as `Guests.start` would for what this host lacks or forbids, and changes nothing. The VM need not be on this host. A driver's
+   * start has to run the same code, because a standby is armed by this answer.
+   */
+  readonly checkStart?: (spec: VmSpec, done: Done<void>) => void
   /** Without it a VM cannot leave its host. */
   readonly capture?: Capture
   /** How far it is with long work on the VM. It gives up work that stalls, so callers need no deadline of their own meanwhile. */

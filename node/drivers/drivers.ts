@@ -10,8 +10,8 @@ import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { inOrder } from '../base/tasks.ts'
 import type { VmSpec } from '../vm/spec.ts'
-import { specOf } from '../vm/stored-spec.ts'
 import type { Disks, PoolState } from './disks.ts'
+import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { Capture, Driver, Granted } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
@@ -107,6 +107,17 @@ export class Drivers {
   missingFor(stored: Stored): string[] {
     const name = this.#nameOf(stored)
     return this.#byName.has(name) ? [] : [`driver ${name}`]
+  }
+
+  /** Whether this host can start a guest of that spec. Every start asks this, and so does a host that promises one. */
+  checkStart(stored: Stored, done: Done<void>): void {
+    const spec = specOf(stored)
+    const [unknown] = [...this.missingFor(stored), ...unsupportedIn(stored)]
+    if (unknown !== undefined)
+      return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${spec.name}` }))
+    const { checkStart } = this.namedIn(stored)
+    if (checkStart === undefined) done(ok(undefined))
+    else checkStart(spec, done)
   }
 
   /** What the host publishes for placement. */

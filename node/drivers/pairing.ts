@@ -89,6 +89,8 @@ export type Copies = {
   settle(vm: VmId, session: string, done: Done<void>): void
   /** Keeps newer `variables` than those of its point, synced. `promote` prefers them. NOT_FOUND unless the copy has this id. */
   keepVariables(vm: VmId, id: string, variables: Uint8Array, done: Done<void>): void
+  /** Fails if `promote` would, or if a file of the copy is gone. An open copy takes writes into such a file as if nothing had happened. */
+  readonly check?: (vm: VmId, done: Done<void>) => void
   /** After this the copy takes no write. Done at once when it is not open. */
   close(vm: VmId, done: Done<void>): void
   /**

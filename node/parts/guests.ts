@@ -144,6 +144,7 @@ export class Guests {
     const { unconfirmedGrants, vms } = this
     this.points = new Points({
       ...ports,
+      hostSecrets: secrets,
       site,
       agreement,
       vms,

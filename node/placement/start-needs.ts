@@ -4,7 +4,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import type { SiteVm } from '../state/site.ts'
-import { changesFor, diskIn, isGap } from '../vm/disk-slots.ts'
+import { changesFor, imagesFor, isGap } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { whyUnready } from './devices.ts'
 import { placedVms } from './hosts.ts'
@@ -29,9 +29,7 @@ export function whyNoStart(
 /** The images that a start from these disks fetches first: of new disks, discs and volumes, and of a fleet's update. */
 export function imagesToStart(vm: SiteVm, disks: DiskState): DiskState {
   const spec = specOf(vm)
-  const made = changesFor(disks, spec).filter(({ image }) => image !== undefined)
-  const sources = made.flatMap(({ slot }) => diskIn(spec, slot)?.source ?? [])
-  return [...sources, ...(vm.renewal?.disks ?? [])]
+  return [...imagesFor(changesFor(disks, spec), spec), ...(vm.renewal?.disks ?? [])]
     .map(({ bytes, image }) => ({ image, bytes }))
     .filter((each) => !isGap(each))
 }

@@ -11,7 +11,7 @@ import { type Done, must, refuse } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import { areDisksOf, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
-import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
@@ -28,7 +28,7 @@ export type ActionPorts = DiskChangePorts & {
   readonly clock: Clock
   readonly guests: Guests
   readonly secrets: Pick<HostSecrets, 'fill'>
-  readonly drivers: Pick<Drivers, 'missingFor'>
+  readonly drivers: Pick<Drivers, 'checkStart'>
   readonly grants: Grants
   plan(local: LocalVm): Operation
   /** The grant's renewal, until it has been applied to the disks. */
@@ -138,8 +138,7 @@ function* start(local: LocalVm, ports: ActionPorts): Routine {
   const { vm, grant } = local
   if (grant === undefined) refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
   if (local.unfetched !== undefined) local.unfetched.isStartTried = true
-  const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
-  if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` })
+  yield* ports.steps.wait<void>(vm, 'start.check', (done) => ports.drivers.checkStart(grant, done))
   yield* changeDisks(grant, ports)
   const config = yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
   // A record that was applied in the meantime may have ended the grant.

@@ -12,7 +12,15 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
-import { changesFor, type DiskChange, diskIn, GAP, getsImage, isGap, leavingSlots } from '../vm/disk-slots.ts'
+import {
+  changesFor,
+  type DiskChange,
+  diskIn,
+  getsImage,
+  imagesFor,
+  isGap,
+  leavingSlots,
+} from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { CapturedDisk, Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -43,11 +51,7 @@ export function* changeDisks(grant: Grant, ports: DiskChangePorts): Routine {
   const changes = state === undefined ? [] : changesFor(state, spec).filter(({ slot }) => !stays(slot))
   if (state === undefined || changes.length === 0) return
   const leaving = leavingSlots(state, spec).filter((slot) => !stays(slot))
-  const images = changes.flatMap(({ image, slot }) => {
-    const source = diskIn(spec, slot)?.source
-    return image === undefined ? [] : [source ?? GAP]
-  })
-  yield* fetchImages(vm, images, ports)
+  yield* fetchImages(vm, imagesFor(changes, spec), ports)
   const isSaved = leaving.length === 0 || (yield* saveDisks(grant, leaving, getsImage(state, spec), ports))
   const safe = isSaved ? changes : changes.filter(({ slot }) => !leaving.includes(slot))
   const needed = yield* keepingVolumes(grant, safe, ports)

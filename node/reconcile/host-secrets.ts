@@ -6,6 +6,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { SEALED_HOSTS_MAX } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
 import { firstFound } from '../base/tasks.ts'
@@ -113,6 +114,25 @@ export class HostSecrets {
   share(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
     if (this.#ofSite([envelope]) === undefined || !this.#site.hosts().includes(host)) return done(undefined)
     this.add(envelope, host, done)
+  }
+
+  /**
+   * The stored user data for a recovery point, sealed also for those of its holders that are hosts of this site. A holder that joined later
+   * could otherwise start the VM only while an earlier host answers.
+   */
+  forHolders(stored: string, holders: readonly PeerId[], done: Done<string>): void {
+    const envelope = this.#ofSite(splitSealed(stored).envelopes)
+    const hosts = holders.filter((peer) => this.#site.hosts().includes(peer)).slice(0, SEALED_HOSTS_MAX - 1)
+    if (envelope === undefined || hosts.length === 0) return done(ok(stored))
+    const { secrets } = this.#ports
+    secrets.keys((keys) => {
+      if (!keys.ok) return done(keys)
+      let sealed = envelope
+      // Each new recipient may push the oldest one out, so this host comes first.
+      for (const host of [this.#identity.peer, ...hosts])
+        sealed = sealedAlsoFor(sealed, keys.value.own, keys.value.of(host), () => secrets.make()) ?? sealed
+      done(ok(stored.replace(envelope, () => sealed)))
+    })
   }
 
   /** The caller has checked that the host is of the envelope's site. */

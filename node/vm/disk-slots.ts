@@ -85,6 +85,10 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
   }).flat()
 }
 
+/** The images from which these changes make disks. A blank disk is made from the image of a gap. */
+export const imagesFor = (changes: readonly DiskChange[], spec: VmSpec): DiskState =>
+  changes.flatMap(({ image, slot }) => (image === undefined ? [] : [diskIn(spec, slot)?.source ?? GAP]))
+
 const isOtherDisc = ({ media, source }: SpecDisk, present: DiskImage): boolean =>
   media === 'cdrom' && source !== undefined && source.image !== present.image
 

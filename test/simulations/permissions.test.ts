@@ -141,6 +141,7 @@ const FROM_THE_SITE: Questions = {
   'user-data.keep': [{ name: `${aa}-${ULID}`, userData: 'x' }, 'ok'],
   'vm.create': [{ spec: specNamed('new'), start: false, dryRun: true }, 'ok'],
   'pair.prepare': [{ vm: web, network: '00' }, 'NOT_FOUND'],
+  'failover.start-check': [{ vm: web, spec: JSON.stringify(specNamed('new')), isDrill: false }, 'ok'],
   'sleep.means': [{}, 'ok'],
   'sleep.signal': [{ host: aa2 }, 'ok'],
   'sleep.back': [{}, 'ok'],

@@ -11,6 +11,8 @@ import { join } from 'node:path'
 export const FIRST = 'f0b43af'
 export const SECOND = '04a358a3'
 export const THIRD = '044629c0'
+/** Release 0.2.0. */
+export const FOURTH = '798a7055'
 
 const ROOT = join(import.meta.dirname, '../..')
 /** Hundreds of packages over a slow line. */

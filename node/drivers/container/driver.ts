@@ -7,6 +7,7 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 import type { Taps } from '../network/taps.ts'
 import { wrongState } from '../common/failures.ts'
 import { machineFolder } from '../common/machine-folder.ts'
@@ -85,6 +86,9 @@ export function containerDriver(
   return {
     guests,
     disks,
+    checkStart: withDone(async (spec: VmSpec) =>
+      (await import('./start-check.ts')).checkStart(spec, folders),
+    ),
     ...(capture && { capture }),
     ...(files && { files }),
     workOn: (vm) => work.of(vm) ?? workOn?.(vm),

@@ -13,11 +13,9 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import { must } from '../../../protocols/outcome.ts'
 import type { ContainerSettings } from '../../../storage/images/container-settings.ts'
 import { bytesMovedBelow, isAlive, signalProcess } from '../../base/processes.ts'
-import { checkBridges } from '../network/bridges.ts'
 import { macOf } from '../../vm/mac.ts'
 import type { Taps } from '../network/taps.ts'
 import { processOf } from '../../vm/container-process.ts'
-import { slotted } from '../../vm/disk-slots.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { makeGroup, removeGroup } from '../common/control-group.ts'
@@ -42,11 +40,10 @@ import { servedAmong } from '../qemu/disks/files/served-disks.ts'
 import { type Card, networkCard, userCard } from './cards.ts'
 import { homeOf } from './container.ts'
 import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
-import { whyNoContainers } from './needs.ts'
 import { type Planned, planOf, writePlan } from './plan.ts'
 import { IDS } from './runc-config.ts'
 import { checkRoom } from './room.ts'
-import { foldersOf } from '../../vm/container-folders.ts'
+import { checkStart } from './start-check.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
@@ -80,10 +77,8 @@ export async function startContainer(
   isIdle = false,
 ): Promise<{ record: MachineRecord; processes: Processes }> {
   const { epoch, name, spec, vm } = machine
-  await checkStart(isIdle ? { ...machine, spec: { ...spec, nics: [] } } : machine, folder)
-  const missing = foldersOf(spec).find((each) => !Object.hasOwn(host.folders, each))
-  if (missing !== undefined)
-    throw qemuFailure(name, `its host has no folder ${missing}: add it to \`folders\` in its configuration`)
+  await checkStart(isIdle ? { ...spec, nics: [] } : spec, host.folders)
+  await claimFolder(machine, folder)
   const members: Planned[] = []
   for (const member of membersOf(spec)) {
     const settings = await host.settingsOf(machine, member.slot)
@@ -175,16 +170,7 @@ async function failsAtOnce(folder: MachineFolder): Promise<boolean> {
   return (await readExit(folder)) === FAILED
 }
 
-async function checkStart({ disks, epoch, name, spec }: QemuMachine, folder: MachineFolder): Promise<void> {
-  const lack = whyNoContainers(spec.nics)
-  if (lack !== undefined) throw qemuFailure(name, lack)
-  const foreign = slotted(spec).find(({ mountable }) => mountable !== true)
-  if (foreign !== undefined)
-    throw qemuFailure(
-      name,
-      `its host does not mount disk ${foreign.slot}, which a VM has held or which was imported; \`godwit vm set ${name} --isolation vm\` runs it`,
-    )
-  await checkBridges(spec)
+async function claimFolder({ disks, epoch, name }: QemuMachine, folder: MachineFolder): Promise<void> {
   await checkRoom(dirname(disks[0]?.path ?? folder.path))
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')

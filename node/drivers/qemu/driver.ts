@@ -17,8 +17,10 @@ import { addressToward } from './pairing/copy-address.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { openFences } from './pairing/fence.ts'
 import { openLinks } from './pairing/links.ts'
-import { answer } from '../common/waits.ts'
+import { answer, withDone } from '../common/waits.ts'
+import type { VmSpec } from '../../vm/spec.ts'
 import { plug } from './hot-plug.ts'
+import { checkStart } from './start-check.ts'
 
 type Options = HypervisorOptions & {
   /** `runningGuest`: of another driver that shares the disks. */
@@ -72,6 +74,9 @@ export async function openQemu(
     return {
       guests,
       disks,
+      checkStart: withDone(async (spec: VmSpec) =>
+        checkStart(spec, await guests.host.forCheck(), guests.devices),
+      ),
       capture: disks.capture,
       follow: ({ poolOf }) => disks.followPools(poolOf),
       workOn: (vm) => guests.work.of(vm),

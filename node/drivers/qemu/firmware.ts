@@ -1,5 +1,6 @@
 /** UEFI firmware on this host. */
 import { existsSync } from 'node:fs'
+import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 
 /** The variables of one VM, beside its disks. */
@@ -28,3 +29,14 @@ export const installedFirmware = ({ arch, secureBoot }: Pick<VmSpec, 'arch' | 's
   KINDS[arch === 'arm64' ? arch : secureBoot === true ? 'secure' : 'plain'].find(
     ({ code, variables }) => existsSync(code) && existsSync(variables),
   )
+
+/** @throws GodwitError TOOL_MISSING with the package that has it. */
+export function requireFirmware(spec: Pick<VmSpec, 'arch' | 'secureBoot'>): Firmware {
+  const [installed, isArm] = [installedFirmware(spec), spec.arch === 'arm64']
+  if (installed !== undefined) return installed
+  throw new GodwitError({
+    code: 'TOOL_MISSING',
+    tool: `${isArm ? 'AAVMF' : 'OVMF'}, the UEFI firmware`,
+    package: isArm ? 'qemu-efi-aarch64' : 'ovmf',
+  })
+}

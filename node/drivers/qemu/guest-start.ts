@@ -2,12 +2,11 @@
  * Starts a guest. A VM that does not start has failed at one of these steps, in this order:
  *
  *   step                                                                       failure
- *   the probe finds an accelerator that runs guests on this host (probe.ts)          TOOL_MISSING, or HYPERVISOR with the reason
+ *   the host has what the spec needs (start-check.ts)                          TOOL_MISSING, or HYPERVISOR with the reason
  *   no keeper or guest of the VM is left from an earlier start                 ILLEGAL_STATE
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
- *   the host has the firmware and TPM of the spec (machine-files.ts)           TOOL_MISSING
- *   its named devices are free, and those on PCI are there (devices/)          HYPERVISOR, with the reason
+ *   its named devices are handed over (devices/)                               HYPERVISOR, with the reason
  *   the routers of its networks are ready (network-cards.ts)                   HYPERVISOR, with the reason
  *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
@@ -41,10 +40,11 @@ import { runProgram } from '../../base/program.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { findProcess } from '../../base/processes.ts'
 import { explained } from './start-messages.ts'
-import type { QemuMachine } from './machine.ts'
-import { BACKLOG, identityOf, toolMissing } from '../common/tools.ts'
+import type { Accelerator, QemuMachine } from './machine.ts'
+import { BACKLOG } from '../common/tools.ts'
 import { SYSTEMS } from './architectures.ts'
 import { archOf } from '../../vm/hardware.ts'
+import { checkStart } from './start-check.ts'
 import type { Devices } from './devices/on-demand.ts'
 
 /** QEMU opens its QMP socket before it initialises devices. */
@@ -56,7 +56,7 @@ type StartOptions = {
   readonly folder: MachineFolder
   readonly host: StartTerms
   readonly taps?: Taps | undefined
-  readonly devices: Pick<Devices, 'take'>
+  readonly devices: Pick<Devices, 'check' | 'take'>
   /** The guest was paused, or goes on. */
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
@@ -71,10 +71,10 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   const { pluggedMiB: _, ...whole } = config.spec
   const machine = m === undefined ? { ...config, spec: whole } : config
   const { vm, name, epoch } = machine
-  const { accelerator, hasDiskThread, why } = host
+  await checkStart(machine.spec, host, options.devices)
+  const { hasDiskThread } = host
+  const accelerator = host.accelerator as Accelerator
   const qemu = SYSTEMS[archOf(machine.spec)].program
-  if (identityOf(qemu) === undefined) throw toolMissing(qemu)
-  if (accelerator === 'none') throw qemuFailure(name, why)
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
   // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.

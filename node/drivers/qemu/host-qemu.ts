@@ -86,6 +86,12 @@ export class HostQemu {
     await Promise.race([known, idle(OPENING_MS)])
   }
 
+  /** For the check of a start, which waits for a probe only if the last one has failed. Undefined while the first probe runs. */
+  async forCheck(): Promise<Probed | undefined> {
+    if (this.isAutomatic && this.accelerator === 'none') await this.#probe()
+    return this.#probed
+  }
+
   /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */
   async forStart(isArriving: boolean, arch: Arch = 'x86-64'): Promise<StartTerms> {
     await this.#probing

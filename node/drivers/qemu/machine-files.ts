@@ -1,22 +1,18 @@
 /** Creates the files that QEMU opens besides a guest's disks: the cloud-init seed, the UEFI firmware and the folder of the TPM. */
 import { mkdir, realpath, stat, truncate, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { GodwitError } from '../../../protocols/errors.ts'
 import { exists, writeWhole } from '../../../storage/files/system/durable.ts'
-import { checkBridges } from '../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
-import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
+import { requireFirmware, VARIABLES_FILE } from './firmware.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { checkTpm, readFlash, TPM_FOLDER } from './firmware-files.ts'
-import { missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
-/** @throws GodwitError TOOL_MISSING when the spec asks for firmware or a TPM that the host lacks; HYPERVISOR for a bridge. */
+/** The host has passed start-check.ts. */
 export async function createMachineFiles(folder: MachineFolder, machine: QemuMachine): Promise<MachinePaths> {
   const { vm, spec, disks } = machine
-  await checkBridges(spec)
   const home = disks[0] === undefined ? folder.path : dirname(disks[0].path)
   const linux =
     isSmallVm(spec) && (await (await import('./small-vm/boot-files.ts')).createBootFiles(folder, machine))
@@ -46,13 +42,7 @@ async function createFirmware(
   spec: QemuMachine['spec'],
 ): Promise<{ code: string; variables: string }> {
   const [earlier, variables] = [folder.file(VARIABLES_FILE), join(home, VARIABLES_FILE)]
-  const [installed, isArm] = [installedFirmware(spec), spec.arch === 'arm64']
-  if (installed === undefined)
-    throw new GodwitError({
-      code: 'TOOL_MISSING',
-      tool: `${isArm ? 'AAVMF' : 'OVMF'}, the UEFI firmware`,
-      package: isArm ? 'qemu-efi-aarch64' : 'ovmf',
-    })
+  const installed = requireFirmware(spec)
   const template = await realpath(installed.variables)
   const source = (await exists(variables)) ? variables : (await exists(earlier)) ? earlier : template
   const before = await readFlash(source)
@@ -65,14 +55,12 @@ async function createFirmware(
       `its UEFI variables cannot take the keys of Secure Boot; without ${source} it gets new ones`,
     )
   if (source !== variables || flash !== before) await writeWhole(variables, (file) => file.writeFile(flash))
-  if (isArm) await truncate(variables, (await stat(template)).size)
+  if (spec.arch === 'arm64') await truncate(variables, (await stat(template)).size)
   return { code: installed.code, variables }
 }
 
 /** swtpm makes a new TPM in an empty folder. */
 async function createTpm(home: string): Promise<string> {
-  const [missing] = missingTools(TPM_TOOLS)
-  if (missing !== undefined) throw toolMissing(missing.tool)
   await checkTpm(home)
   const folder = join(home, TPM_FOLDER)
   await mkdir(folder, { recursive: true, mode: 0o700 })

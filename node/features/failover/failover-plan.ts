@@ -16,7 +16,7 @@ import { TAKE_MS } from '../../../protocols/limits.ts'
 import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
-import { boundTo, type Circumstances } from '../../placement/groups.ts'
+import { boundTo, type Circumstances, placeMember } from '../../placement/groups.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
@@ -43,6 +43,7 @@ import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
 import { listedVms } from '../vms/list.ts'
+import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -71,9 +72,11 @@ export const FAILOVER_PLAN = {
       const next = `godwit vm set ${vm.name} --policy autonomous, or a fork with --as NAME`
       refuse({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next })
     }
-    const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
+    // A synchronous copy outlasts changes of the hardware, so the VM keeps its present spec (pairing/taken-spec.ts).
+    const isCopy = point.cause === 'pair' && only !== undefined
+    const spec = isCopy ? vm.spec : writeSpec(restoredSpec(specOf(vm), specOf(point)))
     const request = requestOf({ id: vm.id, name: vm.name, spec, disks: point.disks })
-    const hosts = withFreePorts(context, reachableHosts(context, abilities, vm.id), { id: vm.id, spec })
+    const all = withFreePorts(context, reachableHosts(context, abilities, vm.id), { id: vm.id, spec })
     const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
     const given: Circumstances = {
       allows: (id) => id === (only ?? id),
@@ -81,6 +84,10 @@ export const FAILOVER_PLAN = {
       followers: group.filter(({ host }) => isHostLost(context, host)),
       isFailover: true,
     }
+    const hosts = yield* withoutUnableHosts(context, { ...vm, spec }, all, (some) => {
+      const best = placeMember(request, some, given)
+      return best.ok ? best.host : undefined
+    })
     const placed = yield* chooseHost(context, request, hosts, given)
     if (placed.ok) return { host: placed.host }
     refuseIf(sleeperFor(context, request, hosts, given))

@@ -4,6 +4,7 @@
  * over without an operator.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { START_CHECK } from './able-host.ts'
 import { FAILOVER_PLAN } from './failover-plan.ts'
 import { FAILOVER } from './failover.ts'
 import { SITE_RECOVERY } from './lost-site/recover.ts'
@@ -21,6 +22,7 @@ export const FEATURE = {
     ...FAILOVER_PLAN,
     ...FAILOVER,
     ...STANDBY,
+    ...START_CHECK,
     ...SPARE_TOKENS,
     ...SPARE_SITE_LOG,
   },

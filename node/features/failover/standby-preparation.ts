@@ -1,14 +1,16 @@
 /**
- * A standby gets what a start needs while the VM's host still answers: the images of changes that wait, and the user data with its secrets.
+ * Answers whether a standby could start its VM now, without any other peer. It runs the checks of a start (../moves/start-here.ts), and gets
+ * the inputs of a start while the VM's host still answers: the user data with its secrets, the UEFI variables, and the images of changes
+ * that wait. It looks at these inputs and at the files of its copy again and again, because each can be lost later.
  */
-import { imagesOf } from '../../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import { type Outcome, refuse } from '../../../protocols/outcome.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled, type Words } from '../../../protocols/phrases.ts'
 import { shortened } from '../../base/text.ts'
-import { cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, cancellable, poll, type Routine, waitFor } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { networkOf } from './pairing/readiness.ts'
@@ -26,12 +28,16 @@ const ANSWER_MS = 1_000
 /** User data that is left after this is deleted at the peer's next start. */
 const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
+/** Between two looks at inputs that were complete. */
+const RECHECK_MS = 5_000
 
 /** `of` names what is fetched. `outcome` is that of the last attempt. */
 type Supply = {
   readonly of: string
   readonly cancellation: AbortController
-  isBusy: boolean
+  /** When the next attempt may begin. Infinity during an attempt. */
+  dueMs: number
+  hasUserData?: boolean
   outcome?: Outcome<void>
 }
 
@@ -45,16 +51,20 @@ export const STANDBY_PREPARATION = {
       refuse({ code: 'NOT_FOUND', what: 'synchronous copy', name: params.vm })
     const supply = supplyFor(context, vm, params.userData)
     const outcome = yield* poll(ANSWER_MS, () => supply.outcome)
-    const lacks =
-      spelled(whyNoStartHere(context, vm, params.network === networkOf(ports))) ?? whyNotBoth(context, vm)
+    const isListening = params.network === networkOf(ports)
+    const lacks = (yield* whyNoStartHere(context, vm, isListening)) ?? whyNotBoth(context, vm)
     const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
     return {
-      ...(lacks && { lacks: shortened(lacks, UNPROTECTED_WHY_MAX) }),
+      ...lacksOf(lacks),
       ...(fault && { fault: shortened(fault, UNPROTECTED_WHY_MAX) }),
       isFetching: outcome === undefined,
     }
   },
 } satisfies Handlers
+
+/** The part of an answer that says what this host lacks. */
+export const lacksOf = (why: Words | undefined): { lacks?: string } =>
+  why === undefined ? {} : { lacks: shortened(spelled(why), UNPROTECTED_WHY_MAX) }
 
 /** Two VMs of one host can have the same port while the change of one waits for its next start. The older one stays armed. */
 function whyNotBoth({ agreement, config }: Context, vm: SiteVm): string | undefined {
@@ -70,42 +80,64 @@ function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
   return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
 }
 
-/** Begins to fetch when the needs have changed, or the last attempt has failed. */
+/** Begins an attempt when the needs have changed, the last attempt has failed, or its result is old. */
 function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): Supply {
+  const { clock } = context.ports
+  const { copies } = context.pairs
   const supplies = suppliesAt(context)
-  const copy = context.pairs.copies.of(vm.id)
+  const copy = copies.of(vm.id)
   // A standby copy that is still to be made brings the images of its own disks.
-  const images = copy === undefined ? [] : imagesToStart(vm, copy.point.disks)
+  const images =
+    copy === undefined ? [] : [...imagesToStart(vm, copy.point.disks), copy.point.variables ?? []].flat()
   const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
   for (const [id, each] of supplies)
     if (id === vm.id ? each.of !== of : !isStandby(context, id)) {
       supplies.delete(id)
       each.cancellation.abort()
     }
-  const supply = supplies.get(vm.id) ?? { of, cancellation: new AbortController(), isBusy: false }
+  const supply = supplies.get(vm.id) ?? { of, cancellation: new AbortController(), dueMs: 0 }
   supplies.set(vm.id, supply)
-  if (supply.isBusy || supply.outcome?.ok === true) return supply
-  function* fetchAll({ signal }: AbortController): Routine {
-    if (userData !== undefined) yield* fetchUserData(context, vm)
-    if (images.length === 0 || signal.aborted) return
-    yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))
+  if (clock.nowMs() < supply.dueMs) return supply
+  function* supplyAll(): Routine {
+    const { check } = copies
+    if (userData !== undefined) yield* supplyUserData(context, vm, supply)
+    if (images.length > 0) yield* supplyImages(context, vm, supply, images)
+    if (copy !== undefined && check !== undefined) yield* waitFor((done) => check(vm.id, done))
   }
-  supply.isBusy = true
-  context.bugs.runner('pair.prepare').run(fetchAll(supply.cancellation), (outcome) => {
+  supply.dueMs = Infinity
+  context.bugs.runner('pair.prepare').run(supplyAll(), (outcome) => {
     supply.outcome = outcome
-    supply.isBusy = false
+    supply.dueMs = outcome.ok ? clock.nowMs() + RECHECK_MS : 0
   })
   return supply
 }
 
-/** Storing it makes this host a recipient of its secrets, which the last step proves. */
-function* fetchUserData(context: Context, vm: SiteVm): Routine {
+/** Storing it makes this host a recipient of its secrets. The last step proves that, with the call that a start makes. */
+function* supplyUserData(context: Context, vm: SiteVm, supply: Supply): Routine {
   const { ports, secrets } = context
-  const { userData } = yield* ask(context, vm.host, 'vm.user-data', { name: vm.id })
-  if (!isStandby(context, vm.id)) return
-  yield* waitFor((done) => ports.userData.put(vm.id, userData, done))
-  context.bugs.runner('pair.prepare').run(deleteUnlessCopied(context, vm.id))
-  yield* waitFor((done) => secrets.fill(vm.id, specOf(vm), userData, done))
+  const read = (): Routine<string | undefined> => waitFor((done) => ports.userData.get(vm.id, done))
+  const stored = yield* attempt(read())
+  if (supply.hasUserData !== true || !stored.ok || stored.value === undefined) {
+    const { userData } = yield* ask(context, vm.host, 'vm.user-data', { name: vm.id })
+    if (!isStandby(context, vm.id)) return
+    yield* waitFor((done) => ports.userData.put(vm.id, userData, done))
+    supply.hasUserData = true
+    context.bugs.runner('pair.prepare').run(deleteUnlessCopied(context, vm.id))
+  }
+  const text = (yield* read()) ?? ''
+  yield* waitFor((done) => secrets.fill(vm.id, specOf(vm), text, done))
+}
+
+/** Downloads the images that are not known to be whole on this host. */
+function* supplyImages(context: Context, vm: SiteVm, supply: Supply, needed: DiskState): Routine {
+  const { signal } = supply.cancellation
+  const held = yield* context.retention.held.list(imagesOf(needed))
+  const images = needed.filter(({ image }) => held.get(image)?.missing !== 0)
+  if (images.length === 0 || signal.aborted) return
+  // An image that was whole and has been damaged disarms the VM for as long as its download takes.
+  const isDamaged = images.some(({ image }) => held.has(image))
+  if (isDamaged && supply.outcome?.ok === true) delete supply.outcome
+  yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))
 }
 
 /** The user data goes with the copy, but this host may cease to be the standby before it has one. */

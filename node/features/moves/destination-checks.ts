@@ -73,7 +73,7 @@ export const DESTINATION_CHECKS = {
   },
 
   /** Also asked by the move itself, before it fetches anything and before it takes the VM. */
-  'move.check-host'(context, { params }) {
+  *'move.check-host'(context, { params }) {
     const { agreement, config, ports, vms } = context
     const { peer: self } = config.identity
     const spec = specOf(params)
@@ -82,7 +82,7 @@ export const DESTINATION_CHECKS = {
     const { transfer } = ports.drivers.namedIn(params)
     const platform = transfer?.platform(spec.arch)
     // The VM's own QEMU listens on its ports while it waits for the guest's memory.
-    const why = whyNoStartHere(
+    const why = yield* whyNoStartHere(
       context,
       { id: params.vm, spec: params.spec },
       vms.moving.mayHaveMachine(params.vm),

@@ -1,6 +1,13 @@
-/** Whether this host could start a VM of another host, as the destination of a move or as its standby. */
+/**
+ * Whether this host could start a VM of another host: as the destination of a move, as its standby, or after the loss of that host.
+ *
+ * The answer comes from `Drivers.checkStart`, which every real start asks too. A forecast adds what a start learns only by trying, such as
+ * a port that is taken or a feature that the CPU lacks.
+ */
+import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { Words } from '../../../protocols/phrases.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { HostFacts } from '../../observation/history/host-facts.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
 import { logsOf } from '../../placement/hosts.ts'
@@ -12,10 +19,24 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Context } from './context.ts'
 
+type Candidate = { readonly id: VmId; readonly spec: string }
+
 /** @param isListening The VM's own guest has its ports on this machine, and frees them before the start. */
-export function whyNoStartHere(
+export function* whyNoStartHere(
+  context: Context,
+  vm: Candidate,
+  isListening: boolean,
+): Routine<Words | undefined> {
+  const foreseen = forecast(context, vm, isListening)
+  if (foreseen !== undefined) return foreseen
+  const checked = yield* attempt(waitFor((done) => context.ports.drivers.checkStart(vm, done)))
+  if (checked.ok) return undefined
+  return checked.failure.code === 'HYPERVISOR' ? checked.failure.why : describeFailure(checked.failure)
+}
+
+function forecast(
   { agreement, config, ports }: Context,
-  vm: { readonly id: VmId; readonly spec: string },
+  vm: Candidate,
   isListening: boolean,
 ): Words | undefined {
   const spec = specOf(vm)

@@ -1,7 +1,7 @@
 /** What the host of a VM asks the standby that has its synchronous copy (peer-questions.ts). */
 import { z } from 'zod'
 import { epoch } from '../../../protocols/epoch.ts'
-import { SITE_VMS_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
+import { SITE_VMS_MAX, SPEC_BYTES_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import { point } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { VM_ID } from './row.ts'
@@ -48,6 +48,12 @@ export const PAIR_QUESTIONS = {
   'pair.prepare': {
     params: z.strictObject({ vm, network: z.hex().max(64), userData: z.hex().max(64).optional() }),
     answer: z.object({ lacks: why.optional(), fault: why.optional(), isFetching: z.boolean().optional() }),
+    askers: 'site',
+  },
+  /** At a host that is to get a lost VM: what it lacks to start a guest of this spec. */
+  'failover.start-check': {
+    params: z.strictObject({ vm, spec: z.string().max(SPEC_BYTES_MAX), isDrill: z.boolean() }),
+    answer: z.object({ lacks: why.optional() }),
     askers: 'site',
   },
   /** The copy has caught up in this session. */

@@ -15,6 +15,7 @@ import { GodwitError } from '../../../../protocols/errors.ts'
 import { DEVICE_TEXT_MAX, HOST_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import { writeWhole } from '../../../../storage/files/system/durable.ts'
 import { overlap } from '../../../base/config/device-address.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import { readJson } from '../../common/host-files.ts'
 import { type MachineFolder, revokePermit } from '../../common/machine-folder.ts'
@@ -60,27 +61,19 @@ export class HostDevices {
     this.#isClosed = true
   }
 
+  /** Refuses as `take` would, and takes nothing. Other guests are left out: the site's log knows who holds a device. */
+  async check(spec: VmSpec): Promise<void> {
+    await this.#find(spec, [])
+  }
+
   /** A guest starts without a USB device that is absent, but not without a PCI device. Call `release` after a failure too. */
   async take({ name: vm, spec }: QemuMachine, folder: MachineFolder): Promise<Passed> {
     await this.release(folder)
     return this.#changing(async () => {
-      const { named, root } = this.#options
+      const { root } = this.#options
       const others = await Promise.all((await namesIn(root)).map((each) => readClaim(join(root, each))))
-      const claim: Claim = { boot: await bootId(), vm, devices: [], drivers: [] }
-      const pci: (readonly PciFunction[])[] = []
-      for (const name of spec.devices ?? []) {
-        const refuse = (why: string): GodwitError => qemuFailure(vm, `it cannot have device ${name}: ${why}`)
-        const address = Object.hasOwn(named, name) ? named[name] : undefined
-        if (address === undefined) throw refuse('the configuration of its host has no such name')
-        const holder = others.find((other) => other?.devices.some(([, held]) => overlap(held, address)))
-        if (holder !== undefined) throw refuse(`the guest of ${holder.vm} has it`)
-        claim.devices.push([name, address])
-        if (!isPci(address)) continue
-        const choice = this.#choose(address, { usb: [], pci: await this.#readPci(0) })
-        const why = choice.why ?? (await whyNeeded(choice))
-        if (why !== undefined) throw refuse(why)
-        pci.push(choice.pci ?? [])
-      }
+      const { devices, pci } = await this.#find({ ...spec, name: vm }, others)
+      const claim: Claim = { boot: await bootId(), vm, devices, drivers: [] }
       for (const { address } of pci.flat()) {
         const driver = await driverOf(address)
         if (driver !== VFIO) claim.drivers.push([address, driver])
@@ -92,6 +85,27 @@ export class HostDevices {
         })
       return passedFor(pci, pci.length < claim.devices.length, spec.memoryMiB)
     })
+  }
+
+  async #find(spec: VmSpec, others: readonly (Claim | undefined)[]) {
+    const { named } = this.#options
+    const devices: Claim['devices'] = []
+    const pci: (readonly PciFunction[])[] = []
+    for (const name of spec.devices ?? []) {
+      const refuse = (why: string): GodwitError =>
+        qemuFailure(spec.name, `it cannot have device ${name}: ${why}`)
+      const address = Object.hasOwn(named, name) ? named[name] : undefined
+      if (address === undefined) throw refuse('the configuration of its host has no such name')
+      const holder = others.find((other) => other?.devices.some(([, held]) => overlap(held, address)))
+      if (holder !== undefined) throw refuse(`the guest of ${holder.vm} has it`)
+      devices.push([name, address])
+      if (!isPci(address)) continue
+      const choice = this.#choose(address, { usb: [], pci: await this.#readPci(0) })
+      const why = choice.why ?? (await whyNeeded(choice))
+      if (why !== undefined) throw refuse(why)
+      pci.push(choice.pci ?? [])
+    }
+    return { devices, pci }
   }
 
   /** For a guest that has started, or was found running. */

@@ -1,6 +1,7 @@
 /** The named devices of this host as the hypervisor uses them. A host that has none does not load their code (host-devices.ts). */
 import { existsSync } from 'node:fs'
 import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
 import type { MachineFolder } from '../../common/machine-folder.ts'
 import type { QemuMachine } from '../machine.ts'
 import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
@@ -15,6 +16,7 @@ export function devicesOnDemand(options: DeviceOptions) {
   const hasClaim = (folder: MachineFolder): boolean => existsSync(folder.file(CLAIM_FILE))
   return {
     open: async () => void (Object.keys(options.named).length > 0 && (await (await load()).look())),
+    check: async (spec: VmSpec) => void (spec.devices !== undefined && (await (await load()).check(spec))),
     take: async (machine: QemuMachine, folder: MachineFolder): Promise<Passed | undefined> =>
       machine.spec.devices === undefined ? undefined : (await load()).take(machine, folder),
     follow: async (guest: Running) => void (hasClaim(guest.folder) && (await (await load()).follow(guest))),

@@ -92,6 +92,7 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
     keepVariables: withDone((vm: VmId, id: string, variables: Uint8Array) =>
       inTurn(vm, () => files.keepVariables(vm, id, variables)),
     ),
+    check: withDone((vm: VmId) => inTurn(vm, () => options.disks.copies.check(files.needed(vm).name))),
     close: withDone((vm: VmId) => inTurn(vm, () => files.close(vm))),
     promote: withDone((vm: VmId, variables: Uint8Array | undefined) =>
       inTurn(vm, () => files.promote(vm, variables)),

@@ -32,8 +32,10 @@ import { reachableHosts } from '../../placement/reachable-hosts.ts'
 import { findSleeper } from '../../placement/sleep-placement.ts'
 import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
 import { whyUnsupported } from '../../points/point-jobs.ts'
+import { withoutUnableHosts } from '../able-host.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
+import { whySealed } from './secrets.ts'
 import type { Context } from '../context.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
@@ -45,7 +47,12 @@ export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
 export type Step = { readonly vm: VmRecovery; readonly point: Point; readonly spec: string }
 export type Plan = { readonly view: RecoveryPlan; readonly steps: readonly Step[]; readonly first?: Failure }
 
-type Replica = { readonly point: Point; readonly view: PointView; readonly holders: readonly PeerId[] }
+type Replica = {
+  readonly point: Point
+  readonly view: PointView
+  readonly holders: readonly PeerId[]
+  readonly sealed: string | undefined
+}
 type Candidate = KnownVm & Replica & { readonly spec: string }
 
 /** Each search asks all peers. */
@@ -65,7 +72,7 @@ export function* planRecovery(context: Context, order: Order): Routine<Plan> {
   const replicas = yield* parallel(vms, (vm) => attempt(findReplica(context, order, vm)), SEARCHES_AT_ONCE)
   const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
   const hosts = reachableHosts(context, yield* learnAbilities(context))
-  return planOf(context, order, { remains, heardMs, found, hosts })
+  return yield* planOf(context, order, { remains, heardMs, found, hosts })
 }
 
 function whyNotLost(
@@ -93,7 +100,8 @@ function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Ro
   refuseIf(whyUnsupported(point))
   const view = viewing(context, catalog)(newest)
   if (!drill) yield* checkNoTwinRuns(context, vm)
-  return { point, view, holders: newest.holders.map(({ peer }) => peer) }
+  const holders = newest.holders.map(({ peer }) => peer)
+  return { point, view, holders, sealed: vm.start ? yield* whySealed(context, point, holders) : undefined }
 }
 
 type Findings = {
@@ -103,7 +111,11 @@ type Findings = {
   readonly hosts: readonly Host[]
 }
 
-function planOf(context: Context, order: Order, { found, heardMs, hosts, remains }: Findings): Plan {
+function* planOf(
+  context: Context,
+  order: Order,
+  { found, heardMs, hosts, remains }: Findings,
+): Routine<Plan> {
   const { agreement, config, ports } = context
   const earlier = recoveredVms(context).filter(({ from }) => from === order.site.name)
   const ready = found.flatMap(({ vm, replica }): Candidate[] =>
@@ -117,7 +129,8 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
   ])
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
   const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
-  const planned = inStartOrder(ready).map(({ holders, id, name, point, start, view, ...stored }): Step => {
+  const allowed = hosts.filter((host) => host.id === (order.host ?? host.id))
+  function* stepOf({ holders, id, name, point, sealed, start, view, ...stored }: Candidate): Routine<Step> {
     const as = names.get(name) ?? name
     const { devices, ...old } = specOf(stored)
     const spec = writeSpec({
@@ -127,25 +140,33 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     })
     const lostMs = Math.max(0, Math.round((lastMs ?? ports.clock.wallMs()) - point.atMs))
     const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
+    // A real recovery goes ahead, because `vm seal` needs the VM at a site that answers.
+    if (sealed !== undefined && order.drill)
+      return { vm: { ...vm, state: 'impossible', why: sealed }, point, spec }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
-    const placed = hostFor(
-      context,
-      { site, mesh },
-      hosts.filter((host) => host.id === (order.host ?? host.id)),
-      record,
-      {
-        preferred: holders,
-        followers: boundTo(record, ready).filter((each) => site.vms[each.id] === undefined),
-      },
-    )
+    const followers = boundTo(record, ready).filter((each) => site.vms[each.id] === undefined)
+    const placeOn = (some: readonly Host[]): Outcome<PeerId> =>
+      hostFor(context, { site, mesh }, some, record, { preferred: holders, followers })
+    const best = (some: readonly Host[]): PeerId | undefined => {
+      const chosen = placeOn(some)
+      return chosen.ok ? chosen.value : undefined
+    }
+    const placed = placeOn(yield* withoutUnableHosts(context, record, allowed, best, order.drill))
     if (!placed.ok)
       return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure) }, point, spec }
     const host = placed.value
     mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
     site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
-    const why = devices ? `it comes without its devices: ${devices.join(', ')}` : ''
+    const why = [
+      devices && `it comes without its devices: ${devices.join(', ')}`,
+      sealed && `it starts only after \`godwit vm seal ${as}\`: ${sealed}`,
+    ]
+      .filter(Boolean)
+      .join('; ')
     return { vm: { ...vm, state: 'ready', why, to: uniqueNameOf(context, host), toId: host }, point, spec }
-  })
+  }
+  const planned: Step[] = []
+  for (const candidate of inStartOrder(ready)) planned.push(yield* stepOf(candidate))
   const first = order.drill ? undefined : whatComesFirst(context, order.site)
   const vms: VmRecovery[] = [
     ...earlier.map(({ host, id, lostMs, name: as, start, was }): VmRecovery => {

@@ -45,6 +45,8 @@ export type CapturerPorts = Stores & {
   readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
   /** Undefined for a VM of no fleet. */
   revisionOf(vm: VmId): DiskRevision | undefined
+  /** The VM's user data with secrets that the holders of its replicas can open. */
+  forReplicas(vm: VmId, userData: string, done: Done<string>): void
   readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
@@ -190,7 +192,11 @@ export class Capturer {
   }
 
   *#attach(draft: Draft, uefi: Variables, terms: Terms): Routine<Point> {
-    const text = yield* waitFor<string | undefined>((done) => this.#ports.userData.get(draft.vm, done))
+    const stored = yield* waitFor<string | undefined>((done) => this.#ports.userData.get(draft.vm, done))
+    const text =
+      stored !== undefined && draft.cause === 'schedule'
+        ? yield* waitFor<string>((done) => this.#ports.forReplicas(draft.vm, stored, done))
+        : stored
     const variables = yield* storeBytes(this.#ports, uefi)
     const userData = yield* storeBytes(this.#ports, text === undefined ? undefined : Buffer.from(text))
     const attached = { ...(variables && { variables }), ...(userData && { userData }) }

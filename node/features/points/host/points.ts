@@ -25,11 +25,12 @@ import type { HeldPoints } from './held-points.ts'
 import { Holdings } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
-import { pointRuleOf } from '../../../state/replica-targets.ts'
+import { holdersFor, pointRuleOf } from '../../../state/replica-targets.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
 import { Schedule } from './schedule.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
+import type { HostSecrets } from '../../../reconcile/host-secrets.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
@@ -38,11 +39,12 @@ import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
 
-type Ports = Omit<CapturerPorts, 'revisionOf' | 'vms'> &
+type Ports = Omit<CapturerPorts, 'forReplicas' | 'revisionOf' | 'vms'> &
   ReceiverPorts &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
     readonly runner: Runner
     readonly store: Store
+    readonly hostSecrets: Pick<HostSecrets, 'forHolders'>
     readonly heldPoints?: HeldPoints | undefined
     readonly events: Events
     readonly agreement: Pick<Agreement, 'mesh' | 'site'>
@@ -85,7 +87,9 @@ export class Points {
     this.holdings = new Holdings(ports)
     const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
       revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
-    this.capturer = new Capturer({ ...ports, revisionOf }, this.holdings)
+    const forReplicas: CapturerPorts['forReplicas'] = (vm, userData, done) =>
+      ports.hostSecrets.forHolders(userData, this.#holdersOf(vm), done)
+    this.capturer = new Capturer({ ...ports, forReplicas, revisionOf }, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
     const ruleOf = (grant: Grant): Protection => this.#pointRuleOf(grant)
     this.schedule = new Schedule({ ...ports, ruleOf }, this.holdings, this.capturer)
@@ -115,6 +119,17 @@ export class Points {
     if (!isSynchronous(rule) || limitOf(specOf(vm), 'synchronous copy') === undefined) return rule
     const { remoteRpo, rpo: _, ...rest } = rule
     return { ...rest, ...(remoteRpo !== undefined && { rpo: remoteRpo }) }
+  }
+
+  /** The peers that may get replicas of the VM. */
+  #holdersOf(vm: VmId): PeerId[] {
+    const { agreement, self, site, vms } = this.#ports
+    const grant = vms.grantOf(vm)
+    const place = { site, host: self, hosts: agreement.site.state.hosts }
+    return ((grant && this.ruleOf(grant).replicas) ?? []).flatMap((target) => {
+      const holders = holdersFor(agreement.mesh.state, target, place)
+      return holders.ok ? holders.value : []
+    })
   }
 
   #pointRuleOf(grant: Grant): Protection {

@@ -1,11 +1,12 @@
 /** The disks of synchronous copies in one folder (../../pairing/copies.ts), by the names of their folders. */
-import { rename } from 'node:fs/promises'
+import { access, rename } from 'node:fs/promises'
 import { type DiskState, imagesOf } from '../../../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { VmId } from '../../../../../protocols/ids.ts'
 import { syncFolder } from '../../../../../storage/files/system/durable.ts'
 import { wrongState } from '../../../common/failures.ts'
 import { putVariables } from '../../firmware-files.ts'
+import { chainUnder } from '../files/overlay-header.ts'
 import { diskPath } from '../files/overlays.ts'
 import type { Disk } from './staged-disks.ts'
 import type { Inventory } from './inventory.ts'
@@ -55,6 +56,10 @@ export async function checkCopy(here: Inventory, name: string): Promise<void> {
     name,
     copyNamed(here, name).flatMap((disk) => sharedBaseOf(disk) ?? []),
   )
+  for (const slot of copyNamed(here, name).keys()) {
+    const top = diskPath(here.pathOf('copies', name), slot)
+    for (const path of [top, ...(await chainUnder(top))]) await access(path)
+  }
 }
 
 export async function promoteCopy(

@@ -1,0 +1,31 @@
+/**
+ * What a guest of QEMU needs of its host, apart from its disks. Each start runs this check first, and a standby runs it to learn whether it
+ * could take a VM over (`Driver.checkStart`). It changes nothing.
+ *
+ * Invariant: a start refuses a host for no other lasting reason. A new refusal goes here, or a standby would be armed in spite of it.
+ */
+import { archOf } from '../../vm/hardware.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { qemuFailure } from '../common/failures.ts'
+import { identityOf, missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
+import { checkBridges } from '../network/bridges.ts'
+import { SYSTEMS } from './architectures.ts'
+import type { Devices } from './devices/on-demand.ts'
+import { requireFirmware } from './firmware.ts'
+import type { Probed } from './probe.ts'
+
+/** @param probed Undefined while the first probe runs. */
+export async function checkStart(
+  spec: VmSpec,
+  probed: Probed | undefined,
+  devices: Pick<Devices, 'check'>,
+): Promise<void> {
+  const { program } = SYSTEMS[archOf(spec)]
+  if (identityOf(program) === undefined) throw toolMissing(program)
+  if (probed?.accelerator === 'none') throw qemuFailure(spec.name, probed.why)
+  await checkBridges(spec)
+  if (spec.firmware === 'uefi') requireFirmware(spec)
+  const [missing] = spec.tpm === true ? missingTools(TPM_TOOLS) : []
+  if (missing !== undefined) throw toolMissing(missing.tool)
+  await devices.check(spec)
+}

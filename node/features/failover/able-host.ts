@@ -1,0 +1,49 @@
+/**
+ * Chooses a host that can really start a lost VM. Placement knows only what hosts publish, so the host that it chooses is asked to run the
+ * checks of a start. A host that fails them is left out, and placement chooses again.
+ */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import type { Host } from '../../placement/filters.ts'
+import { ask } from '../../toolkit/ask.ts'
+import { cannotStart } from '../../vm/copy-advice.ts'
+import { whyNoStartHere } from '../moves/start-here.ts'
+import { lacksOf } from './standby-preparation.ts'
+import type { Context, Handlers } from './context.ts'
+
+/** The check reads a few small files, and several hosts may be asked within one request. */
+const ASK_MS = 3_000
+
+type Lost = { readonly id: VmId; readonly spec: string; readonly wanted: string }
+
+export const START_CHECK = {
+  *'failover.start-check'(context, { params: { isDrill, spec, vm } }) {
+    // During a drill the VM still runs, perhaps on this machine, and has its ports.
+    return lacksOf(yield* whyNoStartHere(context, { id: vm, spec }, isDrill))
+  },
+} satisfies Handlers
+
+/** Returns the hosts, of which those that `choose` has wanted and that cannot start the VM are marked as unavailable. */
+export function* withoutUnableHosts(
+  context: Context,
+  { id, spec, wanted }: Lost,
+  all: readonly Host[],
+  choose: (hosts: readonly Host[]) => PeerId | undefined,
+  isDrill = false,
+): Routine<readonly Host[]> {
+  let hosts = all
+  if (wanted !== 'running') return hosts
+  for (const _ of all) {
+    const chosen = choose(hosts)
+    if (chosen === undefined) break
+    const question = { vm: id, spec, isDrill }
+    const answer = yield* attempt(
+      ask(context, chosen, 'failover.start-check', question, { timeoutMs: ASK_MS }),
+    )
+    // A host that sleeps, or has an older version, is judged by what it has published.
+    if (!answer.ok || answer.value.lacks === undefined) break
+    const why = cannotStart(answer.value.lacks)
+    hosts = hosts.map((host) => (host.id === chosen ? { ...host, available: false, why } : host))
+  }
+  return hosts
+}
