@@ -1062,12 +1062,20 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   QUOTA: {
     retry: true,
     exit: 4,
-    say: (f) =>
-      `${f.what} needs about ${size(f.neededBytes)}, and ${size(f.freeBytes)} are free for images on this peer: ` +
-      (f.quotaBytes === null
-        ? `the disk is nearly full; images and kept copies use ${size(f.usedBytes)}`
-        : `images and kept copies use ${size(f.usedBytes)} of a quota of ${size(f.quotaBytes)}`),
-    next: () => 'godwit image prune --dry-run; godwit image unpin IMAGE; or raise store.quota',
+    say: (f) => {
+      const amounts = `${f.what} needs about ${size(f.neededBytes)}, and ${size(f.freeBytes)} are free`
+      if (f.pool !== undefined) return `${amounts} in pool ${f.pool}, so its disks stay where they are`
+      const used = `images and kept copies use ${size(f.usedBytes)}`
+      const why =
+        f.quotaBytes === null
+          ? `the disk is nearly full; ${used}`
+          : `${used} of a quota of ${size(f.quotaBytes)}`
+      return `${amounts} for images on this peer: ${why}`
+    },
+    next: (f) =>
+      f.pool === undefined
+        ? 'godwit image prune --dry-run; godwit image unpin IMAGE; or raise store.quota'
+        : `godwit df on its host; free room in that pool, or choose another with godwit vm set ${f.what} --pool POOL`,
   },
   NOT_HELD: {
     retry: false,

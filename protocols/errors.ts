@@ -274,6 +274,8 @@ export type Failure =
       freeBytes: number
       usedBytes: number
       quotaBytes: number | null
+      /** The pool into which the disks of the VM `what` do not fit. */
+      pool?: string
     }
   | { code: 'NOT_HELD'; image: string; peer: string }
   /** Name of a kept copy. */

@@ -54,6 +54,8 @@ export const point = record({
   revision: optional(diskRevision),
 })
 export type Point = Of<typeof point>
+/** Where a point stands among those of its VM. */
+export const pointPlace = record({ vm: vmId, epoch, number: integer(0, 2 ** 48), lineage })
 /** `pair`: a synchronous copy was made from it. `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
 export type Cause =
   | 'backup'

@@ -52,6 +52,10 @@ export const KEYSPACE = {
     prefix: 'point-time',
     what: 'for how long this peer has run with points: their ages are counted by it',
   },
+  lastPoint: {
+    prefix: 'last-point/',
+    what: 'number and lineage of the newest point of a VM of this host, if that point was deleted',
+  },
   receipt: {
     prefix: 'receipt/',
     what: 'the newest point of each VM of this host that a holder of its replicas has stored',

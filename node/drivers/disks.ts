@@ -58,6 +58,8 @@ export type Disks<Handle = unknown> = {
     images: readonly ImageData[],
     done: Done<void>,
   ) => void
+  /** QUOTA when the disks that this host has of the VM, as they are now, do not fit into that pool. */
+  readonly checkPoolChange?: (vm: VmId, name: string, pool: string | undefined, done: Done<void>) => void
   readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
   /** Whether the VM has disks on this host; kept copies do not count. */
   has(vm: VmId): boolean

@@ -225,6 +225,7 @@ function routedDisks(drivers: Drivers): Disks {
     stateOf: (vm) => of(vm).stateOf(vm),
     unknownFolder: (vm) => main.unknownFolder?.(vm),
     pools: () => main.pools?.() ?? [],
+    ...(main.checkPoolChange && { checkPoolChange: main.checkPoolChange.bind(main) }),
     ...(main.checkRoom && { checkRoom: main.checkRoom.bind(main) }),
     ...(main.usage && { usage: main.usage.bind(main) }),
     has: (vm) => of(vm).has(vm),

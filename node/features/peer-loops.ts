@@ -10,7 +10,7 @@ import type { Loop } from '../toolkit/loops.ts'
 import type { Context } from './context.ts'
 import { type FeatureRow, FEATURES } from './features.ts'
 import { FEATURE_LOADING, loadFeature } from './loader.ts'
-import { DISK_MERGES, HELD_BASES, POOL_CHANGES } from './images/store/disk-upkeep.ts'
+import { DISK_MERGES, HELD_BASES, POOL_CHANGES, SHORT_ROOM } from './images/store/disk-upkeep.ts'
 import { STORE_MAINTENANCE } from './images/store/store-maintenance.ts'
 import { POINT_EXPIRY } from './points/host/points.ts'
 import { POINT_SCHEDULE } from './points/host/schedule.ts'
@@ -83,6 +83,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   FEATURE_LOADING,
   STORE_MAINTENANCE,
   DISK_MERGES,
+  SHORT_ROOM,
   HELD_BASES,
   POOL_CHANGES,
   POINT_EXPIRY,

@@ -140,6 +140,7 @@ export class Images {
           agreement,
           jobs,
           vms,
+          sparePoints: points,
           pointUsers: (image) => points.holdings.usersOf(image),
           pointsWith: (image) => points.holdings.describeUsers(image),
           points: () =>

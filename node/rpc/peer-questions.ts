@@ -196,6 +196,12 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'site',
   },
+  /** Fails with QUOTA if the disks that this host has of a VM do not fit into that pool. Without `pool` it means the data folder. */
+  'vm.pool-room': {
+    params: z.strictObject({ name: z.string().regex(VM_ID), pool: z.string().max(64).optional() }),
+    answer: z.unknown(),
+    askers: 'site',
+  },
   /** Fails, with the reason, unless the VM's guest is off or can get these keys of the spec while it runs. */
   'vm.pluggable': {
     params: z.strictObject({

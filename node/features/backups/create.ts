@@ -20,7 +20,7 @@ import { repositoryAt } from './repository.ts'
 import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** How long the point of a backup stays in the mesh, unless it is the newest there. Another peer may be downloading it. */
+/** How long the point of a backup stays on the VM's host if another peer writes the backup, and may still be downloading the point. */
 const POINT_KEEP_MS = 6 * 3_600_000
 /** Only for a request that is lost: the host gives up a capture that stalls. */
 const CAPTURE_MS = 7 * 86_400_000
@@ -60,6 +60,7 @@ export function* capture(context: Context, job: Job, vm: VmId, freeze = true): R
   if (context.vms.grantOf(vm) === undefined) return yield* captureAtHost(context, job, vm, freeze)
   const point = yield* captureSoon(context, job, vm, orderOf(freeze))
   usePoint(context, job, point)
+  job.atEnd(() => context.points.holdings.spend(point))
   return point
 }
 

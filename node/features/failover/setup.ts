@@ -89,6 +89,7 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     links,
     seed: (vm, done) =>
       runner.run(deps.points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }), done),
+    spendSeed: (point) => deps.points.holdings.spend(point),
     ...forHost(ports, deps),
   })
   ports.transport.watch((peer, isUp) => {

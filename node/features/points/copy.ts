@@ -58,7 +58,14 @@ function* startClone(
 ): Routine<{ job: string }> {
   refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotNamed(context, clone.as))
   return yield* startJob(context, { kind: 'copy', subject }, function* (job) {
-    return yield* createFrom(context, job, yield* getPoint(job), clone)
+    const point = yield* getPoint(job)
+    const created = yield* createFrom(context, job, point, clone)
+    // A clone that is off may have yet to download its disks.
+    const hasDisks =
+      context.agreement.site.state.vms[created.id]?.wanted === 'running' ||
+      context.vms.hasGrantedDisks(created.id)
+    if (point.cause === 'copy' && hasDisks) context.points.holdings.spend(point)
+    return created
   })
 }
 

@@ -61,7 +61,9 @@ export const VM_EXPORT = {
       // Damage in another disk of the point must not keep this one from being written.
       const pull = (): Routine => pullImages(context, job, [disk], otherHolders(context, found))
       const terms = { ...params, image: disk.image, what: `disk ${slot} of ${found.name}`, pull }
-      return { ...describePoint(point), ...(yield* exportImage(context, job, terms)) }
+      const exported = yield* exportImage(context, job, terms)
+      if (point.cause === 'export' && slot === point.disks.length - 1) context.points.holdings.spend(point)
+      return { ...describePoint(point), ...exported }
     })
   },
 

@@ -26,6 +26,7 @@ import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
 import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
 import { withMarks } from '../../vm/mountable.ts'
+import { poolIn } from '../../vm/pools.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { specChangesFor } from '../../vm/rule-changes.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../../vm/spec-conflicts.ts'
@@ -38,6 +39,7 @@ import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilitie
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
 import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
+import { askForPoolRoom, checkPoolRoom } from './pool-room.ts'
 import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
 import { specWarnings } from './spec-warnings.ts'
@@ -99,6 +101,12 @@ export const VM_CHANGES = {
     }
   },
 
+  *'vm.pool-room'(context, { params: { name, pool } }) {
+    const vm = context.agreement.site.state.vms[name]
+    if (vm !== undefined) yield* checkPoolRoom(context, vm, pool)
+    return {}
+  },
+
   'vm.disks'({ ports, vms }, { params: { name, spec } }) {
     const isSettled = vms.grantOf(name)?.spec === spec && vms.isAsGranted(name)
     const disks = isSettled ? ports.drivers.disks.stateOf(name) : undefined
@@ -120,6 +128,12 @@ export function* changeAtLeader(
   const abilities = yield* learnAbilities(context)
   const disks = Object.hasOwn(params.changes, 'disks') ? yield* learnDisks(context, current()) : undefined
   const learnt = { abilities, disks }
+  if (Object.hasOwn(params.changes, 'pool'))
+    yield* askForPoolRoom(
+      context,
+      current(),
+      poolIn({ spec: writeSpec(nextSpec(context, current(), learnt, params)) }),
+    )
   if (params.ifPluggable === true) yield* checkPluggable(context, current(), learnt, params)
   for (;;) {
     const vm = current()

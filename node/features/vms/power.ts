@@ -15,10 +15,12 @@ import type { SiteVm } from '../../state/site.ts'
 import { answerOf, answerWith, atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { isHostLost, reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { poolIn } from '../../vm/pools.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
+import { checkPoolRoom } from './pool-room.ts'
 import { showVm, wantedNow } from './list.ts'
 import { recordWanted, waitUntilReleased } from './without-majority.ts'
 import type { Context, Handlers } from './context.ts'
@@ -54,6 +56,7 @@ export const VM_POWER = {
     const vm = yield* atHost(context, call)
     yield* checkBar(context, vm)
     yield* waitUntilReleased(context, vm)
+    yield* checkPoolRoom(context, vm, poolIn(vm))
     if (wantedNow(context, vm) !== 'stopped') return yield* restart(context, vm, call.params.kill)
     yield* checkTwins(context, vm)
     return yield* setWanted(context, vm, 'running')

@@ -18,6 +18,7 @@
  * contains PARTIAL, then renamed.
  */
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
+import { failureOf } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { ALWAYS_THERE } from '../../../../storage/files/system/mount.ts'
 import type { DiskChange } from '../../../vm/disk-slots.ts'
@@ -30,7 +31,7 @@ import { capture, captureKept } from './captures/captures.ts'
 import { checkCopy, makeCopy, type NewCopy, promoteCopy } from './folder/copy-disks.ts'
 import { DiskFolders, type FoldersOptions } from './folder/folders.ts'
 import type { Inventory, Kind, WithWriter } from './folder/inventory.ts'
-import { basesIn, changePool } from './folder/pool-change.ts'
+import { basesIn, changePool, checkPoolChange } from './folder/pool-change.ts'
 import { madeFrom, neededBy } from './folder/records.ts'
 import { checkRoom, ownBytes, usageOf } from './folder/room.ts'
 import { archive, change, type Extras, type OpenDisks, prepare, remove } from './folder/vm-disks.ts'
@@ -115,7 +116,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   }
 
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
-    if (folders.all.length > 1) await settle(vm)
+    if (folders.all.length > 1) await settle(vm).catch(unlessRoomLacks)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
       // After a failure `prepare` makes them, or names the cause.
       if (extras.origin !== undefined && !here.vms.has(vm))
@@ -225,6 +226,13 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
         folders.on(folders.named(pool), (here) => checkRoom(here, what, images)),
         done,
       ),
+    checkPoolChange: (vm, name, pool, done) => {
+      const to = folders.named(pool)
+      const check = async (from: Inventory): Promise<void> => {
+        if (from !== to && from.vms.has(vm)) await folders.on(to, () => checkPoolChange(from, to, vm, name))
+      }
+      answer(folders.in('vms', vm, check), done)
+    },
     usage: withDone((pool: string | undefined) => folders.on(folders.named(pool), usageOf)),
     keptCopies: () => folders.all.flatMap(keptIn).toSorted((a, b) => a.atMs - b.atMs),
     captureKept: withDone((name: string) => folders.in('kept', name, (here) => captureKept(here, name))),
@@ -238,6 +246,11 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       while (disksOf(vm) !== undefined)
     }),
   }
+}
+
+/** A VM whose next pool is too full starts where its disks are. The loop that changes pools goes on to report the failure. */
+function unlessRoomLacks(error: unknown): void {
+  if (!['DISK_FULL', 'QUOTA'].includes(failureOf(error).code)) throw error
 }
 
 function copyDisks(

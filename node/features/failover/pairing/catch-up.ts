@@ -89,16 +89,21 @@ export class CatchUp {
   *#makeSeed({ standby = '', vm }: PairNote): Routine {
     const { clock, dice, links } = this.#ports
     const copy = newUlid(Math.round(clock.wallMs()), dice)
-    this.#seed = undefined
+    this.#endSeed()
     yield* waitFor((done) => links.track(vm, copy, done))
     const point = yield* waitFor<Point>((done) => this.#ports.seed(vm, done))
     this.copy = copy
     this.#seed = { standby, point }
   }
 
+  #endSeed(): void {
+    if (this.#seed !== undefined) this.#ports.spendSeed?.(this.#seed.point)
+    this.#seed = undefined
+  }
+
   *#pair({ vm }: PairNote, address: CopyAddress): Routine {
     // From here on the driver forgets blocks that the copy has, so the point could not make another one.
-    this.#seed = undefined
+    this.#endSeed()
     this.session = address.session
     this.isSettled = false
     const bytes = yield* waitFor<number>((done) => this.#ports.links.pair(vm, address, done))

@@ -66,6 +66,8 @@ export type HostPorts = Shared & {
   whyNoMajority(): string | undefined
   /** Makes the point from which the standby makes its copy. */
   seed(vm: VmId, done: Done<Point>): void
+  /** No copy will be made from that point any more. */
+  spendSeed?(point: Point): void
 }
 
 export type StandbyPorts = Shared & {

@@ -6,8 +6,10 @@ import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+import type { Retention } from './retention.ts'
 
 type Context = {
+  readonly retention: Pick<Retention, 'isShortOfRoom' | 'makeRoom'>
   readonly agreement: Pick<Agreement, 'site'>
   readonly ports: { readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
   readonly vms: Pick<Vms, 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
@@ -42,6 +44,13 @@ export const DISK_MERGES: Loop<Context> = {
       hasMerged = yield* waitFor<boolean>((done) => ports.drivers.disks.upkeep?.merge(here, leaving, done))
     }
   },
+}
+
+/** A merge frees no room for as long as a point or some garbage keeps the data that the guest has overwritten. */
+export const SHORT_ROOM: Loop<Context> = {
+  ...ROW,
+  name: 'short-room',
+  run: ({ retention }) => (retention.isShortOfRoom() ? retention.makeRoom() : undefined),
 }
 
 export const HELD_BASES: Loop<Context> = {

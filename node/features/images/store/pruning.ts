@@ -1,5 +1,5 @@
 /**
- * `image prune`: deletes images on this peer that have no reference (references.ts), interrupted imports, and then the
+ * `image prune`: deletes automatic points, then images on this peer that have no reference (references.ts), interrupted imports, and then the
  * chunks that nothing refers to any more.
  *
  *   images without references ─▶ list them as being deleted ─▶ ask which peers hold those that must survive
@@ -23,11 +23,18 @@ import type { Gateway, UnfinishedImport } from '../../../../migration/torrent/ga
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import type { PruneItem } from '../../../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
-import { describeOwner, type RetentionFacts } from './references.ts'
+import { describeOwner, type Owner, type Owners, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
 
+/** The points that nobody has asked for (node/features/points/host/automatic-points.ts). */
+export type SparePoints = {
+  deleteSpare(force: boolean): Routine
+  spareImages(force: boolean): ReadonlySet<ImageId>
+}
+
 type Ports = {
+  readonly points: () => SparePoints
   readonly facts: RetentionFacts
   readonly remoteCopies: RemoteCopies
   readonly garbage: GarbageCollection
@@ -52,29 +59,36 @@ export class Pruning {
 
   /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
   *prune(terms: Terms): Routine<PruneItem[]> {
-    const { images, freed } = yield* this.#pruneImages(terms)
+    const points = this.#ports.points()
+    if (!terms.dryRun && this.#ports.facts.whyUnknown() === undefined) yield* points.deleteSpare(terms.force)
+    const spare = terms.dryRun ? points.spareImages(terms.force) : new Set<ImageId>()
+    const { images, freed } = yield* this.#pruneImages(terms, spare)
     const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
     return items.map((item) => withFreed(item, freed))
   }
 
-  *#pruneImages({ dryRun, force }: Terms): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
+  /** @param spare In a dry run, the images of the points that a real run would have deleted by now. */
+  *#pruneImages(
+    { dryRun, force }: Terms,
+    spare: ReadonlySet<ImageId>,
+  ): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
     const { facts, manifests, remoteCopies } = this.#ports
     const references = facts.references()
     const mustSurvive = facts.mustSurvive()
-    const unreferenced = manifests.list().filter((image) => !references.has(image))
+    const unreferenced = manifests.list().filter((image) => ownerOf(image, references, spare) === undefined)
     const deleting = unreferenced.filter((image) => remoteCopies.beginDeletion(image))
     try {
       const surviving = deleting.filter((image) => mustSurvive.has(image))
       const remote = yield* remoteCopies.confirm(surviving, facts.otherPeers())
       const sizes = yield* measureImages(this.#ports, unreferenced)
       const images = unreferenced.map((id, index): PruneItem => {
-        const decision = deleting.includes(id) ? this.#decide(id, remote, force) : BEING_DELETED
+        const decision = deleting.includes(id) ? this.#decide(id, remote, force, spare) : BEING_DELETED
         return { kind: 'image', id, name: facts.imageName(id), bytes: sizes[index] ?? 0, ...decision }
       })
       const freed = yield* this.#measureFreed(images)
       for (const item of images.filter(({ drops }) => drops && !dryRun)) {
         // It is decided again, because a reference may have been added.
-        Object.assign(item, this.#decide(item.id, remote, force))
+        Object.assign(item, this.#decide(item.id, remote, force, spare))
         if (item.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
       }
       return { images, freed }
@@ -83,11 +97,11 @@ export class Pruning {
     }
   }
 
-  #decide(image: ImageId, remote: ConfirmedCopies, force: boolean): Decision {
+  #decide(image: ImageId, remote: ConfirmedCopies, force: boolean, spare: ReadonlySet<ImageId>): Decision {
     const { clock, facts } = this.#ports
     const unknown = facts.whyUnknown()
     if (unknown !== undefined) return { drops: false, why: unknown }
-    const [reference] = facts.references().get(image) ?? []
+    const reference = ownerOf(image, facts.references(), spare)
     if (reference !== undefined) return { drops: false, why: describeOwner(reference) }
     if (!facts.mustSurvive().has(image)) return { drops: true, why: 'nothing refers to it' }
     const copy = remote.get(image)
@@ -130,6 +144,9 @@ export class Pruning {
     return waitFor((done) => this.#ports.gateway.unfinished(done, counted))
   }
 }
+
+const ownerOf = (image: ImageId, references: Owners, spare: ReadonlySet<ImageId>): Owner | undefined =>
+  references.get(image)?.find(({ kind }) => kind !== 'point' || !spare.has(image))
 
 /** Deletes the manifest, which makes its chunks garbage, and stops offering the image to other peers. */
 export function deleteImage(

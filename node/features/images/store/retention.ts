@@ -8,13 +8,13 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import type { Directory } from '../../../../protocols/directory.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
-import { FRAME_SHARE } from '../../../../protocols/limits.ts'
+import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../../protocols/limits.ts'
 import { type Done, failed } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import type { StoreDamage } from '../../../../protocols/telemetry/messages.ts'
-import { Runner } from '../../../base/routine.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import type { Store } from '../../../../storage/store.ts'
+import { type Routine, Runner, suspend } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
@@ -29,7 +29,7 @@ import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
 import { KeptCopies } from './kept-copies.ts'
 import { Pins } from './pins.ts'
-import { deleteImage, Pruning } from './pruning.ts'
+import { deleteImage, Pruning, type SparePoints } from './pruning.ts'
 import { type Reservation, StorageQuota } from './quota.ts'
 import {
   describeOwner,
@@ -74,6 +74,7 @@ type Sources = {
   readonly agreement: Agreement
   readonly jobs: Jobs
   readonly vms: Pick<Vms, 'grants' | 'isSettled'>
+  readonly sparePoints: SparePoints
   readonly pointUsers: PointUsers
   /** The same points, for people. */
   readonly pointsWith: (image: ImageId) => readonly string[]
@@ -83,6 +84,9 @@ type Sources = {
   readonly outgrown: (vm: VmId) => readonly ImageId[]
   readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
 }
+
+/** A guest that a full disk has paused needs some MiB to go on, also on a file system whose reserve is smaller than that. */
+const SHORT_BYTES = 32 * 1024 ** 2
 
 export class Retention {
   readonly pins: Pins
@@ -111,7 +115,13 @@ export class Retention {
     this.remoteCopies = new RemoteCopies(ports, rpc)
     this.garbage = new GarbageCollection(ports)
     const { garbage, remoteCopies } = this
-    this.pruning = new Pruning({ ...ports, facts: this.#facts, remoteCopies, garbage })
+    this.pruning = new Pruning({
+      ...ports,
+      facts: this.#facts,
+      remoteCopies,
+      garbage,
+      points: () => sources().sparePoints,
+    })
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } =>
       ports.host.storeDisk?.() ?? ports.host.disk()
@@ -172,6 +182,23 @@ export class Retention {
       }
       return { vms: own, points: points(), othersOf }
     })
+  }
+
+  /** Whether a file system with disks or chunks has little more than its reserve left. */
+  isShortOfRoom(): boolean {
+    const { disks, host } = this.#ports
+    const pools = disks.pools?.().filter(({ away }) => away === undefined) ?? []
+    const isShort = ({ freeBytes, totalBytes }: { freeBytes: number; totalBytes: number }): boolean =>
+      totalBytes > 0 && freeBytes < totalBytes * DISK_RESERVE_SHARE + SHORT_BYTES
+    return [host.disk(), ...pools].some(isShort)
+  }
+
+  /** Deletes automatic points, and frees garbage without waiting for the next collection in the background. */
+  *makeRoom(): Routine {
+    if (this.#whyUnknown() === undefined) yield* this.#sources().sparePoints.deleteSpare(false)
+    if (!this.garbage.hasGarbage) return
+    this.garbage.hasGarbage = false
+    yield* suspend((resume) => this.garbage.freeSpace(resume))
   }
 
   use(...images: ImageId[]): Use {

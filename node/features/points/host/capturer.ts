@@ -8,13 +8,11 @@
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
-import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { type Done, must, refuse } from '../../../../protocols/outcome.ts'
 import {
   attachedTo,
   type Cause,
-  lineageAfter,
   type Origin,
   type Point,
   withoutMemory,
@@ -204,16 +202,15 @@ export class Capturer {
   }
 
   *#hold(draft: Draft, terms: Terms): Routine<Point> {
-    const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
-    const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) === 0)
+    const { lineage, number } = this.#holdings.nextPlace(draft.vm, draft.epoch)
     const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
     const point = {
-      lineage: lineageAfter(before),
+      lineage,
       ...(addresses && { addresses }),
       ...draft,
       disks: sized(draft.disks),
       spec: specFor(draft),
-      number: (before?.number ?? 0) + 1,
+      number,
     }
     using _use = this.#ports.use(...imagesIn(point))
     // Until now the images had no reference, so `image prune` may have deleted one.

@@ -1,6 +1,7 @@
 /** Which points of a VM a holder deletes. Pure. Invariant: the newest point, the newest replica and an operator's snapshots always stay. */
 import type { Point } from '../../../../protocols/points.ts'
 import { lifetimeMs } from '../../../vm/protection.ts'
+import { superseded } from './automatic-points.ts'
 import type { Holding } from './holdings.ts'
 
 /**
@@ -19,13 +20,16 @@ export function expired(
   const newest = [replicas.at(-1), lastStored(replicas), holdings.findLast(({ role }) => role === 'own')].map(
     (each) => each?.point,
   )
+  const outdated = superseded(holdings)
   let beforeMs: number | undefined
-  return holdings.slice(0, -1).flatMap(({ point, role, storedMs, keepMs = Infinity }) => {
+  return holdings.slice(0, -1).flatMap((holding) => {
+    const { point, role, storedMs, keepMs = Infinity } = holding
     const isScheduled = role === 'own' && point.cause === 'schedule'
     const limitMs =
       isScheduled && keep !== undefined ? lifetimeMs(keep, point.atMs, beforeMs, everyMs) : keepMs
     if (isScheduled) beforeMs = point.atMs
-    return uptimeMs - storedMs > limitMs && !newest.includes(point) ? [point] : []
+    const isOver = uptimeMs - storedMs > limitMs || outdated.includes(holding)
+    return isOver && !newest.includes(point) ? [point] : []
   })
 }
 

@@ -9,17 +9,23 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { codec } from '../../../../protocols/codec.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { type Done, ok } from '../../../../protocols/outcome.ts'
-import type { Point } from '../../../../protocols/points.ts'
-import { record } from '../../../../protocols/shape.ts'
+import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
+import { comparePoints, lineageAfter, type Point, pointPlace } from '../../../../protocols/points.ts'
+import { type Of, record } from '../../../../protocols/shape.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Op, Store } from '../../../../storage/store.ts'
 import type { Reference } from '../../images/store/references.ts'
+import { isAutomatic } from './automatic-points.ts'
 import { HeldPoints, type Holding, holdingRecord, imagesIn, milliseconds } from './held-points.ts'
 
 export { type Holding, imagesIn }
 
 const UPTIME = key('pointTime')
 const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
+
+/** Where the next point of a VM continues: after this number, and with this lineage. */
+type Last = Of<typeof pointPlace>
+const lastRecord = codec('last point', pointPlace)
 
 type Ports = {
   readonly clock: Clock
@@ -35,12 +41,18 @@ export class Holdings {
   readonly #held: HeldPoints
   /** Points whose record is being written or deleted. */
   readonly #inProgress = new Set<Point>()
+  /** The place of each VM's newest point that was deleted. Other peers may still hold that point, so its number is not used again. */
+  readonly #deleted = new Map<VmId, Last>()
   readonly #zeroMs: number
 
   constructor(ports: Ports) {
     this.#ports = ports
     this.#held = ports.heldPoints ?? new HeldPoints()
     for (const [, value] of ports.store.recovered(key('point'))) this.#held.recover(value)
+    for (const [, value] of ports.store.recovered(key('lastPoint'))) {
+      const last = lastRecord.decode(value)
+      this.#deleted.set(last.vm, last)
+    }
     const saved = ports.store.recovered(UPTIME).map(([, value]) => uptimeRecord.decode(value).ms)
     this.#zeroMs = ports.clock.nowMs() - Math.max(this.#held.lastStoredMs, ...saved)
   }
@@ -65,6 +77,32 @@ export class Holdings {
     return this.#held.of(vm)
   }
 
+  /** The number and the lineage of the next point of a VM in this epoch. */
+  nextPlace(vm: VmId, epoch: Epoch): Pick<Point, 'lineage' | 'number'> {
+    const before = this.of(vm).findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)?.point
+    const deleted = this.#deleted.get(vm)
+    const isLater =
+      deleted && compareEpochs(deleted.epoch, epoch) === 0 && deleted.number > (before?.number ?? 0)
+    if (isLater) return { lineage: deleted.lineage, number: deleted.number + 1 }
+    return { lineage: lineageAfter(before), number: (before?.number ?? 0) + 1 }
+  }
+
+  /** Forgets the places of deleted points of VMs that are no longer on this host. */
+  forgetDeleted(isGone: (vm: VmId) => boolean): void {
+    for (const vm of this.#deleted.keys().filter(isGone)) {
+      this.#deleted.delete(vm)
+      this.#ports.store.write([{ kind: 'del', key: key('lastPoint', vm) }], false, () => {})
+    }
+  }
+
+  /** The work for which an automatic point was made has ended (automatic-points.ts). If this is lost, the point only stays longer. */
+  spend({ id, vm }: Pick<Point, 'id' | 'vm'>): void {
+    const holding = this.of(vm).find(({ point }) => point.id === id)
+    // A point that is being deleted must not be written again.
+    if (holding === undefined || this.#inProgress.has(holding.point)) return
+    if (isAutomatic(holding)) this.add({ ...holding, keepMs: 0 }, () => {})
+  }
+
   has(vm: VmId, id: string): boolean {
     return this.of(vm).some((each) => each.point.id === id)
   }
@@ -86,6 +124,17 @@ export class Holdings {
   remove(vm: VmId, points: readonly Point[], done: Done<void>): void {
     const ids = new Set(points.map(({ id }) => id))
     const ops = [...ids].map((id): Op => ({ kind: 'del', key: key('point', vm, id) }))
+    const newest = this.of(vm).findLast(({ role }) => role === 'own')?.point
+    const known = this.#deleted.get(vm)
+    if (
+      newest !== undefined &&
+      ids.has(newest.id) &&
+      (known === undefined || comparePoints(known, newest) < 0)
+    ) {
+      const last = { vm, epoch: newest.epoch, number: newest.number, lineage: newest.lineage }
+      this.#deleted.set(vm, last)
+      ops.push({ kind: 'put', key: key('lastPoint', vm), value: lastRecord.encode(last) })
+    }
     this.#write(points, ops, (outcome) => {
       if (outcome.ok) {
         this.#held.delete(vm, ids)

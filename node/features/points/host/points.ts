@@ -20,9 +20,10 @@ import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../
 import type { Protection } from '../../../vm/spec-protection.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
+import { isAutomatic, isSpare } from './automatic-points.ts'
 import { expired } from './expiry.ts'
 import type { HeldPoints } from './held-points.ts'
-import { Holdings } from './holdings.ts'
+import { type Holding, Holdings, imagesIn } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { holdersFor, pointRuleOf } from '../../../state/replica-targets.ts'
@@ -66,6 +67,7 @@ export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   delayMs: 30_000,
   *run({ points, vms }) {
     const held = points.holdings.vms()
+    if (vms.isStarted) points.holdings.forgetDeleted((vm) => vms.grantOf(vm) === undefined)
     if (!vms.isStarted || held.length === 0) return
     points.holdings.saveUptime()
     yield* parallel(held, (vm) => points.deleteExpired(vm), EXPIRING_AT_ONCE)
@@ -150,6 +152,29 @@ export class Points {
       ? own
       : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
     if (points.length > 0) yield* waitFor((done) => holdings.remove(vm, points, done))
+  }
+
+  /** Deletes the automatic points that only take room. @param force Also those that may be in use, or be the last copy of their data. */
+  *deleteSpare(force: boolean): Routine {
+    for (const vm of this.holdings.vms()) {
+      const points = this.#spareOf(vm, force).map(({ point }) => point)
+      if (points.length > 0) yield* waitFor((done) => this.holdings.remove(vm, points, done))
+    }
+  }
+
+  /** The images that no point has after `deleteSpare`. */
+  spareImages(force: boolean): Set<ImageId> {
+    const spare = new Set(this.holdings.vms().flatMap((vm) => this.#spareOf(vm, force)))
+    const images = new Set([...spare].flatMap(({ point }) => imagesIn(point)))
+    for (const vm of images.size === 0 ? [] : this.holdings.vms())
+      for (const holding of this.holdings.of(vm))
+        if (!spare.has(holding)) for (const image of imagesIn(holding.point)) images.delete(image)
+    return images
+  }
+
+  #spareOf(vm: VmId, force: boolean): Holding[] {
+    if (force) return this.holdings.of(vm).filter(isAutomatic)
+    return this.#ports.vms.hasGrantedDisks(vm) ? this.holdings.of(vm).filter(isSpare) : []
   }
 
   /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */

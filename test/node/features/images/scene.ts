@@ -113,7 +113,14 @@ export class Scene {
     }
     const gateway = nothingOutside(this.stage.world)
     const ports = { clock: life.clock, chunks, directory, gateway, manifests }
-    const pruning = new Pruning({ ...ports, facts, remoteCopies, garbage: new GarbageCollection(ports) })
+    const points = () => ({ *deleteSpare() {}, spareImages: () => new Set<string>() })
+    const pruning = new Pruning({
+      ...ports,
+      facts,
+      points,
+      remoteCopies,
+      garbage: new GarbageCollection(ports),
+    })
     return { pins, pruning, remoteCopies }
   }
 }

@@ -8,7 +8,7 @@ import { baseName, baseOf } from '../files/layers.ts'
 import type { DiskFolders } from './folders.ts'
 import type { Inventory } from './inventory.ts'
 import { rejoinNames } from './rejoin.ts'
-import { basesIn } from './pool-change.ts'
+import { basesIn, checkPoolChange } from './pool-change.ts'
 
 export class Background {
   readonly #folders: DiskFolders
@@ -85,6 +85,7 @@ export class Background {
     }
     await oneByOne(changes, async ({ from, key, to, vm }) => {
       await (to.pool ?? ALWAYS_THERE).guard(async () => {
+        await checkPoolChange(from, to, vm, vm)
         if (!this.#ready.has(vm)) this.#ready.set(vm, { key, bases: await to.expect(basesIn(from, vm)) })
         await to.completeBases(vm, basesIn(from, vm))
       })

@@ -1,0 +1,30 @@
+/**
+ * Which of the points that nobody has asked for may be deleted before their lifetime ends. Pure. Each such point can hold as much data
+ * as its VM, and no command deletes one by name.
+ *
+ *   made for                                     is of no more use
+ *   an export, a backup, a clone or a standby    once that work has ended; its lifetime then becomes 0, and it is *spent*
+ *   a restore, or a move away and back           once the VM has a later point of the same cause
+ *
+ * The newest point of a VM makes its next point cheap, so it is deleted only when room is short, or by `image prune`.
+ */
+import type { Holding } from './holdings.ts'
+
+const FOR_WORK: readonly string[] = ['export', 'backup', 'copy', 'pair']
+const AS_RECORD: readonly string[] = ['restore', 'move', 'kept']
+
+const isOf = (causes: readonly string[], { keepMs, point, role }: Holding): boolean =>
+  role === 'own' && keepMs !== undefined && point.snapshot === undefined && causes.includes(point.cause)
+
+export const isAutomatic = (holding: Holding): boolean => isOf([...FOR_WORK, ...AS_RECORD], holding)
+
+/** Whether no work in progress, on this peer or another, can be reading the point. */
+export const isSpare = (holding: Holding): boolean =>
+  isOf(AS_RECORD, holding) || (isOf(FOR_WORK, holding) && holding.keepMs === 0)
+
+/** @param holdings The points of one VM, the oldest first. */
+export function superseded(holdings: readonly Holding[]): Holding[] {
+  const records = holdings.filter((each) => isOf(AS_RECORD, each))
+  const newest = new Map(records.map((each) => [each.point.cause, each]))
+  return records.filter((each) => newest.get(each.point.cause) !== each)
+}

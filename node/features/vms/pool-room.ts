@@ -1,0 +1,22 @@
+/** Refuses a change of pool for which the pool lacks the room, before the guest is stopped for it. */
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Context } from './context.ts'
+
+/** An operator waits for the host's answer. */
+const ANSWER_MS = 10_000
+
+/** Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. */
+export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: string | undefined): Routine {
+  const { checkPoolChange } = ports.drivers.disks
+  if (checkPoolChange !== undefined) yield* waitFor((done) => checkPoolChange(id, name, pool, done))
+}
+
+/** A host that does not answer, or has an older version, is not a reason to refuse: `vm restart` asks again. */
+export function* askForPoolRoom(context: Context, { host, id }: SiteVm, pool: string | undefined): Routine {
+  const params = { name: id, ...(pool !== undefined && { pool }) }
+  const answer = yield* attempt(ask(context, host, 'vm.pool-room', params, { timeoutMs: ANSWER_MS }))
+  if (!answer.ok && answer.failure.code === 'QUOTA') refuse(answer.failure)
+}

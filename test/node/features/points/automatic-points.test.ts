@@ -1,0 +1,66 @@
+/** The points that exports, clones, restores and moves leave behind give their room back. */
+import test from 'ava'
+import type { PruneItem } from '../../../../node/rpc/views.ts'
+import { PointMesh } from './support.ts'
+
+function setUp() {
+  const mesh = new PointMesh([{ name: 'aa', peers: 2 }])
+  const id = mesh.running('web', 'aa-1')
+  const causes = (): string[] =>
+    mesh
+      .context('aa-1')
+      .points.holdings.of(id)
+      .map(({ point }) => point.cause)
+  const prune = (dryRun: boolean, force = false): string[] =>
+    mesh
+      .value<PruneItem[]>('aa-1', 'image.prune', { dryRun, force })
+      .flatMap((item) => (item.kind === 'image' && item.drops ? item.id : []))
+  return { causes, id, mesh, prune }
+}
+
+test('of the points that clones were made from, only the newest stays', (t) => {
+  const { causes, mesh } = setUp()
+  for (const as of ['one', 'two', 'three']) mesh.done('aa-1', 'vm.copy', { name: 'web', as })
+  mesh.run(61_000)
+  t.deepEqual(causes(), ['copy'])
+})
+
+test('of the points that mark restores, only the newest stays, and every snapshot', (t) => {
+  const { causes, mesh } = setUp()
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'first' })
+  for (const _ of [1, 2, 3]) {
+    mesh.done('aa-1', 'vm.restore', { name: 'web', point: 'first' })
+    mesh.run(5_000)
+  }
+  mesh.run(61_000)
+  t.deepEqual(causes().toSorted(), ['replaced', 'replaced', 'replaced', 'restore', 'snapshot'])
+})
+
+test('a point that an export may still read goes only by force', (t) => {
+  const { causes, id, mesh, prune } = setUp()
+  mesh.run(2_000)
+  mesh.done('aa-1', 'vm.export', { name: 'web' })
+  const image = mesh.context('aa-1').points.holdings.of(id)[0]?.point.disks[0]?.image ?? ''
+  t.false(prune(true).includes(image))
+  prune(false)
+  t.true(prune(true, true).includes(image))
+  t.deepEqual(causes(), ['export'], 'a dry run deletes nothing')
+  prune(false, true)
+  t.deepEqual(causes(), [])
+  t.false(mesh.context('aa-1').ports.manifests.has(image))
+})
+
+test('a prune deletes the newest automatic point too, and its number is not used again', (t) => {
+  const { causes, id, mesh, prune } = setUp()
+  const newest = () => mesh.context('aa-1').points.holdings.of(id).at(-1)?.point
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'first' })
+  const first = newest()
+  mesh.done('aa-1', 'vm.copy', { name: 'web', as: 'clone' })
+  mesh.run(1_000)
+  prune(false)
+  t.deepEqual(causes(), ['snapshot'])
+  mesh.reboot('aa-1')
+  mesh.run(10_000)
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'second' })
+  t.like(newest(), { number: (first?.number ?? 0) + 2, lineage: [first?.id] })
+})
