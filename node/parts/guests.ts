@@ -133,6 +133,7 @@ export class Guests {
       },
       speeds: images.downloads.speeds,
       discard: (unused) => images.retention.discard(unused),
+      isDamaged: (image) => images.retention.damage.images.has(image),
       sharedDisks: (vm, to) => this.points.sender.sharedDisks(vm, to),
       whenIndexed: images.whenIndexed,
       vms: this.vms,

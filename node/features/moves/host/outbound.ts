@@ -89,8 +89,11 @@ export class Outbound {
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
+    // The guest may have overwritten the damage in its first images. A move that begins with a capture does not need them.
+    const beginsWithCapture =
+      deps.drivers.disks.hasMovedOn?.(id) === true || disks.some(({ image }) => deps.isDamaged(image))
     // A holder of replicas lacks what the guest has overwritten of its first images, and does not need it.
-    const base = deps.sharedDisks(id, to) ?? (deps.drivers.disks.hasMovedOn?.(id) === true ? [] : disks)
+    const base = deps.sharedDisks(id, to) ?? (beginsWithCapture ? [] : disks)
     const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base } as const
     const note = deps.vms.moving.noteOf(id, m) ?? {}
     const { bridges, bytesPerSecond, wishes } = { ...to, ...note }

@@ -49,6 +49,8 @@ export type Dependencies = {
     vm: VmId,
     to: { readonly site: string; readonly host: PeerId },
   ) => DiskState | undefined
+  /** Whether the disk of this host has damaged a chunk of the image. */
+  readonly isDamaged: (image: ImageId) => boolean
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */

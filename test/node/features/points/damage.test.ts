@@ -2,6 +2,8 @@
 import test from 'ava'
 import { SkippedParts, skippedIn } from '../../../../node/rpc/skipped-parts.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
+import { must } from '../../../../protocols/outcome.ts'
+import { chunkAt, nextContent } from '../../../../storage/images/manifest.ts'
 import { PointMesh } from './support.ts'
 
 test('status names a damaged snapshot at every peer and after a reboot, until it is deleted', (t) => {
@@ -25,6 +27,30 @@ test('status names a damaged snapshot at every peer and after a reboot, until it
   t.true(mesh.typed('aa-2', 'vm.snapshot.delete', { name: 'web', point: 'monday' }).ok)
   mesh.run(30_000)
   for (const peer of ['aa-2', 'bb-1']) t.is(textAt(peer), undefined, peer)
+})
+
+test('a VM moves once its guest has overwritten the damaged chunk of its image', (t) => {
+  const mesh = new PointMesh()
+  const id = mesh.running('web', 'aa-1')
+  const { chunks, disks, manifests } = mesh.host('aa-1')
+  const [image = ''] = disks.madeFrom(id) ?? []
+  let index = 0
+  manifests.get(image, (found) => {
+    index = nextContent(must(found), 1)
+    chunks.damage(chunkAt(must(found), index) ?? '')
+  })
+  const kinds = (): string[] => mesh.value<StatusView>('aa-1', 'status', {}).problems.map(({ kind }) => kind)
+  mesh.run(70_000)
+  t.true(kinds().includes('damaged-vm'))
+
+  disks.writeChunk(id, index, Buffer.alloc(disks.chunkLength(id, index), 7))
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web' })
+  t.deepEqual(
+    kinds().filter((kind) => kind.startsWith('damaged')),
+    ['damaged-data'],
+  )
+  mesh.done('aa-1', 'vm.move', { name: 'web', to: 'bb-1' })
+  t.false(mesh.host('bb-1').manifests.has(image))
 })
 
 test('skipped blocks are joined, and a list that is cut still covers all of them', (t) => {
