@@ -64,3 +64,14 @@ test('a prune deletes the newest automatic point too, and its number is not used
   mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'second' })
   t.like(newest(), { number: (first?.number ?? 0) + 2, lineage: [first?.id] })
 })
+
+test('a host that is nearly full deletes the newest automatic point by itself, and no snapshot', (t) => {
+  const { causes, mesh } = setUp()
+  mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'first' })
+  mesh.done('aa-1', 'vm.copy', { name: 'web', as: 'clone' })
+  mesh.run(20_000)
+  t.deepEqual(causes(), ['snapshot', 'copy'])
+  mesh.host('aa-1').disks.shelf.isFull = true
+  mesh.run(20_000)
+  t.deepEqual(causes(), ['snapshot'])
+})
