@@ -45,6 +45,9 @@ import { keepChanges } from './folder/emptying.ts'
 /** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
 
+/** The failures of a change of pool that leave the disks as they were: the pool lacks room, or a sector cannot be read. */
+const STAYING_CODES = ['QUOTA', 'DISK_FULL', 'CHUNK_MISSING', 'CHUNK_CORRUPT', 'IO']
+
 /** The folders of synchronous copies, by their names. */
 type CopyDisks = {
   names(): string[]
@@ -105,6 +108,17 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     })
   }
 
+  /** A VM whose disks cannot get into their next pool starts where they are. The loop that changes pools reports the failure. */
+  async function settleOrStay(vm: VmId): Promise<void> {
+    try {
+      await settle(vm)
+    } catch (error) {
+      // Disks in two pools must stay equal, because either may be the ones that are kept.
+      const isInOnePool = folders.all.filter(({ vms }) => vms.has(vm)).length === 1
+      if (!isInOnePool || !STAYING_CODES.includes(failureOf(error).code)) throw error
+    }
+  }
+
   /** After a change of pool that was interrupted at its end. One that was given up may still be deleting the old copy. */
   async function keepOneCopy(vm: VmId): Promise<void> {
     const holders = (): Inventory[] => folders.all.filter(({ vms }) => vms.has(vm))
@@ -116,7 +130,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   }
 
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
-    if (folders.all.length > 1) await settle(vm).catch(unlessRoomLacks)
+    if (folders.all.length > 1) await settleOrStay(vm)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
       // After a failure `prepare` makes them, or names the cause.
       if (extras.origin !== undefined && !here.vms.has(vm))
@@ -246,11 +260,6 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       while (disksOf(vm) !== undefined)
     }),
   }
-}
-
-/** A VM whose next pool is too full starts where its disks are. The loop that changes pools goes on to report the failure. */
-function unlessRoomLacks(error: unknown): void {
-  if (!['DISK_FULL', 'QUOTA'].includes(failureOf(error).code)) throw error
 }
 
 function copyDisks(

@@ -188,3 +188,21 @@ test.serial('the files of a disk that was deleted give their room back at the ne
   await host.holdBases()
   t.deepEqual(readdirSync(join(dataDir, 'disks', 'held')), [])
 })
+
+test.serial(
+  'a VM whose next pool is away starts in its present one, and changes over later with what it has written',
+  async (t) => {
+    const { dataDir, host, mount, paths, unmount } = await setUp(t)
+    const image = await host.import(FIRST)
+    await host.prepare(VM, image)
+    await unmount('bulk')
+    host.wishes.set(VM, 'bulk')
+    t.true((await host.prepare(VM, image)).startsWith(dataDir))
+    await host.start(VM, image)
+    await host.write(VM, rewrite(2))
+    await host.kill(VM)
+    await mount('bulk', `${paths.bulk}.away`)
+    t.true((await host.prepare(VM, image)).startsWith(paths.bulk))
+    t.true((await host.diskOf(VM, image)).equals(applied(FIRST, rewrite(2))))
+  },
+)
