@@ -1,6 +1,9 @@
 /**
  * Twin of the disks of a host: overlays of whole chunks on the images of its chunk store. Finished changes survive a
  * crash of the peer and a power cut; calls in progress are lost.
+ *
+ * A merge moves no chunk here. It has the effects that the peer can see: the disk needs the image of its content in place of the one
+ * that it was made from, and the host is told to discard that one.
  */
 import { hash } from 'node:crypto'
 import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
@@ -55,6 +58,7 @@ export type Disk = {
   readonly renewal?: string | undefined
   /** The image that it had at its last merge. It needs that one, and no longer `base`. */
   merged?: ImageId
+  /** When a merge last looked at it. */
   mergedMs?: number
 }
 
@@ -80,7 +84,11 @@ type Folder = {
   readonly hidden: Map<VmId, Disk[]>
 }
 
-const neededBy = ({ base, merged }: Disk): ImageId => merged ?? base.image
+export const neededBy = ({ base, merged }: Disk): ImageId => merged ?? base.image
+
+/** The images that a disk was made from, once it is merged. */
+export const outgrownBy = ({ base, merged, standsFor = [] }: Disk): ImageId[] =>
+  merged === undefined ? [] : [base.image, ...standsFor]
 
 const FOLDER = 'disks'
 const POOL_BYTES = 100 * 1024 ** 3
@@ -107,6 +115,10 @@ type Shelf = Folder & {
   isFull: boolean
   /** A disk that is written is merged this often. */
   mergeMs: number
+  /** How many disks of VMs, and of synchronous copies, have been merged. */
+  readonly merges: { vms: number; copies: number }
+  /** The disks of the synchronous copies that may be merged now (pairing.ts). */
+  copies: () => Disk[]
   /** The name of its one pool, if it has one. */
   pool: string | undefined
   isPoolAway: boolean
@@ -128,7 +140,9 @@ export class SimDisks implements Disks {
   readonly upkeep: Upkeep = {
     follow: (store) => void (this.#store = store),
     merge: (vms, leaving, done) =>
-      this.#runner.run(this.#mergeNext(vms.filter((vm) => !leaving.includes(vm))), done),
+      this.#runner.run(this.#mergeNext(vms.filter((vm) => !leaving.includes(vm))), (outcome) =>
+        this.#later(0, done, () => must(outcome)),
+      ),
     changePools: (vms, done) =>
       this.#later(CHANGE_MS, done, () => {
         for (const vm of vms)
@@ -151,6 +165,8 @@ export class SimDisks implements Disks {
       prepareMs: 0,
       isFull: false,
       mergeMs: Infinity,
+      merges: { vms: 0, copies: 0 },
+      copies: () => [],
       pool: undefined,
       isPoolAway: false,
     }
@@ -303,29 +319,38 @@ export class SimDisks implements Disks {
   }
 
   outgrown(vm: VmId): string[] {
-    return (this.#shelf.vms.get(vm) ?? []).flatMap(({ base, merged }) =>
-      merged === undefined ? [] : base.image,
-    )
+    return (this.#shelf.vms.get(vm) ?? []).flatMap(outgrownBy)
   }
 
   hasMovedOn(vm: VmId): boolean {
     return this.outgrown(vm).length > 0
   }
 
-  /** The chunks stay where they are. What the peer sees of a merge is that the disk needs another image. */
   *#mergeNext(vms: readonly VmId[]): Routine<boolean> {
-    const disk = vms
-      .flatMap((vm) => this.#shelf.vms.get(vm) ?? [])
-      .find(
-        ({ mergedMs = 0, written }) =>
-          written.size > 0 && this.#world.nowMs >= mergedMs + this.#shelf.mergeMs,
-      )
-    if (disk === undefined) return false
+    const shelf = this.#shelf
+    const isDue = ({ mergedMs = 0 }: Disk): boolean => this.#world.nowMs >= mergedMs + shelf.mergeMs
+    for (const vm of vms) if (shelf.vms.get(vm)?.some(isDue) === true) shelf.open.get(vm)?.()
+    const disksOf = { vms: () => vms.flatMap((vm) => shelf.vms.get(vm) ?? []), copies: shelf.copies }
+    for (const kind of ['vms', 'copies'] as const)
+      for (const disk of disksOf[kind]()) {
+        if (disk.written.size === 0 || !isDue(disk)) continue
+        if (!(yield* this.#merge(disk, () => disksOf[kind]().includes(disk)))) continue
+        shelf.merges[kind]++
+        return true
+      }
+    return false
+  }
+
+  /** @param isThere False once the disk was deleted, set aside or replaced, which ends its merge. @returns Whether it was merged. */
+  *#merge(disk: Disk, isThere: () => boolean): Routine<boolean> {
+    if (!isThere()) return false
     const before = neededBy(disk)
     const [captured] = yield* waitFor<CapturedDisk[]>((done) => this.captureAll([disk], done))
-    if (captured === undefined || !this.#stores.manifests.has(captured.image)) return false
-    Object.assign(disk, { merged: captured.image, mergedMs: this.#world.nowMs })
-    this.#store?.discard([before])
+    if (captured === undefined || !this.#stores.manifests.has(captured.image) || !isThere()) return false
+    disk.mergedMs = this.#world.nowMs
+    if (captured.image === before) return false
+    disk.merged = captured.image
+    this.#store?.discard([...outgrownBy(disk), before])
     return true
   }
 
@@ -402,8 +427,11 @@ export class SimDisks implements Disks {
     return captured
   }
 
-  *#captureOne({ base, bytes, written }: Disk): Routine<CapturedDisk> {
+  *#captureOne({ base, bytes, merged, written }: Disk): Routine<CapturedDisk> {
     const { chunks, manifests } = this.#stores
+    // A real capture of a merged disk is derived from the manifest of its last merge.
+    if (merged !== undefined && !manifests.has(merged))
+      refuse({ code: 'NOT_FOUND', what: 'image', name: merged })
     const { chunkBytes } = base
     const hashes = Buffer.alloc(chunkCount({ bytes, chunkBytes }) * HASH_BYTES)
     hashes.set(Buffer.concat([...partsOf(base)]))

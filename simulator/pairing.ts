@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../protocols/clock.ts'
 import type { Failure } from '../protocols/errors.ts'
 import type { VmId } from '../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
-import { cloned, type Disk, type SimDisks } from './disks.ts'
+import { cloned, type Disk, neededBy, outgrownBy, type SimDisks } from './disks.ts'
 import { counterContent, COUNTER_CHUNK } from './guest.ts'
 import { COUNT_MS, type SimHypervisor } from './hypervisor.ts'
 import type { Life } from './peer-process.ts'
@@ -29,7 +29,7 @@ type Host = {
 /** The twins of all hosts, and whether packets pass between two of them. */
 export type Lan = { readonly hosts: Map<string, SimPairing>; reaches(a: string, b: string): boolean }
 
-type Held = Omit<Copy, 'atMs'> & {
+type Held = Pick<Copy, 'id' | 'point' | 'vm'> & {
   atMs: number
   whole: Disk[]
   variables?: Uint8Array
@@ -53,6 +53,8 @@ export class SimPairing {
   isAsleep = false
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
+  /** How many of those had been merged. */
+  promotedAfterMerge = 0
   readonly #world: World
   readonly #host: Host
   readonly #lan: Lan
@@ -69,6 +71,9 @@ export class SimPairing {
     this.#host = host
     this.#lan = lan
     lan.hosts.set(host.terms.id, this)
+    // A copy that catches up is not merged, because it keeps its last whole content beside the new writes.
+    host.disks.shelf.copies = () =>
+      [...this.#copies.values()].flatMap(({ open, whole }) => (open && open.disks !== whole ? [] : whole))
     host.hypervisor.host.mirror = (vm) => this.#mirror(vm)
     host.hypervisor.host.onEnd.push((vm, why) => {
       this.#ties.get(vm)?.timer?.cancel()
@@ -252,8 +257,11 @@ export class SimPairing {
           : run(copy)
       })
     return {
-      of: (vm) => this.#copies.get(vm),
-      all: () => [...this.#copies.values()],
+      of: (vm) => {
+        const copy = this.#copies.get(vm)
+        return copy && describe(copy)
+      },
+      all: () => [...this.#copies.values()].map(describe),
       create: (id, point, done) =>
         this.#host.disks.make(point.disks, (made) =>
           later(done, () => {
@@ -261,18 +269,7 @@ export class SimPairing {
             if (this.isFull)
               return failed({ code: 'HYPERVISOR', vm: point.name, why: 'the disk of its copy is full' })
             const { atMs, vm } = point
-            const neededImages = made.value.map(({ base }) => base.image)
-            return ok(
-              void this.#copies.set(vm, {
-                vm,
-                id,
-                point,
-                atMs,
-                neededImages,
-                whole: made.value,
-                open: undefined,
-              }),
-            )
+            return ok(void this.#copies.set(vm, { vm, id, point, atMs, whole: made.value, open: undefined }))
           }),
         ),
       open: (vm, _, done) =>
@@ -303,6 +300,7 @@ export class SimPairing {
           const away = this.#host.disks.poolFailure(vm)
           if (away !== undefined) return failed(away)
           this.promoted.add(id)
+          if (whole.some(({ merged }) => merged !== undefined)) this.promotedAfterMerge++
           this.#host.disks.adopt(vm, whole, id, variables)
           return ok(void this.#copies.delete(vm))
         }),
@@ -313,6 +311,15 @@ export class SimPairing {
 }
 
 type Later = <T>(done: Done<T>, run: () => Outcome<T>) => void
+
+const describe = ({ atMs, id, point, vm, whole }: Held): Copy => ({
+  vm,
+  id,
+  point,
+  atMs,
+  neededImages: whole.map(neededBy),
+  outgrown: whole.flatMap(outgrownBy),
+})
 
 const SILENT = 'its copy does not answer'
 

@@ -1,6 +1,7 @@
-/** Which operations have succeeded in a run and which keys of a spec its guests have had, and what a batch of runs has left out. */
+/** Which operations have succeeded in a run, which keys of a spec its guests have had, which moments it has reached, and what a batch of runs has left out. */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { storedSpec } from '../../node/vm/spec.ts'
+import { MERGE_MOMENTS } from '../merge-moments.ts'
 import type { Exchange } from '../terminals.ts'
 import type { Guest } from './shops.ts'
 
@@ -28,7 +29,7 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
 }
 
 export class Coverage {
-  /** Operations and keys. */
+  /** Operations, keys and moments. */
   readonly reached = new Set<string>()
   readonly #specs = new WeakSet<object>()
 
@@ -47,12 +48,12 @@ export class Coverage {
   }
 }
 
-/** All that has to take part: `vm.move`, `spec.disks.volume`. */
+/** All that has to take part: `vm.move`, `spec.disks.volume`, `copy merged`. */
 export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
   const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')
   // A removed disk has the keys of a disk.
-  return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.'))]
+  return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.')), ...MERGE_MOMENTS]
 }
 
 export const leftOut = (reached: ReadonlySet<string>): string[] =>

@@ -10,7 +10,7 @@ type Total = {
   readonly ok: boolean
   readonly seeds: number
   readonly failed: readonly number[]
-  /** Operations that never succeeded, and keys that no guest had. */
+  /** Operations that never succeeded, keys that no guest had, and moments that no seed reached. */
   readonly leftOut: readonly string[]
   readonly commands: number
   readonly cpuMs: number
@@ -31,7 +31,7 @@ export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>
     lines([
       ...trace,
       `seed ${seed} ${ok ? 'held' : 'FAILED'}  ${seconds(atMs)} virtual s in ${seconds(cpuMs)} s of CPU, ${counts.commands} commands ` +
-        `(${counts.succeeded} succeeded), ${counts.faults} faults, ${counts.writes} writes, hash ${hash.slice(0, 16)}`,
+        `(${counts.succeeded} succeeded), ${counts.faults} faults, ${counts.writes} writes, ${counts.merges} merges, hash ${hash.slice(0, 16)}`,
       ...findings.map((finding) => `  ${printFinding(finding)}`),
     ]),
   totalText(total) {
@@ -40,7 +40,7 @@ export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>
     return lines([
       `${ok ? 'held' : 'FAILED'}: ${seeds - failed.length} of ${seeds} seeds, ${commands} commands in ${seconds(cpuMs)} s of CPU`,
       ...(ok ? [] : [`  failed: ${failed.join(' ')}`]),
-      ...(total.leftOut.length === 0 ? [] : [`  never reached: ${total.leftOut.join(' ')}`]),
+      ...(total.leftOut.length === 0 ? [] : [`  never reached: ${total.leftOut.join(', ')}`]),
     ])
   },
 }

@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { must } from '../../protocols/outcome.ts'
+import { mergeMomentsOf } from '../merge-moments.ts'
 import { stackOf, Violation } from '../scenario.ts'
 import { SIGNING_KEY } from '../upgrades.ts'
 import { World } from '../world.ts'
@@ -36,6 +37,7 @@ export type ChainReport = {
     readonly succeeded: number
     readonly faults: number
     readonly writes: number
+    readonly merges: number
   }
   /** See coverage.ts. */
   readonly reached: readonly string[]
@@ -79,6 +81,10 @@ export async function runChain(
   const faults = week.filter((step) => 'fault' in step).length
   const commands = week.length - faults
   const succeeded = chain.orders.all.slice(0, commands).filter(({ end }) => end === 'done').length
+  const { hosts } = chain.shops.cluster
+  const merges = hosts
+    .map(({ disks }) => disks.shelf.merges)
+    .reduce((sum, { copies, vms }) => sum + copies + vms, 0)
   return {
     seed,
     ok,
@@ -86,8 +92,8 @@ export async function runChain(
     findings: chain.findings,
     atMs: Math.round(world.nowMs),
     cpuMs: Math.round(cpuMs() - before),
-    counts: { commands, succeeded, faults, writes: chain.data.writes },
-    reached: [...chain.coverage.reached],
+    counts: { commands, succeeded, faults, writes: chain.data.writes, merges },
+    reached: [...chain.coverage.reached, ...mergeMomentsOf(hosts)],
     script: ok ? [] : week,
     trace: isTraced ? world.trace.filter((line) => !line.includes(' net ')) : [],
   }

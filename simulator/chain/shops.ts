@@ -63,8 +63,8 @@ export type Guest = {
   readonly isPaused: boolean
 }
 
-/** Several times in the life of a VM, and not before some have moved. */
-const MERGE_MS = 90_000
+/** How often a host merges a disk or a copy: between most commands, or so seldom that some VMs have moved before their first merge. */
+const MERGES_MS = [10_000, 10_000, 30_000, 90_000]
 
 export class Shops {
   readonly world: World
@@ -133,7 +133,7 @@ export class Shops {
       folders: bridges.length > 0 ? ['media'] : [],
     }
     host.disks.shelf.pool = host.terms.name.endsWith('-3') ? undefined : 'bulk'
-    host.disks.shelf.mergeMs = MERGE_MS
+    host.disks.shelf.mergeMs = this.world.random(`merges of ${host.terms.name}`).pick(MERGES_MS)
     host.failsOnBug = false
     host.upgrades = new SimUpgrades(this.world, this.cluster, host, this.#defects)
     host.devices['printer'] = 'usb:04b8:0202'

@@ -1,4 +1,4 @@
-/** Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and recoveries, P1 to P3 recovery points. */
+/** Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and recoveries, P1 to P3 recovery points, M1 merges. */
 import type { Bug } from './planted.ts'
 
 export const PEER_BUGS: readonly Bug[] = [
@@ -246,6 +246,17 @@ export const PEER_BUGS: readonly Bug[] = [
         [`holdings.slice(0, -1)`, `holdings.slice(0)`],
         [`!$newest.includes($point)`, `true`],
       ],
+    },
+  },
+  {
+    id: 'M1',
+    name: 'standby-fetches-outgrown-images',
+    seenIn: 'Godwit 0.2.0',
+    what: 'a standby that takes over waits for the images that its copy was made from, which every host has discarded in a merge',
+    by: 'failover',
+    rule: 'armed in vain',
+    edits: {
+      'node/reconcile/actions.ts': [[`contentOf(isFromCopy($grant, $deps) ? [] : `, `contentOf(`]],
     },
   },
 ]

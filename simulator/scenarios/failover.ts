@@ -13,6 +13,7 @@ import { Guests } from '../checkers/guests.ts'
 import { Cluster } from '../cluster.ts'
 import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
+import { MERGE_MOMENTS, mergeMomentsOf } from '../merge-moments.ts'
 import { specNamed } from '../operators.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
@@ -34,9 +35,13 @@ const AT = {
 const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
 const COMMAND_GAPS_MS = [8_000, 30_000]
 const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
+/** How often a host merges a disk or a copy. A host that never does keeps the images that the others discard. */
+const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
 /** Less than a guest needs for a count. */
 const COUNT_MS = 50
 const LOOK_MS = 500
+/** For a host to find that it has all images. */
+const FETCH_MS_MAX = 1_000
 /** For how long a forced command may be on its way. */
 const FORCE_MS = 5_000
 
@@ -164,7 +169,12 @@ export const failover: Scenario = {
   summary: 'armed VMs are taken over, beside moves, restores, forced starts, recoveries and faults',
   virtualMs: AT.end,
   peers: 3,
-  moments: ['taken over', 'forced', ...Object.keys({ ...COMMANDS, ...FAULTS, ...INTERVENTIONS })],
+  moments: [
+    'taken over',
+    'forced',
+    ...MERGE_MOMENTS,
+    ...Object.keys({ ...COMMANDS, ...FAULTS, ...INTERVENTIONS }),
+  ],
 
   run(world, peers, moment) {
     const dice = world.random('failover')
@@ -174,6 +184,8 @@ export const failover: Scenario = {
     const hosts = cluster.hosts.slice(0, site.peers - site.witnesses)
     const desk = { cluster, hosts, dice, moment, forced: new Map<string, number>() }
     for (const host of cluster.hosts) host.drift = dice.pick([-0.1, 0.1, dice() / 5 - 0.1])
+    const merging = world.random('merges')
+    for (const host of hosts) host.disks.shelf.mergeMs = merging.pick(MERGES_MS)
     cluster.form(() => {})
     world.after(AT.images, () => cluster.ask(hosts[0] as SimHost, 'image.import', BASE_IMAGE))
     world.after(AT.vms, () => create(desk, Object.keys(VMS)))
@@ -208,12 +220,14 @@ function checks(desk: Desk): ScenarioResult {
   const { cluster, forced, moment } = desk
   const { world } = cluster
   const guests = new Guests(cluster, (vm) => forced.has(vm))
+  let fetching = new Map<string, number>()
   const look = (): void => {
     for (const [vm, atMs] of forced) {
       if (world.nowMs - atMs < FORCE_MS || !isAgreed(cluster, vm)) continue
       forced.delete(vm)
       guests.forget(vm)
     }
+    fetching = checkStandbys(cluster, fetching)
     world.after(LOOK_MS, look)
     if (world.nowMs < AT.calm) return
     for (const host of cluster.hosts) host.start()
@@ -235,10 +249,30 @@ function checks(desk: Desk): ScenarioResult {
     },
     end() {
       if (cluster.hosts.some(({ pairing }) => pairing.promoted.size > 0)) moment('taken over')
+      for (const name of mergeMomentsOf(cluster.hosts)) moment(name)
       const why = whyUnwell(desk, guests)
       if (why !== undefined) throw new Violation('armed again', why)
     },
   }
+}
+
+/**
+ * A host that has taken a VM over from its copy needs nothing from another peer. The lost host returns later, which would hide a wait
+ * for its images.
+ *
+ * @param since The result of the last call. @returns By host and VM, since when such a VM has been waiting for images.
+ */
+function checkStandbys({ hosts, world }: Cluster, since: ReadonlyMap<string, number>): Map<string, number> {
+  const waiting = new Map<string, number>()
+  for (const { node, terms } of hosts)
+    for (const { name, origin, vm } of node?.context.vms.grants() ?? []) {
+      if (origin?.isCopy !== true || node?.context.vms.view(vm)?.state !== 'fetching') continue
+      const what = `${terms.name} waits for images to start ${name} from its copy`
+      const sinceMs = since.get(what) ?? world.nowMs
+      if (world.nowMs - sinceMs >= FETCH_MS_MAX) throw new Violation('armed in vain', what)
+      waiting.set(what, sinceMs)
+    }
+  return waiting
 }
 
 /** Its host was replaced, and waits only for hosts that may have joined after the log was saved (docs/guides/quorum.md). */
@@ -284,7 +318,15 @@ function create(desk: Desk, [name, ...rest]: readonly string[]): void {
   if (name === undefined) return
   const { cluster, dice, hosts } = desk
   if (recordsOf(cluster).some((vm) => vm.name === name)) return create(desk, rest)
-  const spec = { ...specNamed(name), dependsOn: VMS[name], failover: 'automatic', protect: { rpo: '0' } }
+  // Each disk has a size of its own. Otherwise its copy is made from an image that a name or the other VM keeps from being discarded.
+  const disks = [{ image: BASE_IMAGE.name, sizeMiB: 1 + rest.length }]
+  const spec = {
+    ...specNamed(name),
+    disks,
+    dependsOn: VMS[name],
+    failover: 'automatic',
+    protect: { rpo: '0' },
+  }
   ask(desk, 'vm.create', { spec, host: dice.pick(hosts).terms.name }, () => {})
   cluster.world.after(LOOK_MS, () => create(desk, [name, ...rest]))
 }

@@ -1,12 +1,20 @@
 /** The contract of every host's disks (node/drivers/disks.ts). `open` opens a host without any, and one image. */
 import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
-import type { CapturedDisk, Disks as PlainDisks } from '../../node/drivers/disks.ts'
+import type { CapturedDisk, Disks as PlainDisks, Upkeep } from '../../node/drivers/disks.ts'
 import type { Capture } from '../../node/drivers/driver.ts'
+import type { Copies } from '../../node/drivers/pairing.ts'
+import { vmSpec } from '../../node/vm/spec-checks.ts'
+import { writeSpec } from '../../node/vm/stored-spec.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
+import { firstEpoch } from '../../protocols/epoch.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
-import type { Done, Outcome } from '../../protocols/outcome.ts'
+import { type Done, must, type Outcome } from '../../protocols/outcome.ts'
+import type { Point } from '../../protocols/points.ts'
+import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest, partsOf } from '../../storage/images/manifest.ts'
+import { markChunks } from '../../storage/images/mark.ts'
 import { vmNumber } from '../node/drivers/qemu/machines.ts'
 import { outcomeOf, type Until } from './until.ts'
 
@@ -23,12 +31,21 @@ export type Opened = {
   readonly partial: ImageId
   /** Fills the second chunk of a disk with a byte, as a guest would. */
   write(vm: VmId, handle: unknown, byte: number): Promise<void>
+  readonly copies: Copies
+  /** Writes so much that a merge is due, to the first disk of the VM, or else of its copy. It has `MERGED_DISK_BYTES`. */
+  writeMuch(vm: VmId, byte: number): Promise<void>
   /** Restarts the peer, with the same disks. */
   reopen(): Promise<Opened>
 }
 
+export const MERGED_DISK_BYTES = 2 * 1024 ** 2
+
 const vm = vmNumber(1)
 const WRITTEN_CHUNK = 1
+const LOOKS = 3
+/** A real merge runs several programs, and the machine may be busy. */
+const MERGE_MS = 60_000
+const COPY_ID = '01ARZ3NDEKTSV4RRFFQ69G5FAV'
 
 class Host {
   readonly opened: Opened
@@ -50,6 +67,33 @@ class Host {
   prepare = (bytes = 0, image = this.opened.image): Promise<unknown[]> =>
     this.value((disks, done) => disks.prepare(vm, [{ image, bytes }], done))
   capture = (): Promise<CapturedDisk[]> => this.value((disks, done) => disks.capture(vm, done))
+
+  /**
+   * Merges until nothing is due. As a peer does, it deletes the discarded images that neither the VM's disks nor its copy need.
+   *
+   * @returns The number of merges.
+   */
+  async merge(vms: readonly VmId[], leaving: readonly VmId[] = []): Promise<number> {
+    const { chunks, copies, disks, manifests, until } = this.opened
+    const patiently: Until = (condition) => until(condition, MERGE_MS)
+    const upkeep = disks.upkeep as Upkeep
+    const mark = (done: Done<ChunkNames>): void => markChunks(manifests, done)
+    chunks.linkWhile?.(() => true)
+    upkeep.follow({
+      mark,
+      imagesByOwner: () => ({ own: disks.neededImages(vm), others: [] }),
+      discard(images) {
+        const needed = [...disks.neededImages(vm), ...(copies.of(vm)?.neededImages ?? [])]
+        for (const image of images) if (!needed.includes(image)) manifests.remove(image, () => {})
+      },
+      freeSpace: (done) => chunks.collect({ mark, liveMax: 0.9, bytesPerSecondMax: Infinity }, done),
+    })
+    let merges = 0
+    // A disk that has grown since the last look counts as busy, so it takes two looks.
+    for (let look = 0; look < LOOKS; look++)
+      if (must(await outcomeOf<boolean>(patiently, (done) => upkeep.merge(vms, leaving, done)))) merges++
+    return merges
+  }
 
   async manifest(image: ImageId): Promise<Manifest> {
     const { manifests, until } = this.opened
@@ -254,7 +298,131 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.deepEqual(next.opened.disks.keptCopies(), [])
     t.like(await next.outcome((its, done: Done<CapturedDisk[]>) => its.capture(vm, done)), { ok: false })
   })
+
+  mergeCases(name, opened)
 }
+
+function mergeCases(name: string, opened: (t: ExecutionContext) => Promise<Host>): void {
+  /** A host whose VM has written much. */
+  async function written(t: ExecutionContext): Promise<Host> {
+    const host = await opened(t)
+    await host.prepare(MERGED_DISK_BYTES)
+    await host.opened.writeMuch(vm, 2)
+    return host
+  }
+
+  test(`${name} needs the image of its content after a merge, and no longer the one it was made from`, async (t) => {
+    let host = await written(t)
+    const { disks, image, manifests } = host.opened
+    t.deepEqual([disks.neededImages(vm), disks.outgrown?.(vm)], [[image], []])
+    const [{ image: content }] = (await host.capture()) as [CapturedDisk]
+    t.is(await host.merge([vm]), 1)
+    t.false(manifests.has(image), 'the host has discarded it')
+
+    host = new Host(await host.opened.reopen())
+    const merged = host.opened.disks
+    t.deepEqual(merged.neededImages(vm), [content])
+    t.deepEqual(new Set(merged.outgrown?.(vm)), new Set([image]))
+    t.true(merged.hasMovedOn?.(vm))
+    t.deepEqual(merged.madeFrom(vm), [image])
+    t.deepEqual(merged.stateOf(vm), [{ image, bytes: MERGED_DISK_BYTES }])
+    t.is((await host.prepare(MERGED_DISK_BYTES)).length, 1, 'a start does not need the discarded image')
+    t.like(await host.capture(), [{ image: content, newBytes: 0 }])
+  })
+
+  test(`${name} discards the image of a merge at the next one, and captures nothing without the newest`, async (t) => {
+    const host = await written(t)
+    const { disks, manifests, until } = host.opened
+    await host.merge([vm])
+    const [first = ''] = disks.neededImages(vm)
+    await host.opened.writeMuch(vm, 3)
+    t.is(await host.merge([vm]), 1)
+    const [second = ''] = disks.neededImages(vm)
+    t.deepEqual([manifests.has(first), manifests.has(second)], [false, true])
+    t.like(await host.capture(), [{ image: second }])
+    await outcomeOf<void>(until, (done) => manifests.remove(second, done))
+    t.like(await host.outcome((its, done: Done<CapturedDisk[]>) => its.capture(vm, done)), {
+      failure: { code: 'NOT_FOUND' },
+    })
+  })
+
+  test(`${name} merges no disk that is unwritten, not asked for, or about to leave`, async (t) => {
+    const host = await opened(t)
+    const { disks, image } = host.opened
+    await host.prepare(MERGED_DISK_BYTES)
+    t.is(await host.merge([vm]), 0)
+    t.false(disks.hasMovedOn?.(vm))
+    await host.opened.writeMuch(vm, 2)
+    t.deepEqual([await host.merge([]), await host.merge([vm], [vm])], [0, 0])
+    t.deepEqual(disks.neededImages(vm), [image])
+  })
+
+  test(`${name} outgrows both the image of a replaced disk and the one that it stands for`, async (t) => {
+    const host = await opened(t)
+    const { disks, image } = host.opened
+    const [handle] = await host.prepare()
+    await host.opened.write(vm, handle, 4)
+    const [{ image: other }] = (await host.capture()) as [CapturedDisk]
+    await host.value<void>((its, done) =>
+      its.change(vm, [{ slot: 0, image: other, bytes: MERGED_DISK_BYTES }], done),
+    )
+    await host.prepare()
+    await host.opened.writeMuch(vm, 2)
+    t.is(await host.merge([vm]), 1)
+    t.deepEqual(disks.outgrown?.(vm).toSorted(), [image, other].toSorted())
+    t.deepEqual(disks.madeFrom(vm), [image])
+  })
+
+  test(`${name} keeps a copy of merged disks, which needs the image of their content`, async (t) => {
+    let host = await written(t)
+    await host.merge([vm])
+    const neededImages = host.opened.disks.neededImages(vm)
+    await host.value<void>((disks, done) => disks.archive(vm, 'moved', { atMs: 1, content: [] }, done))
+    host = new Host(await host.opened.reopen())
+    const [kept] = host.opened.disks.keptCopies()
+    t.deepEqual(kept?.neededImages, neededImages)
+    t.like(await host.outcome((disks, done) => disks.captureKept(kept?.name ?? '', done)), {
+      value: { disks: [{ image: neededImages[0] }] },
+    })
+  })
+
+  test(`${name} merges a synchronous copy, which becomes the VM's disks without the image of its point`, async (t) => {
+    let host = await opened(t)
+    const { copies, image, manifests } = host.opened
+    await host.value<void>((_, done) => copies.create(COPY_ID, pointOf(image), done))
+    t.like(copies.of(vm), { neededImages: [image] })
+    t.deepEqual(copies.of(vm)?.outgrown, [])
+    await host.opened.writeMuch(vm, 2)
+    const [content] = await host.value<DiskState>((_, done) => copies.capture(vm, done))
+    t.is(await host.merge([]), 1)
+    t.false(manifests.has(image), 'the host has discarded it')
+
+    host = new Host(await host.opened.reopen())
+    const { copies: reopened, disks } = host.opened
+    t.deepEqual(reopened.of(vm)?.neededImages, [content?.image])
+    t.deepEqual(new Set(reopened.of(vm)?.outgrown), new Set([image]))
+    await host.value<void>((_, done) => reopened.promote(vm, undefined, done))
+    t.deepEqual(disks.madeFrom(vm), [image])
+    t.deepEqual(disks.neededImages(vm), [content?.image])
+    t.deepEqual(new Set(disks.outgrown?.(vm)), new Set([image]))
+    t.is((await host.prepare(MERGED_DISK_BYTES)).length, 1)
+    t.like(await host.capture(), [{ image: content?.image }])
+  })
+}
+
+const pointOf = (image: ImageId): Point => ({
+  id: COPY_ID,
+  vm,
+  name: 'web',
+  epoch: firstEpoch(0),
+  number: 1,
+  atMs: 1_000,
+  cause: 'pair',
+  lineage: [],
+  guest: 'running',
+  spec: writeSpec(vmSpec.parse({ name: 'web', disks: [{ image }] })),
+  disks: [{ image, bytes: MERGED_DISK_BYTES }],
+})
 
 /** Without the size of the overlay, which differs between implementations. */
 const exactOf = (disks: readonly CapturedDisk[]) =>

@@ -1,6 +1,9 @@
 import { SimChunkStore, SimManifestStore } from '../../simulator/chunk-store.ts'
 import { SimDisks } from '../../simulator/disks.ts'
 import { simGuestImage } from '../../simulator/guest.ts'
+import { SimHypervisor } from '../../simulator/hypervisor.ts'
+import { SimPairing } from '../../simulator/pairing.ts'
+import { Life } from '../../simulator/peer-process.ts'
 import { World } from '../../simulator/world.ts'
 import { contract, type Opened } from '../contracts/disks.ts'
 import { worldUntil } from '../contracts/until.ts'
@@ -11,16 +14,29 @@ const partial = simGuestImage({ seed: 2, ...sizes })
 
 type Stores = { chunks: SimChunkStore; manifests: SimManifestStore }
 
-const lives = (world: World, stores: Stores, disks: SimDisks): Opened => ({
-  disks,
+/** `disks` are those of the peer's current life. */
+type Host = { readonly terms: { id: string }; readonly hypervisor: SimHypervisor; disks: SimDisks }
+
+const chunkOf = (byte: number): Buffer => Buffer.alloc(sizes.chunkBytes, byte)
+
+const lives = (world: World, stores: Stores, host: Host, pairing: SimPairing): Opened => ({
+  disks: host.disks,
+  copies: pairing.of(new Life(world)).copies,
   ...stores,
   until: worldUntil(world),
   image: whole.manifest.image,
   partial: partial.manifest.image,
-  write: async (vm, _handle, byte) => disks.writeChunk(vm, 1, Buffer.alloc(whole.manifest.chunkBytes, byte)),
+  write: async (vm, _handle, byte) => host.disks.writeChunk(vm, 1, chunkOf(byte)),
+  async writeMuch(vm, byte) {
+    const { shelf } = host.disks
+    const [disk] = shelf.vms.get(vm) ?? shelf.copies()
+    disk?.written.set(1, chunkOf(byte))
+    shelf.mergeMs = 0
+  },
   reopen: async () => {
     const next = { chunks: stores.chunks.reopen(), manifests: stores.manifests.reopen() }
-    return lives(world, next, disks.reopen(next))
+    host.disks = host.disks.reopen(next)
+    return lives(world, next, host, pairing)
   },
 })
 
@@ -31,5 +47,7 @@ contract('the disks in the simulator', async () => {
     chunks: new SimChunkStore(world, 'a', whole.frames),
     manifests: new SimManifestStore(world, 'a', manifests),
   }
-  return lives(world, stores, new SimDisks(world, stores))
+  const disks = new SimDisks(world, stores)
+  const host = { terms: { id: 'a' }, disks, hypervisor: new SimHypervisor(world, 'a', disks) }
+  return lives(world, stores, host, new SimPairing(world, host, { hosts: new Map(), reaches: () => true }))
 })

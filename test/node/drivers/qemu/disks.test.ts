@@ -9,10 +9,13 @@ import type { CapturedDisk } from '../../../../node/drivers/disks.ts'
 import type { Machine } from '../../../../node/drivers/guests.ts'
 import { captureDisks } from '../../../../node/drivers/qemu/disks/captures/disk-captures.ts'
 import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/disks.ts'
+import { diskPath } from '../../../../node/drivers/qemu/disks/files/overlays.ts'
+import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
 import { installedFirmware } from '../../../../node/drivers/qemu/firmware.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
+import { openCopies } from '../../../../node/drivers/qemu/pairing/copies.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
 import { type FileChunkStore, openChunkStore } from '../../../../storage/files/chunks/chunk-store.ts'
 import { materialise } from '../../../../storage/files/export/export.ts'
@@ -20,7 +23,7 @@ import { importImage, type Stores } from '../../../../storage/files/import/inges
 import { openManifestStore } from '../../../../storage/files/manifests/manifest-store.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { buildManifest, type Manifest } from '../../../../storage/images/manifest.ts'
-import { contract, type Opened } from '../../../contracts/disks.ts'
+import { contract, MERGED_DISK_BYTES, type Opened } from '../../../contracts/disks.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage, heartbeats, readCounter } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
@@ -61,17 +64,29 @@ async function imagesIn(folder: string, stores: Stores): Promise<{ image: string
   return { image: manifest.image, partial: missing.image }
 }
 
+const MERGE_SIZES = { ...mergeSizesOf(), afterBytes: MIB }
+
 type Setup = { folder: string; stores: FileStores; image: string; partial: string }
 
 async function openOn({ folder, stores, image, partial }: Setup): Promise<Opened> {
+  const disks = await openDisks({ folder: join(folder, 'disks'), mergeSizes: MERGE_SIZES, ...stores })
+  const copiesAt = await openCopies({ machines: join(folder, 'machines'), disks, ports: '24800-24999' })
   return {
-    disks: await openDisks({ folder: join(folder, 'disks'), ...stores }),
+    disks,
+    copies: copiesAt(async () => '127.0.0.1'),
     ...stores,
     image,
     partial,
     until: realUntil,
     write: async (_vm, { path }, byte) =>
       void execFileSync('qemu-io', ['-f', 'qcow2', '-c', `write -q -P ${byte} 256k 256k`, path]),
+    async writeMuch(vm, byte) {
+      const home = disks.has(vm)
+        ? join(folder, 'disks', 'vms', vm)
+        : disks.copies.folder(disks.copies.names()[0] ?? '')
+      const write = `write -q -P ${byte} 0 ${MERGED_DISK_BYTES}`
+      await promisify(execFile)('qemu-io', ['-f', 'qcow2', '-c', write, diskPath(home, 0)])
+    },
     reopen: () => openOn({ folder, stores, image, partial }),
   }
 }
