@@ -129,7 +129,7 @@ async function inSite(guest: GuestKind, measure: (site: Site) => Promise<Row[]>)
   }
 }
 
-/** @returns For each plug, the seconds without a tick. */
+/** Both hosts merge the disk before each plug is pulled. @returns For each plug, the seconds without a tick. */
 async function plugs(
   site: Site,
   role: 'host' | 'standby',
@@ -138,6 +138,7 @@ async function plugs(
 ): Promise<number[]> {
   const seconds: number[] = []
   for (let roles = await site.arm(); seconds.length < count; roles = await site.armed()) {
+    await site.writePastMerge(roles)
     // Spread over the time between two renewals.
     await sleep((seconds.length / count) * LEASE_RENEW_MS)
     site.tally.longestGapMs()

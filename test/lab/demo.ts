@@ -1,6 +1,6 @@
 /**
  * `npm run demo`: the main use of Godwit from end to end, with real processes: three peers in two sites, and a real
- * guest that moves across a slow link and back, and survives a pulled plug. A second guest keeps a connection through its move
+ * guest that moves across a slow link and back, and survives a pulled plug after a merge of its disk. A second guest keeps a connection through its move
  * (demo-network.ts). Everything that it starts ends with it, unless `--keep`. `--json`
  * prints one line for programs at the end.
  */
@@ -10,10 +10,12 @@ import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { BURST_MIB, ORDERS } from '../guest/boot-sector.ts'
 import { buildGuestImage, type Heartbeat } from '../guest/guest.ts'
 import type { JobView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { type Lab, openLab } from './lab.ts'
 import { type Machine, openMachine } from './machine.ts'
+import { watchMerges } from './merges.ts'
 import { moveServer, prepareServer, startServer } from './demo-network.ts'
 import { printed } from '../e2e/guests.ts'
 
@@ -197,7 +199,7 @@ async function main(demo: Demo): Promise<object> {
 
   if (linux !== undefined) await startServer(atQuay, linux, report)
   const image = join(demo.folder, 'counter.raw')
-  await buildGuestImage(image, { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 7 })
+  await buildGuestImage(image, { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 7, obeys: true })
   await demo.godwit(quay, ['image', 'import', 'counter', image])
   report('imported a 256 MiB disk that holds 32 MiB of data')
   await demo.godwit(quay, ['vm', 'create', 'counter', '--image', 'counter', '--memory', '64MiB'])
@@ -261,7 +263,7 @@ async function main(demo: Demo): Promise<object> {
   }
 }
 
-/** Arms the VM, and ends all processes of its host at once. */
+/** Arms the VM, lets it write past a merge, and ends all processes of its host at once. */
 async function pullPlug(
   demo: Demo,
   lost: Peer,
@@ -269,15 +271,10 @@ async function pullPlug(
 ): Promise<{ seconds: number; lostWrites: number }> {
   await demo.godwit(lost, ['site', 'witness', 'harbour', 'hill/mast'])
   await demo.godwit(lost, ['vm', 'protect', 'counter', '--rpo', '0', '--failover', 'automatic'])
-  let vm: VmView | undefined
-  await until('the VM to be armed', async () => {
-    vm = (await demo.items<VmView>(lost, ['vm', 'list'])).find(({ name }) => name === 'counter')
-    return vm?.copy?.state === 'armed'
-  }).catch((error: Error) => {
-    throw new Error(`${error.message}; its copy is ${vm?.copy?.state}: ${vm?.copy?.why}`)
-  })
-  const id = vm?.id ?? ''
+  const { id } = await armed(demo, lost)
   report(`counter is armed: each write is on ${lost.name} and ${survivor.name}, and mast is their witness`)
+  await writePastMerge(demo, id, lost, survivor)
+  await armed(demo, lost)
   const begun = performance.now()
   lost.process?.kill('SIGKILL')
   lost.process = undefined
@@ -296,6 +293,29 @@ async function pullPlug(
   )
   print(await demo.godwit(survivor, ['status']).catch((error: Error) => error.message))
   return { seconds, lostWrites: Math.max(0, last - first) }
+}
+
+async function armed(demo: Demo, host: Peer): Promise<VmView> {
+  let vm: VmView | undefined
+  await until('the VM to be armed', async () => {
+    vm = (await demo.items<VmView>(host, ['vm', 'list'])).find(({ name }) => name === 'counter')
+    return vm?.copy?.state === 'armed'
+  }).catch((error: Error) => {
+    throw new Error(`${error.message}; its copy is ${vm?.copy?.state}: ${vm?.copy?.why}`)
+  })
+  return vm as VmView
+}
+
+/** A server's standby has nearly always merged its disk, and then holds other files than a new standby does. */
+async function writePastMerge(demo: Demo, vm: string, host: Peer, standby: Peer): Promise<void> {
+  const unmerged = await watchMerges(vm, [host, standby])
+  await demo.godwit(host, ['vm', 'console', 'counter'], ORDERS.write)
+  report(`the guest writes ${BURST_MIB} MiB`)
+  await until(
+    `${host.name} and ${standby.name} to merge the disk`,
+    async () => (await unmerged()).length === 0,
+  )
+  report(`${host.name} and ${standby.name} have each merged these writes into the base of the disk`)
 }
 
 function makePeer(demo: Demo, site: string, name: string, index: number): Peer {

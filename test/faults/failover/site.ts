@@ -2,10 +2,11 @@
 import { join } from 'node:path'
 import type { VmView } from '../../../node/rpc/views.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
-import type { Busy } from '../../guest/boot-sector.ts'
+import { type Busy, ORDERS } from '../../guest/boot-sector.ts'
 import { buildGuestImage, heartbeats } from '../../guest/guest.ts'
 import { ledgerLines, serverImage } from '../../guest/server-image.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
+import { watchMerges } from '../../lab/merges.ts'
 import { run, signalAll } from '../../lab/namespaces.ts'
 import { VolatileDisk } from '../../lab/volatile-disk.ts'
 import { type Parser, Tally } from './tally.ts'
@@ -33,7 +34,8 @@ const tiny = (busy?: Busy): Guest => ({
   limitMs: 90_000,
   async image(folder) {
     const path = join(folder, 'guest.raw')
-    await buildGuestImage(path, { bytes: 256 * MIB, randomBytes: 2 * MIB, seed: 1, ...(busy && { busy }) })
+    const behaviour = busy === undefined ? { obeys: true } : { busy }
+    await buildGuestImage(path, { bytes: 256 * MIB, randomBytes: 2 * MIB, seed: 1, ...behaviour })
     return path
   },
   parse: (text) =>
@@ -107,6 +109,15 @@ export class Site {
     await this.counted()
     const [host = '', standby = ''] = [view?.host, view?.copy?.at]
     return { host: this.#peer(host), standby: this.#peer(standby), witness: this.#peer('buoy') }
+  }
+
+  /** Orders the guest `counter` to write, and waits until both hosts have merged its disk and the VM is armed. */
+  async writePastMerge({ host, standby }: Record<Role, Peer>): Promise<void> {
+    const unmerged = await watchMerges((await this.view(host))?.id ?? '', [host, standby])
+    must(await this.mesh.godwit(host, ['vm', 'console', VM], { input: ORDERS.write }))
+    const isMerged = async (): Promise<boolean> => (await unmerged()).length === 0
+    await until(`${host.name} and ${standby.name} to merge the disk`, isMerged, this.#guest.limitMs)
+    await this.armed()
   }
 
   async view(peer: Peer): Promise<VmView | undefined> {
