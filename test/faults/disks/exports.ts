@@ -31,7 +31,7 @@ async function readVolume(path: string): Promise<Stamps> {
   await shell(
     `e2fsck -p -E journal_only ${path} || [ $? = 1 ]`,
     `e2fsck -fn ${path} >&2`,
-    `debugfs -R 'dump /disk ${path}.file' ${path}`,
+    `debugfs -R 'dump /files/disk ${path}.file' ${path}`,
   )
   return readRaw(`${path}.file`)
 }

@@ -7,6 +7,7 @@ import { random } from '../../../simulator/random.ts'
 import { must } from '../../e2e/support.ts'
 import { busyboxImage } from '../../lab/container-images.ts'
 import { VOLUME_FILE, VOLUME_PATH } from './console.ts'
+import type { FileSystem } from './drive.ts'
 import { Guest } from './guest.ts'
 import { buildContainerProgram } from './guest/programs.ts'
 import { exactly, type Expected } from './history.ts'
@@ -38,6 +39,17 @@ export async function importImage(
 export async function removeImage(world: World, name: string): Promise<void> {
   await world.type(`image rm ${name} --yes`)
   world.images.delete(name)
+}
+
+/** A pool of a host of the harbour that has a fitting file system. */
+export function somePlace(
+  world: World,
+  fits: (fileSystem: FileSystem) => boolean,
+): { host: Host; pool: Pool } {
+  const places = world.harbour.flatMap((host) =>
+    (['default', 'bulk'] as const).map((pool) => ({ host, pool })),
+  )
+  return world.dice.pick(places.filter(({ host, pool }) => fits(host.drives[pool].fileSystem)))
 }
 
 type Wishes = { readonly host?: Host; readonly pool?: Pool; readonly image?: string }

@@ -8,7 +8,7 @@ import type { Layers } from '../../../node/drivers/qemu/disks/files/layers.ts'
 import { killGuests, logOf, type Mesh, names, type Peer } from '../../e2e/support.ts'
 import type { Lab } from '../../lab/lab.ts'
 import { signalAll } from '../../lab/namespaces.ts'
-import { Drive } from './drive.ts'
+import { Drive, shell } from './drive.ts'
 import type { HostPlan, Tier } from './layout.ts'
 
 /** All hosts are on one LAN, whatever their site: a slow link would only cost CPU. */
@@ -111,6 +111,19 @@ export class Host {
 
   folderOf(vm: string): DiskFolder | undefined {
     return this.diskFolders().find(({ name }) => name.startsWith(vm))
+  }
+
+  /** Of disks, chunks and manifests. A file with several names counts once, and the room that is kept for merges does not count. */
+  async usedMiB(): Promise<number> {
+    const { drives, peer } = this
+    const folders = [
+      ...['disks', 'chunks', 'manifests'].map((name) => join(peer.folder, name)),
+      drives.bulk.folder,
+    ]
+    // A file may vanish while `du` looks, which makes it fail after its total.
+    return Number.parseInt(
+      await shell(`du -smc --exclude=reserve ${folders.join(' ')} 2>/dev/null | tail -n 1`),
+    )
   }
 
   /** The lines in which its peer has logged an error or a bug since the last call. */

@@ -19,11 +19,11 @@ hosts: ${Object.keys(SITES).join(', ')}
 steps, with commas between them: ${Object.keys(STEPS).join(', ')}
 `
 const ROOT = join(import.meta.dirname, '../../..')
-/** With their set-up and their last checks these take about ten minutes. */
+/** With their set-up and their last checks these take about ten minutes. The shipped thresholds get the steps that depend most on merges. */
 const CI_RUNS = [
-  '--seed 1 --minutes 3.5',
-  '--seed 5 --minutes 2.5',
-  '--seed 3 --minutes 2 --thresholds shipped',
+  '--seed 4 --minutes 3',
+  '--seed 5 --minutes 3',
+  '--seed 3 --minutes 2 --thresholds shipped --only create,move-live,power-cut,restore,small-disk,takeover-automatic',
 ]
 /** `--more` puts a step into the deck this many times as often. */
 const MORE = 5

@@ -70,6 +70,7 @@ export async function perhapsInMerge(world: World, guest: Guest, at = guest.host
   await mergeUntil(world, guest, state, at)
   if (state === 'taken') await sleep(world.dice.pick([0, 0, world.dice.below(60)]))
   world.merging = isMerging(at, guest) ? 'begun' : 'no'
+  world.mergingHost = at
   world.note(`the merge of ${guest.name} at ${at.name} is ${mergesOf(at, guest).state}`)
 }
 
@@ -91,6 +92,7 @@ export async function readThroughMerge(world: World, guest: Guest): Promise<void
       signal('SIGCONT')
     })
     if (state !== 'merged') world.tally.readsInMerges++
+    if (state !== 'merged') world.merging = 'begun'
     await sleep(world.dice.below((state === 'taken' ? 5 : 15) * world.tier.mergeMiB))
   }
   await guest.check('after a merge')

@@ -1,6 +1,4 @@
 /** The end of a run: all but one VM is deleted, and the room that the hosts use has to come back to about that VM's data. */
-import { join } from 'node:path'
-import { shell } from './drive.ts'
 import { checkPoint } from './exports.ts'
 import { createVm, deleteGuest, removeImage, volumesOf } from './guests.ts'
 import type { Host } from './host.ts'
@@ -40,7 +38,7 @@ export async function checkRoomComesBack(world: World): Promise<string> {
     await patiently('room to come back', async () => {
       await deleteKept(world, host, ' --force')
       await world.type('image prune --force --yes', host)
-      return (used = await usedMiB(host)) <= allowedMiB(host)
+      return (used = await host.usedMiB()) <= allowedMiB(host)
     }).catch((error: Error) => {
       throw new Error(
         `${error.message}: ${host.name} uses ${used} MiB, and all that is left is ${last.name} at ${last.host.name} with ${data.toFixed(0)} MiB`,
@@ -51,14 +49,4 @@ export async function checkRoomComesBack(world: World): Promise<string> {
   await last.check('when all else is deleted')
   await checkPoint(world, last, undefined, last.expected)
   return `a VM with ${data.toFixed(0)} MiB of data is left at ${last.host.name}; MiB in use: ${told.join(', ')}`
-}
-
-/** Of disks, chunks and manifests. A file with several names counts once. */
-async function usedMiB({ drives, peer }: Host): Promise<number> {
-  const folders = [
-    ...['disks', 'chunks', 'manifests'].map((name) => join(peer.folder, name)),
-    drives.bulk.folder,
-  ]
-  // A file may vanish while `du` looks, which makes it fail after its total.
-  return Number.parseInt(await shell(`du -smc ${folders.join(' ')} 2>/dev/null | tail -n 1`))
 }

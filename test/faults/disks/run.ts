@@ -27,6 +27,7 @@ type Print = (line: string) => void
 
 /** Of the steps that take a VM or a container. */
 const CONTAINER_SHARE = 0.25
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 /** @returns Whether all was right. */
 export async function runOnce(run: Run, print: Print): Promise<boolean> {
@@ -36,6 +37,13 @@ export async function runOnce(run: Run, print: Print): Promise<boolean> {
     print(
       `  ${site}/${name}: data folder on ${fileSystems.default}, pool on ${fileSystems.bulk}, store ${store}`,
     )
+  const summarize = (): void => world.tally.summary(Object.keys(STEPS)).forEach((line) => print(line))
+  const interrupt = (): void => {
+    print('interrupted')
+    summarize()
+    void world.close().finally(() => process.exit(130))
+  }
+  for (const signal of SIGNALS) process.on(signal, interrupt)
   try {
     await world.open(run.hosts)
     using _ = countMerges(world)
@@ -46,22 +54,30 @@ export async function runOnce(run: Run, print: Print): Promise<boolean> {
     world.checkPeers()
     return true
   } catch (error) {
+    if (world.isClosing) return false
     world.note(`FAILED: ${(error as Error).stack}`)
     print(`FAILED: ${(error as Error).message}`)
     await describeHosts(world)
     print(`logs: ${keepLogs(world.mesh)}`)
     return false
   } finally {
-    for (const line of world.tally.summary(Object.keys(STEPS))) print(line)
+    if (!world.isClosing) summarize()
     await world.close()
+    for (const signal of SIGNALS) process.off(signal, interrupt)
   }
 }
 
-/** Each round has every card once. Its first part has every kind, so that a short run meets as many kinds as it can. */
+/**
+ * Each round has every card once, and begins with one of each kind, so that a short run meets as many kinds as it can.
+ * An even seed and the next one draw those from opposite ends of the same deck, so that two short runs complement each other.
+ */
 function* draw({ deck, seed }: Run): Generator<string> {
-  const dice = random(seed, 'deck')
+  const dice = random(Math.floor(seed / 2), 'deck')
   const repeats = deck.filter((name, index) => deck.indexOf(name) !== index)
-  for (;;) yield* [...dice.shuffle([...new Set(deck)]), ...dice.shuffle(repeats)]
+  for (;;) {
+    const kinds = dice.shuffle([...new Set(deck)])
+    yield* [...(seed % 2 === 0 ? kinds : kinds.reverse()), ...dice.shuffle(repeats)]
+  }
 }
 
 async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
@@ -86,6 +102,15 @@ async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
         `ok ${String(number).padStart(4)}  ${name} (${guest.name}${isInMerge ? ', during a merge' : ''}; ${seconds} s)`,
       )
     } catch (cause) {
+      if (process.env['GOON']) {
+        print(`BAD ${number} ${name}: ${(cause as Error).message}`)
+        await describeHosts(world)
+        print(keepLogs(world.mesh))
+        for (const h of world.hosts) for (const d of Object.values(h.drives)) await d.giveRoomBack()
+        await world.reunite()
+        for (const g of world.guests.splice(0)) await world.attempt(`vm delete ${g.id} --force --yes`)
+        continue
+      } // DEBUG
       throw new Error(`step ${number}, ${name}: ${(cause as Error).message}`, { cause })
     }
   }
@@ -93,6 +118,7 @@ async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
 
 async function takeStep(world: World, step: Step, guest: Guest): Promise<void> {
   await step.run(world, guest)
+  world.mergingHost = undefined
   world.checkPeers()
   const unused = step.uses?.filter((method) => !world.tally.methods.has(method)) ?? []
   if (unused.length > 0) throw new Error(`its row says that it uses ${unused.join(', ')}, but no command has`)

@@ -38,6 +38,7 @@ const PASSING = new Set([
   'FEATURE_OFF',
 ])
 const COMMAND_MINUTES = 8
+const COMMAND_START_MS = 250
 const RETRY_MS = 1_000
 const VIEW_MS = 10_000
 
@@ -59,7 +60,10 @@ export class World {
   merging: 'no' | 'wanted' | 'begun' = 'no'
   /** Lines of the peers' logs that match are no errors, because the lab has caused them. */
   readonly causedErrors = new Set<RegExp>()
+  /** The host whose merge the next command is to meet. */
+  mergingHost: Host | undefined
   #lab: Lab | undefined
+  #closing: Promise<void> | undefined
   #names = 0
 
   constructor(tier: Tier) {
@@ -77,11 +81,15 @@ export class World {
     await this.type(`site witness harbour ${this.hill.name}`)
   }
 
+  get isClosing(): boolean {
+    return this.#closing !== undefined
+  }
+
   close(): Promise<void> {
-    return this.mesh.close(async () => {
+    return (this.#closing ??= this.mesh.close(async () => {
       await this.#lab?.close()
       for (const { drives } of this.hosts) for (const drive of Object.values(drives)) await drive.close()
-    })
+    }))
   }
 
   get harbour(): Host[] {
@@ -114,6 +122,7 @@ export class World {
 
   /** Adds a line to the diary of the run, which is kept with the logs. Its times are those of the peers' logs. */
   note(line: string): void {
+    if (this.#closing !== undefined) return
     appendFileSync(this.path('diary.log'), `${new Date().toISOString()} ${line}\n`)
   }
 
@@ -121,6 +130,7 @@ export class World {
   async attempt(line: string, at = this.#anyHost()): Promise<Ran> {
     const words = [...line.split(' '), '--verbose', '-o', 'json', '--timeout', `${COMMAND_MINUTES}m`]
     this.note(`${at.name}$ godwit ${line}`)
+    this.#holdMerge()
     const ran = await this.mesh.godwit(at.peer, words, { limitMs: (COMMAND_MINUTES + 1) * 60_000 })
     this.note(`${at.name}: exit ${ran.code} ${ran.code === 0 ? '' : whyFailed(ran)}`)
     if (ran.error?.code === 'INTERNAL') throw new Error(`godwit ${line} has met a bug: ${whyFailed(ran)}`)
@@ -193,6 +203,14 @@ export class World {
       const end = host.peer.process?.exitCode ?? host.peer.process?.signalCode ?? undefined
       if (end !== undefined) throw new Error(`the peer of ${host.name} has ended with ${end}`)
     }
+  }
+
+  /** A small merge may end while the process of a command starts, so the peer that merges is stopped for that time. */
+  #holdMerge(): void {
+    const peer = this.mergingHost?.peer.process
+    this.mergingHost = undefined
+    peer?.kill('SIGSTOP')
+    setTimeout(() => peer?.kill('SIGCONT'), COMMAND_START_MS)
   }
 
   #anyHost(): Host {

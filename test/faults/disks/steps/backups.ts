@@ -68,7 +68,7 @@ export async function watchDrill(
 
 export const BACKUP_STEPS: Steps = {
   backup: {
-    uses: ['backup.open', 'backup.create', 'backup.restore'],
+    uses: ['backup.open', 'backup.create', 'backup.recover'],
     takes: 'either',
     async run(world, guest) {
       await perhapsInMerge(world, guest)
@@ -76,7 +76,7 @@ export const BACKUP_STEPS: Steps = {
     },
   },
   'backup-restore': {
-    uses: ['backup.restore'],
+    uses: ['backup.recover'],
     async run(world, guest) {
       const { expected, id } = world.backups.find(({ vm }) => vm === guest.id) ?? (await backUp(world, guest))
       await restore(
@@ -93,8 +93,8 @@ export const BACKUP_STEPS: Steps = {
       await backUp(world, guest)
       await perhapsInMerge(world, guest)
       const { expected } = await backUp(world, guest)
-      for (const { id } of world.backups.splice(0, world.backups.length - 1))
-        await world.type(`backup prune ${folderOf(world)} --point ${id} ${keyOf(world)} --yes`)
+      for (const { id, vm } of world.backups.splice(0, world.backups.length - 1))
+        await world.type(`backup prune ${folderOf(world)} ${vm} --point ${id} ${keyOf(world)} --yes`)
       await world.type(`backup verify ${folderOf(world)} ${keyOf(world)}`)
       await deleteGuest(world, guest)
       for (const host of world.harbour) await world.type('image prune --yes', host)

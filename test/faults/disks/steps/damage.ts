@@ -8,7 +8,7 @@ import { ownName } from '../../../../node/drivers/qemu/disks/files/layers.ts'
 import { flipByte } from '../drive.ts'
 import { checkSnapshots, newExportFolder, readExport } from '../exports.ts'
 import type { Guest } from '../guest.ts'
-import { checkAll, createVm, deleteGuest, importImage, removeImage } from '../guests.ts'
+import { checkAll, createVm, deleteGuest, importImage, removeImage, somePlace } from '../guests.ts'
 import { differences } from '../history.ts'
 import { type Host, layersIn, type Pool } from '../host.ts'
 import { patiently } from '../patience.ts'
@@ -104,12 +104,7 @@ export const DAMAGE_STEPS: Steps = {
   },
   'unreadable-sector': {
     async run(world) {
-      const places = world.harbour.flatMap((host) =>
-        (['default', 'bulk'] as const).map((pool) => ({ host, pool })),
-      )
-      const { host, pool } = world.dice.pick(
-        places.filter((each) => each.host.drives[each.pool].fileSystem === 'btrfs'),
-      )
+      const { host, pool } = somePlace(world, (fileSystem) => fileSystem === 'btrfs')
       const victim = await newVictim(world, host, pool)
       await host.drives[pool].breakBlock(victim.base, victim.sector * SECTOR_BYTES)
       await checkDamageStaysLocal(world, victim)

@@ -13,6 +13,7 @@ import {
   moveTo,
   putInPool,
   removeImage,
+  somePlace,
 } from '../guests.ts'
 import type { Host, Pool } from '../host.ts'
 import { mergeUntil, perhapsInMerge } from '../merges.ts'
@@ -99,9 +100,8 @@ export const DRIVE_STEPS: Steps = {
   },
   'small-disk': {
     async run(world) {
-      // An encrypted store holds the data a second time, so a rewrite does need more room there.
-      const host = world.dice.pick(world.harbour.filter(({ plan }) => plan.store !== 'encrypted'))
-      const pool = world.dice.pick(['default', 'bulk'] as const)
+      // Btrfs gives the room of a merge back late, which is a known limit.
+      const { host, pool } = somePlace(world, (fileSystem) => fileSystem !== 'btrfs')
       const image = await importImage(world, host, SMALL_DISK.dataMiB)
       const guest = await createVm(world, { host, pool, image })
       await removeImage(world, image)

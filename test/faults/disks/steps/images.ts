@@ -1,6 +1,6 @@
 /** Steps with images and volumes, and with what a host keeps of VMs that have left it. */
 import { rmSync } from 'node:fs'
-import { checkImage, checkSnapshots, newExportFolder } from '../exports.ts'
+import { checkImage, checkPoint, checkSnapshots, newExportFolder } from '../exports.ts'
 import {
   adopt,
   busily,
@@ -83,6 +83,27 @@ export const IMAGE_STEPS: Steps = {
       await busily(world, guest, () => world.type('image prune --yes', guest.host))
       await guest.check('after a prune')
       await checkSnapshots(world, guest)
+    },
+  },
+  'room-after-exports': {
+    async run(world) {
+      const host = world.dice.pick(world.harbour)
+      const image = await importImage(world, host)
+      await world.type('image prune --yes', host)
+      const before = await host.usedMiB()
+      const guest = await createVm(world, { host, image })
+      const count = (guest.disks[0] as Stamps).length - MIB
+      for (let round = 0; round < 6; round++) {
+        await guest.write(noise({ disk: 0, sector: MIB, count }))
+        await checkPoint(world, guest, undefined, guest.expected)
+      }
+      // Each export makes a point of all new data. There is room for the disk, an overlay, the newest point and an encrypted copy.
+      const mostMiB = (4 * count) / MIB
+      await patiently(`${guest.name} to take at most ${mostMiB} MiB after six exports`, async () => {
+        await world.type('image prune --yes', host)
+        return (await host.usedMiB()) - before <= mostMiB
+      })
+      await deleteGuest(world, guest)
     },
   },
   import: {
