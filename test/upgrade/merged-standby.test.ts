@@ -66,14 +66,9 @@ longSerial(
     const path = join(mesh.folder, 'writer.raw')
     writeFileSync(path, writerImage())
     await run(`image import writer ${path} --format raw`)
-    const ids = new Map<string, string>()
-    for (const [name, failover, state] of [
-      ['web', 'automatic', 'armed'],
-      ['mail', 'manual', 'in-sync'],
-    ] as const) {
+    const merged = async (name: string, failover: string, state: string): Promise<string> => {
       await run(`vm create ${name} --image writer --disk-size 64MiB --memory 32MiB --host crane`)
       const id = (await vm(name))?.id ?? ''
-      ids.set(name, id)
       await until(`${name} to write`, () => bootsOn(crane, id) === 1, WAIT_MS)
       const protect = `vm protect ${name} --rpo 0 --failover ${failover} --replica quay --detach`
       await until('the level of copies', async () => (await type(protect)).code === 0)
@@ -84,8 +79,12 @@ longSerial(
         () => bootsOn(crane, id) === 2 && hasMerged(quay, id),
         WAIT_MS,
       )
+      return id
     }
-    const web = ids.get('web') ?? ''
+    const [web, mail] = await Promise.all([
+      merged('web', 'automatic', 'armed'),
+      merged('mail', 'manual', 'in-sync'),
+    ])
 
     for (const peer of [quay, buoy, crane]) await mesh.upgrade(peer)
     await copyIs('web', 'armed')
@@ -107,18 +106,21 @@ longSerial(
     for (const pid of guests) process.kill(pid, 'SIGKILL')
     await until('web to boot on its standby', () => bootsOn(quay, web) === 1, WAIT_MS)
     await run('vm failover mail --force --yes')
-    await until('mail to boot on its standby', () => bootsOn(quay, ids.get('mail') ?? '') === 1, WAIT_MS)
+    await until('mail to boot on its standby', () => bootsOn(quay, mail) === 1, WAIT_MS)
 
     // All that reads the disks of a VM that was taken over must do without the outgrown image too.
     await run('vm protect web --replica buoy --detach')
     await copyIs('web', 'in-sync')
     t.is((await vm('web'))?.copy?.at, 'buoy')
     await run('vm protect mail --rpo off')
-    await run('vm snapshot mail taken')
+    await run('vm snapshot create mail taken')
     await run(`vm backup mail --to ${join(mesh.folder, 'backups')}`)
     await run('vm stop mail --kill')
     await run('vm start mail')
+    // This guest ignores its power button, so a cold move could not shut it down.
+    await run('vm stop mail --kill')
     await run('vm move mail --to buoy')
+    await run('vm start mail')
     t.like(await vm('mail'), { host: 'buoy', state: 'running' })
   },
 )
