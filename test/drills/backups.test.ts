@@ -206,7 +206,7 @@ test.serial(
     const [backup] = await listed(ibis, place)
     t.regex(
       must(await typed(ibis, 'events')).out,
-      new RegExp(`backup ${backup?.id} of db .* has passed its drill`),
+      new RegExp(`the drill of backup ${backup?.id} of db .* has passed`),
     )
     t.notRegex(must(await typed(ibis, 'vm list')).out, /drill/)
     t.is(await problems(ibis), '[]')

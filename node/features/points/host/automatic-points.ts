@@ -8,7 +8,7 @@
  *
  * The newest point of a VM makes its next point cheap, so it is deleted only when room is short, or by `image prune`.
  */
-import type { Holding } from './holdings.ts'
+import type { Holding } from './held-points.ts'
 
 const FOR_WORK: readonly string[] = ['export', 'backup', 'copy', 'pair']
 const AS_RECORD: readonly string[] = ['restore', 'move', 'kept']
