@@ -62,7 +62,7 @@ test('the defaults are valid', async (t) => {
     viewerSocket: '/run/godwit/viewer.sock',
     http: { listen: '127.0.0.1:4780', tokens: 'auto', hosts: [], certFile: '', keyFile: '' },
     capacity: { cpus: 4, memoryMiB: 8_000, diskGiB: 100, pools: {} },
-    store: { pool: 'default', quota: '90%', keyFiles: [], level: 3 },
+    store: { pool: 'default', quota: '90%', keyFiles: [], level: 3, mergeAfter: 32, mergeStep: 1024 },
     labels: {},
     bridges: [],
     guestAccess: 'mesh',
