@@ -5,6 +5,8 @@
  *
  * `npm run faults -- server [--count N] [--seed S]`: moves a Debian server that a client writes to (server/moves.ts).
  *
+ * `npm run faults -- database [--count MIB] [--package FILE]`: PostgreSQL writes 1 GiB, moves live and back, and is taken over (database/life.ts).
+ *
  * `npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]`: strikes a site with an armed VM (failover/strikes.ts).
  *
  * `npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]`: lives a week of a chain of shops (chain/week.ts).
@@ -21,6 +23,7 @@ import { keepLogs } from './kept-logs.ts'
 import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
+import { liveDatabase } from './database/life.ts'
 import { strikeSites } from './failover/strikes.ts'
 import { liveWeeks } from './chain/week.ts'
 import { tryDisks } from './disks/main.ts'
@@ -29,10 +32,11 @@ import { useQemu10 } from '../guest/qemu-10.ts'
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
   'npm run faults -- server [--count N] [--seed S]\n' +
+  'npm run faults -- database [--count MIB] [--package FILE]\n' +
   'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n' +
   'npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]\n' +
   'npm run faults -- disks [--seed S] [--minutes N] [--ci]; `disks --help` lists more\n'
-const COUNTS = { migrate: 200, server: 20, failover: 100, chain: 1 }
+const COUNTS = { migrate: 200, server: 20, database: 1_024, failover: 100, chain: 1 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
 /** Each has three hosts, which take 400 MiB. */
@@ -52,6 +56,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (subject === 'chain') return liveWeeks(order, print)
   if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
   if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
+  if (subject === 'database') return (await liveDatabase(order, print)) ? 0 : 1
   const dice = random(seed, 'destinations')
   const all = plan(seed, count, mode).map((injection, index) => ({
     injection,

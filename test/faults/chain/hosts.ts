@@ -62,16 +62,15 @@ export class Hosts {
     return new Hosts(lab)
   }
 
-  /** @param packageFile Without one, a package is made of this checkout. */
-  async form(packageFile: string | undefined): Promise<void> {
+  /** @param packageFile Without one, a package is made of this checkout. @param sites Those that get hosts. */
+  async form(packageFile: string | undefined, sites = Object.keys(SITES) as SiteName[]): Promise<void> {
     const { folder } = this.mesh
     // QEMU runs as another user.
     chmodSync(folder, 0o755)
     this.packageFile = packageFile ?? makeDebianPackage('x64', folder, ['-Znone'])
     this.version = execFileSync('dpkg-deb', ['-f', this.packageFile, 'Version'], { encoding: 'utf8' }).trim()
     createKey({ cwd: folder, env: {} }, this.key)
-    for (const site of Object.keys(SITES) as SiteName[])
-      for (const port of portsOf(site)) await this.add(site, port)
+    for (const site of sites) for (const port of portsOf(site)) await this.add(site, port)
     await this.mesh.form(...this.all.map(({ peer }) => peer))
   }
 
