@@ -1,6 +1,7 @@
 /**
  * No chunk of a promised point is gone. A peer promises a point by listing it. The promise ends when an operator deletes the point or its
- * kept copy, when its lifetime is over and it is neither the holder's newest point nor its newest replica, or when another peer has taken it over.
+ * kept copy, when its lifetime is over and it is neither the holder's newest point nor its newest replica, when it is an automatic point
+ * that is of no more use, or when another peer has taken it over.
  */
 import { type Holding, imagesIn } from '../../node/features/points/host/holdings.ts'
 import { comparePoints } from '../../protocols/points.ts'
@@ -24,6 +25,16 @@ export class PromisedPoints {
   constructor(cluster: Cluster, shortestMs: number) {
     this.#cluster = cluster
     this.#shortestMs = shortestMs
+  }
+
+  /** A forced prune is an operator's deletion of the points that nobody has asked for. It spares snapshots, history and replicas. */
+  notePrune(): void {
+    for (const host of this.#cluster.hosts) {
+      const holdings = host.node?.context.points.holdings
+      for (const { point, role } of holdings?.vms().flatMap((vm) => holdings.of(vm)) ?? [])
+        if (role === 'own' && point.snapshot === undefined && point.cause !== 'schedule')
+          this.deleted.add(point.id)
+    }
   }
 
   /** @throws Violation */
@@ -63,7 +74,7 @@ export class PromisedPoints {
           isAfter(point, holding.point) &&
           (holding.role !== 'replica' || role === 'replica'),
       )
-      if (!isTakenOver && !(isOver && hasNewer))
+      if (!isTakenOver && !(isOver && hasNewer) && !isOfNoMoreUse(holding, listed))
         throw new Violation(
           'promised',
           `${host.terms.name} has dropped a point of ${name} (${cause}) after ${Math.round(nowMs - sinceMs)} ms`,
@@ -74,6 +85,17 @@ export class PromisedPoints {
 
 /** Between the time that a record names and its sync. */
 const SLACK_MS = 1_000
+
+/** An automatic point ends early when its work is done and the VM has a later point, or when a later one records the same kind of event. */
+function isOfNoMoreUse({ keepMs, point, role }: Holding, listed: readonly Holding[]): boolean {
+  if (role !== 'own' || point.snapshot !== undefined) return false
+  const later = listed.filter((each) => each.point.vm === point.vm && isAfter(each.point, point))
+  if (keepMs === 0) return later.length > 0
+  return (
+    ['restore', 'move', 'kept'].includes(point.cause) &&
+    later.some((each) => each.point.cause === point.cause)
+  )
+}
 
 const isAfter = (a: Holding['point'], b: Holding['point']): boolean => comparePoints(a, b) > 0
 

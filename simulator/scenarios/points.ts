@@ -75,7 +75,10 @@ const COMMANDS: readonly Command[] = [
     }
     runJob(desk, 'vm.move', terms, () => desk.moment('moved'))
   },
-  (desk) => askAny(desk, 'image.prune', { force: true }, () => desk.moment('pruned')),
+  (desk) => {
+    desk.promised.notePrune()
+    askAny(desk, 'image.prune', { force: true }, () => desk.moment('pruned'))
+  },
 ]
 
 export const points: Scenario = {

@@ -71,7 +71,7 @@ test('scheduled backups follow each other without another request', (t) => {
 
 test('loops with a backoff of their own are failing between their attempts, until one succeeds', (t) => {
   const mesh = new Mesh([{ name: 'aa', peers: 1 }])
-  mesh.create('web')
+  mesh.running('web', 'aa-1')
   mesh.value('aa-1', 'backup.open', { path: '/nas', writes: true, plain: true })
   const addBackup = { to: '/nas', via: 'aa/aa-1', every: '1m' }
   mesh.value('aa-1', 'vm.protect', { name: 'web', changes: { every: '10s' }, addBackup })

@@ -133,6 +133,8 @@ test.serial(
     )
     host('harbour-1').start()
     await sees('peer remove harbour-1 --force --dry-run', /take along.* the kept disks of db/)
+    // Kept disks are handed over as a recovery point, which their host makes a moment after its start.
+    await sees('vm points db', /kept/)
     await run('peer remove harbour-1 --yes')
     t.deepEqual((await history()).slice(0, 1), before)
   }),
