@@ -68,8 +68,6 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'image.unpublish',
     'vm.files',
   ],
-  'It is the first half of `backup.recover`. Only a command that has to ask or to sign does the two halves itself.':
-    ['backup.restore'],
   'It is `vm.create` with UEFI variables, and the guest of the lab boots by BIOS. The step `import` has the same disks.':
     ['vm.import'],
 }

@@ -1,6 +1,6 @@
 /** A file system on a loop device that can lose power, fill up, get a bad sector, and be replaced by a copy. It needs root. */
 import { randomBytes } from 'node:crypto'
-import { existsSync, statfsSync } from 'node:fs'
+import { existsSync, globSync, statfsSync, statSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { run } from '../../lab/namespaces.ts'
@@ -15,8 +15,6 @@ const KINDS: Readonly<Record<FileSystem, { readonly make: string; readonly optio
   xfs: { make: 'mkfs.xfs -q', options: 'loop,nouuid' },
   btrfs: { make: 'mkfs.btrfs -q -m single', options: 'loop' },
 }
-/** How an operator may copy a disk. The second is what `rsync -a` does too. */
-export const COPIERS = ['cp -a', 'cp -a --no-preserve=links'] as const
 /** To copy a gigabyte on a slow machine. */
 const COMMAND_MS = 300_000
 const BLOCK_BYTES = 4096
@@ -108,6 +106,36 @@ export class Drive {
       `umount --lazy ${old.folder} ${next.folder}`,
       `mv ${next.#image} ${this.#image}`,
       `rm ${old.#image}`,
+    )
+  }
+
+  /**
+   * Makes of this unmounted disk the worst copy that `cp -a` can give: each base file has the inode number that another one had before.
+   * The disk is mounted afterwards.
+   */
+  async exchangeInodes(): Promise<void> {
+    const aside = `${this.folder}-old`
+    await shell(`mkdir -p ${aside}`, `mount -o ${KINDS[this.fileSystem].options} ${this.#image} ${aside}`)
+    const paths = globSync(`${aside}/**/*.raw`)
+    const files = [...Map.groupBy(paths, (path) => statSync(path).ino).values()]
+    const work = `${aside}/exchange`
+    await shell(
+      `mkdir ${work}`,
+      ...files.flatMap(([path], index) => [
+        `ln ${path} ${work}/inode${index}`,
+        `cp -p --sparse=always ${path} ${work}/data${index}`,
+      ]),
+      ...files.flatMap((names, index) => {
+        const inode = `${work}/inode${(index + 1) % files.length}`
+        return [
+          `cp -p --sparse=always ${work}/data${index} ${inode}`,
+          ...names.flatMap((name) => [`rm ${name}`, `ln ${inode} ${name}`]),
+        ]
+      }),
+      `rm -r ${work}`,
+      `sync -f ${aside}`,
+      `mount --bind ${aside} ${this.folder}`,
+      `umount --lazy ${aside}`,
     )
   }
 

@@ -83,6 +83,15 @@ export class Host {
       }
   }
 
+  /**
+   * Unmounts a drive on which no guest runs. A process that has written a base keeps that open for a minute, also without its peer,
+   * and is killed to save that time. @returns False if the drive is still in use.
+   */
+  unmount(pool: Pool): Promise<boolean> {
+    signalAll(this.#namespace, 'SIGKILL', 'base-process')
+    return this.drives[pool].unmount()
+  }
+
   async killAll(): Promise<void> {
     await this.stopPeer('SIGKILL')
     await killGuests(this.peer)

@@ -1,5 +1,8 @@
 /** Causes merges, waits for their states, and counts them. It learns of them from `disks.json`, which a peer writes at each state. */
+import { statSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { layerName } from '../../../node/drivers/qemu/disks/files/layers.ts'
 import type { Guest } from './guest.ts'
 import { type Host, layersIn } from './host.ts'
 import { dataMiB, MIB } from './sectors.ts'
@@ -12,16 +15,40 @@ type State = (typeof STATES)[number]
 /** A state may last for a few milliseconds only. */
 const LOOK_MS = 4
 const COUNT_MS = 200
+/** The lab does not wait longer for a merge that makes no progress. */
+const STANDSTILL_MS = 20_000
+/** In one merge. */
+const READS_MAX = 30
 /** A peer looks at its overlays every 5 s when a merge takes 32 MiB, and in proportion more often below that. */
 const PEER_LOOK_MS_PER_MIB = 5_000 / 32
 /** A merge that has not begun after so many looks of the peer is not coming: its base is shared, or the machine is slow. */
 const PEER_LOOKS = 6
 
-/** The number of all merges that have begun for this guest at this host, and the state of the one in progress. */
-function mergesOf(host: Host, guest: Guest): { begun: number; state: State } {
-  const all = layersIn(host.folderOf(guest.id)).filter((layers) => layers !== undefined)
-  const begun = all.reduce((sum, { number }) => sum + number, 0)
-  return { begun, state: all.find(({ state }) => state !== 'merged')?.state ?? 'merged' }
+type Merges = {
+  /** How many have begun. */
+  readonly begun: number
+  /** Of the one in progress. */
+  readonly state: State
+  /** It changes with each state, and whenever a step has dropped blocks from the frozen overlay. */
+  readonly progress: string
+}
+
+function mergesOf(host: Host, guest: Guest): Merges {
+  const folder = host.folderOf(guest.id)
+  const all = layersIn(folder)
+  const begun = all.reduce((sum, layers) => sum + (layers?.number ?? 0), 0)
+  const slot = all.findIndex((layers) => layers !== undefined && layers.state !== 'merged')
+  const { number = 0, state = 'merged' } = all[slot] ?? {}
+  const frozen = statSync(join(folder?.path ?? '', layerName(slot, number)), { throwIfNoEntry: false })
+  return { begun, state, progress: `${state} ${frozen?.mtimeMs}` }
+}
+
+/** Waits until a merge has gone on from where it is now, or has ended. */
+async function nextProgress(host: Host, guest: Guest): Promise<void> {
+  const { progress, state } = mergesOf(host, guest)
+  const endMs = Date.now() + STANDSTILL_MS
+  if (state === 'merged') return
+  while (mergesOf(host, guest).progress === progress && Date.now() < endMs) await sleep(LOOK_MS)
 }
 
 export const isMerging = (host: Host, guest: Guest): boolean => mergesOf(host, guest).state !== 'merged'
@@ -35,7 +62,9 @@ export async function writeForMerge({ dice, tier }: World, guest: Guest): Promis
   const mib = Math.max(tier.mergeMiB * (1.1 + dice() / 2), dataMiB([stamps]) * 0.55)
   const count = Math.min(stamps.length - MIB, Math.ceil(mib * MIB))
   const room = stamps.length - MIB - count
-  const sector = MIB + (dice.chance(0.3) ? room : dice.below(room / 8) * 8)
+  // The first merge of a disk is special if it makes the base longer.
+  const isFirst = mergesOf(guest.host, guest).begun === 0
+  const sector = MIB + (dice.chance(isFirst ? 0.8 : 0.2) ? room : dice.below(room / 8) * 8)
   await guest.write(noise({ disk, sector, count }))
   for (let more = guest.isContainer ? 0 : dice.below(3); more > 0; more--)
     await guest.write(drawWrite(dice, disks, 0.5))
@@ -58,7 +87,7 @@ export async function mergeUntil(
   for (let now = mergesOf(at, guest); ; now = mergesOf(at, guest)) {
     const hasBegun = now.begun > before
     if (hasBegun && STATES.indexOf(now.state) >= STATES.indexOf(state)) return true
-    if (Date.now() > endMs + (hasBegun ? 60_000 : 0)) return hasBegun
+    if (Date.now() > endMs + (hasBegun ? 3 * STANDSTILL_MS : 0)) return hasBegun
     await sleep(LOOK_MS)
   }
 }
@@ -68,34 +97,46 @@ export async function perhapsInMerge(world: World, guest: Guest, at = guest.host
   if (world.merging !== 'wanted') return
   const state = world.dice.pick(['frozen', 'frozen', 'hashed', 'taken', 'taken'] as const)
   await mergeUntil(world, guest, state, at)
-  if (state === 'taken') await sleep(world.dice.pick([0, 0, world.dice.below(60)]))
+  // Half of these get past the first step, which has changed the base.
+  if (state === 'taken' && world.dice.chance(0.5)) await nextProgress(at, guest)
   world.merging = isMerging(at, guest) ? 'begun' : 'no'
   world.mergingHost = at
   world.note(`the merge of ${guest.name} at ${at.name} is ${mergesOf(at, guest).state}`)
 }
 
 /**
- * Has the guest read all its disks at many instants of one merge. The peer is stopped during each read, so that the instant lasts.
- * A read may need the peer, which therefore goes on after a second in any case.
+ * Has the guest read all its disks at the states and steps of one merge. It leaves some of them out, because QEMU caches the tables of
+ * an overlay at a read, and would then not see what the next step does to them.
  */
 export async function readThroughMerge(world: World, guest: Guest): Promise<void> {
+  const { dice } = world
   const { host } = guest
-  const signal = (name: NodeJS.Signals): void => void host.peer.process?.kill(name)
-  await mergeUntil(world, guest, 'frozen')
-  for (let reads = 0; reads < 60 && isMerging(host, guest); reads++) {
-    // A container gets its orders through the peer.
-    if (!guest.isContainer) signal('SIGSTOP')
-    const timer = setTimeout(() => signal('SIGCONT'), 1_000)
-    const { state } = mergesOf(host, guest)
-    await guest.check(`while its merge is ${state}`).finally(() => {
-      clearTimeout(timer)
-      signal('SIGCONT')
-    })
-    if (state !== 'merged') world.tally.readsInMerges++
-    if (state !== 'merged') world.merging = 'begun'
-    await sleep(world.dice.below((state === 'taken' ? 5 : 15) * world.tier.mergeMiB))
+  const first = dice.pick(['frozen', 'taken', 'taken'] as const)
+  await mergeUntil(world, guest, first)
+  if (first === 'taken') await nextProgress(host, guest)
+  for (let looks = 0; looks < READS_MAX && isMerging(host, guest); looks++) {
+    if (looks === 0 || dice.chance(0.6)) await readAtThisInstant(world, guest)
+    await nextProgress(host, guest)
   }
   await guest.check('after a merge')
+}
+
+/** The peer is stopped so that the instant lasts. A read may need the peer, which therefore goes on after a second in any case. */
+async function readAtThisInstant(world: World, guest: Guest): Promise<void> {
+  const signal = (name: NodeJS.Signals): void => void guest.host.peer.process?.kill(name)
+  // A container gets its orders through the peer.
+  if (!guest.isContainer) signal('SIGSTOP')
+  const timer = setTimeout(() => signal('SIGCONT'), 1_000)
+  const { state } = mergesOf(guest.host, guest)
+  try {
+    await guest.check(`while its merge is ${state}`)
+  } finally {
+    clearTimeout(timer)
+    signal('SIGCONT')
+  }
+  if (state === 'merged') return
+  world.tally.readsInMerges++
+  world.merging = 'begun'
 }
 
 /** Counts the merges of all guests and standbys until it is disposed of. */

@@ -70,6 +70,6 @@ export const drawWrite = (dice: Random, disks: Disks, mostMiB: number): Order =>
 export function drawImage(dice: Random, mib: number): Stamps {
   const stamps = new Uint32Array(Math.ceil(1 + mib) * MIB + dice.pick([0, 0, 1, 77, 520]))
   apply([stamps], noise({ disk: 0, sector: MIB, count: stamps.length - MIB }))
-  for (let count = 0; count < 4; count++) apply([stamps], drawWrite(dice, [stamps], mib / 4))
+  for (let count = 0; count < 4; count++) apply([stamps], drawWrite(dice, [stamps], Math.min(1, mib / 4)))
   return stamps
 }

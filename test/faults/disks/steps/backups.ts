@@ -88,7 +88,7 @@ export const BACKUP_STEPS: Steps = {
     },
   },
   'backup-of-a-deleted-vm': {
-    uses: ['backup.recover', 'backup.prune', 'backup.verify'],
+    uses: ['backup.restore', 'backup.prune', 'backup.verify'],
     async run(world, guest) {
       await backUp(world, guest)
       await perhapsInMerge(world, guest)

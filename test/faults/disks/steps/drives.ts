@@ -1,6 +1,6 @@
 /** Faults of a host's drives: they fill up, are away, or are replaced by a copy. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { COPIERS } from '../drive.ts'
+import type { Drive } from '../drive.ts'
 import { checkImage, checkSnapshots } from '../exports.ts'
 import type { Guest } from '../guest.ts'
 import {
@@ -27,8 +27,6 @@ import type { Step, Steps } from './step.ts'
 
 /** What a peer logs when its disk is full. */
 const FULL = /DISK_FULL|ENOSPC|No space left/
-/** A peer looks at its pools every 10 s. */
-const POOL_LOOK_MS = 11_000
 /** The VM on a small disk has twice as much data as there is room beside it. */
 const SMALL_DISK = { dataMiB: 40, freeMiB: 20 }
 
@@ -44,9 +42,32 @@ async function withGuestsOff(world: World, host: Host, work: () => Promise<void>
   for (const { id } of guests) await world.type(`vm start ${id}`, host)
 }
 
+/**
+ * Unmounts the pool of a peer that runs, as soon as that has no file open there. The peer is held from then on, so that it does not
+ * notice that the pool is away, as after a quick exchange of disks. @returns False if the peer keeps its files open.
+ */
+async function unmountUnderPeer(host: Host): Promise<boolean> {
+  const { peer } = host
+  for (let tries = 0; tries < 40; tries++) {
+    peer.process?.kill('SIGSTOP')
+    if (await host.unmount('bulk')) return true
+    peer.process?.kill('SIGCONT')
+    await sleep(500)
+  }
+  return false
+}
+
+const withLinks = (drive: Drive): Promise<void> => drive.replaceByCopy('cp -a')
+/** `rsync -a` does the same. */
+const withoutLinks = (drive: Drive): Promise<void> => drive.replaceByCopy('cp -a --no-preserve=links')
+
 /** A copy has other inode numbers, and perhaps no hard links. Merges after it must change no other VM and no snapshot. */
-const copied = (pool: Pool, copier: string): Step => ({
+const copied = (pool: Pool, copy: (drive: Drive) => Promise<void>): Step => ({
   async run(world, guest) {
+    // A plain store has most to lose: it holds chunks in the files of disks, and its peer can run while a pool is exchanged.
+    const plain = world.harbour.find(({ plan }) => plan.store === 'plain')
+    if (plain !== undefined && plain !== guest.host && (pool === 'bulk' || world.dice.chance(0.5)))
+      await moveTo(world, guest, plain)
     const { host } = guest
     await putInPool(world, guest, pool)
     await makeRoom(world, guest)
@@ -57,13 +78,14 @@ const copied = (pool: Pool, copier: string): Step => ({
     await withGuestsOff(world, host, async () => {
       const drive = host.drives[pool]
       // A pool may be exchanged while its peer runs, unless that has files open there.
-      if (pool === 'default' || !(await drive.unmount())) {
+      if (pool === 'default' || host.plan.store === 'in its pool' || !(await unmountUnderPeer(host))) {
         await host.stopPeer('SIGTERM')
-        await patiently(`${drive.folder} to be unused`, () => drive.unmount())
+        await patiently(`${drive.folder} to be unused`, () => host.unmount(pool))
       }
-      await drive.replaceByCopy(copier)
+      world.note(`the lab copies ${drive.folder} while its peer is ${host.isUp ? 'up' : 'down'}`)
+      await copy(drive)
+      host.peer.process?.kill('SIGCONT')
       if (pool === 'default') await world.type('peer replace --yes', host)
-      else if (host.isUp) await sleep(POOL_LOOK_MS)
     })
     await checkAll(world, 'on a copied disk')
     for (const each of guestsOf(world, host)) {
@@ -93,6 +115,13 @@ async function fillUp(world: World, guest: Guest, host: Host): Promise<void> {
   await checkSnapshots(world, guest)
 }
 
+/** A real guest can fill a disk between two looks of its peer. An emulated one is slower, so the peer is stopped for up to 5 s. */
+async function holdPeerUntilFull({ peer }: Host, drive: Drive): Promise<void> {
+  peer.process?.kill('SIGSTOP')
+  for (let looks = 0; looks < 100 && drive.freeMiB > 1; looks++) await sleep(50)
+  peer.process?.kill('SIGCONT')
+}
+
 export const DRIVE_STEPS: Steps = {
   'full-disk': { run: (world, guest) => fillUp(world, guest, guest.host) },
   'full-disk-of-standby': {
@@ -109,7 +138,8 @@ export const DRIVE_STEPS: Steps = {
       world.causedErrors.add(FULL)
       await host.drives[pool].fill(SMALL_DISK.freeMiB)
       // Nobody makes room: the guest goes on because its merges free what it has overwritten.
-      await guest.write(noise({ disk: 0, sector: MIB, count: SMALL_DISK.dataMiB * MIB }))
+      const rewriting = guest.write(noise({ disk: 0, sector: MIB, count: SMALL_DISK.dataMiB * MIB }))
+      await Promise.all([rewriting, holdPeerUntilFull(host, host.drives[pool])])
       await guest.check(
         `after it has rewritten its data on a small disk with ${host.drives[pool].fileSystem}`,
       )
@@ -117,10 +147,11 @@ export const DRIVE_STEPS: Steps = {
       await deleteGuest(world, guest)
     },
   },
-  'pool-copied': copied('bulk', COPIERS[0]),
-  'pool-copied-without-links': copied('bulk', COPIERS[1]),
+  'pool-copied': copied('bulk', withLinks),
+  'pool-copied-without-links': copied('bulk', withoutLinks),
+  'pool-copied-with-exchanged-inodes': copied('bulk', (drive) => drive.exchangeInodes()),
   'data-folder-copied': {
-    run: (world, guest) => copied('default', world.dice.pick(COPIERS)).run(world, guest),
+    run: (world, guest) => copied('default', world.dice.pick([withLinks, withoutLinks])).run(world, guest),
   },
   'pool-away': {
     async run(world) {
@@ -137,7 +168,7 @@ export const DRIVE_STEPS: Steps = {
       await world.type('image prune --yes', host)
       await withGuestsOff(world, host, async () => {
         await host.stopPeer('SIGTERM')
-        await patiently(`the pool of ${host.name} to be unused`, () => host.drives.bulk.unmount())
+        await patiently(`the pool of ${host.name} to be unused`, () => host.unmount('bulk'))
         await world.reunite()
         // The snapshot belongs to a VM in the data folder, so it must not need the pool of its clone.
         await checkSnapshots(world, guest)
