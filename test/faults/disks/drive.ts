@@ -5,6 +5,7 @@ import { open } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { run } from '../../lab/namespaces.ts'
 import { SHUT_DOWN } from '../../lab/volatile-disk.ts'
+import { patiently } from './patience.ts'
 
 export const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'] as const
 export type FileSystem = (typeof FILE_SYSTEMS)[number]
@@ -91,6 +92,11 @@ export class Drive {
 
   async giveRoomBack(): Promise<void> {
     await shell(`rm -f ${this.folder}/ballast.*`, `sync -f ${this.folder}`)
+    // Btrfs says that nothing is free until its cleaner has returned the empty block groups. Its own `sync` wakes that.
+    await patiently(`${this.folder} to have room again`, async () => {
+      if (this.fileSystem === 'btrfs') await shell(`btrfs filesystem sync ${this.folder}`)
+      return this.freeMiB > this.#mib / 4
+    })
   }
 
   /** Copies all files to a new disk, on which they get other inode numbers, and mounts it in this one's place. This one is unmounted. */

@@ -19,7 +19,7 @@ import { drawImage, drawWrite } from './writes.ts'
 
 /** More VMs would only make each fault slower to check. */
 const VMS_MAX = 3
-export const CONTAINER_IMAGE = 'box'
+const CONTAINER_IMAGE = 'box'
 
 export type Volume = { readonly name: string; readonly state: string; readonly holder: unknown }
 
@@ -109,7 +109,7 @@ export async function adopt(world: World, name: string, expected: Expected, at?:
   return guest
 }
 
-export function forget(world: World, guest: Guest): void {
+function forget(world: World, guest: Guest): void {
   world.guests.splice(world.guests.indexOf(guest), 1)
 }
 

@@ -7,7 +7,7 @@
 import { apply, copyOf, type Disks, eachWritten, type Order, type Stamps } from './sectors.ts'
 
 /** Disks, and the orders that may have changed them since. */
-export type Course = { readonly disks: Disks; readonly orders: readonly Order[] }
+type Course = { readonly disks: Disks; readonly orders: readonly Order[] }
 /** Data is right if it is one moment of one of these courses. */
 export type Expected = readonly Course[]
 

@@ -3,7 +3,7 @@ import { checkPoint } from './exports.ts'
 import { createVm, deleteGuest, removeImage, volumesOf } from './guests.ts'
 import type { Host } from './host.ts'
 import { patiently } from './patience.ts'
-import { dataMiB } from './sectors.ts'
+import { dataMiB, MIB } from './sectors.ts'
 import { deleteKept, untilFree } from './steps/images.ts'
 import { pointsOf } from './steps/points.ts'
 import { deleteReplicas, unprotect } from './steps/standbys.ts'
@@ -27,11 +27,12 @@ export async function checkRoomComesBack(world: World): Promise<string> {
   for (const host of world.hosts) await deleteReplicas(world, host)
 
   const data = dataMiB(last.disks)
-  const allowedMiB = (host: Host): number => {
-    // The data may be there once more: in an encrypted store, or as the point that is the newest of a VM. An overlay may be too small for a merge.
-    const copies = host === last.host ? 2 + Number(host.plan.store === 'encrypted') : 0
-    return SLACK_MIB + copies * data + (host === last.host ? world.tier.mergeMiB * last.disks.length : 0)
-  }
+  // An encrypted store has the data a second time. The newest point of the VM stays, and may have a whole disk of earlier data.
+  const dataCopies = last.host.plan.store === 'encrypted' ? 2 : 1
+  const pointMiB = last.disks.reduce((sum, { length }) => sum + length / MIB, 0)
+  const overlaysMiB = world.tier.mergeMiB * last.disks.length
+  const allowedMiB = (host: Host): number =>
+    SLACK_MIB + (host === last.host ? dataCopies * data + pointMiB + overlaysMiB : 0)
   const told: string[] = []
   for (const host of world.hosts) {
     let used = Infinity

@@ -67,7 +67,7 @@ export const hashOf = (stamps: Stamps, first: number): number =>
   stamps.subarray(first, first + MIB).reduce((hash, stamp) => (Math.imul(hash, 16777619) + stamp) >>> 0, 0)
 
 /** The bytes of consecutive sectors. */
-export function bytesOf(stamps: Stamps): Buffer {
+function bytesOf(stamps: Stamps): Buffer {
   const words = new Uint32Array(stamps.length * WORDS)
   for (const [sector, stamp] of stamps.entries()) {
     const at = sector * WORDS

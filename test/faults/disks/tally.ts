@@ -1,5 +1,5 @@
 /** What a run has done, and its summary. */
-export class Counts extends Map<string, number> {
+class Counts extends Map<string, number> {
   add(key: string): void {
     this.set(key, (this.get(key) ?? 0) + 1)
   }

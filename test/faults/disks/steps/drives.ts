@@ -102,10 +102,12 @@ async function fillUp(world: World, guest: Guest, host: Host): Promise<void> {
   const drives = Object.values(host.drives)
   const forMs = 1_000 + world.dice.below(5_000)
   world.causedErrors.add(FULL)
-  // Filling takes longer than a merge, so most of it is done before.
+  // Filling takes longer than a merge, so most of it is done before, and the peer is held for the rest.
   await Promise.all(drives.map((drive) => drive.fill(8 * world.tier.mergeMiB + 0.02 * world.tier.driveMiB)))
   await perhapsInMerge(world, guest, host)
+  host.peer.process?.kill('SIGSTOP')
   await Promise.all(drives.map((drive) => drive.fill(0)))
+  host.peer.process?.kill('SIGCONT')
   const giveBack = async (): Promise<void> => {
     await sleep(forMs)
     await Promise.all(drives.map((drive) => drive.giveRoomBack()))
