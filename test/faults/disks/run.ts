@@ -102,15 +102,6 @@ async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
         `ok ${String(number).padStart(4)}  ${name} (${guest.name}${isInMerge ? ', during a merge' : ''}; ${seconds} s)`,
       )
     } catch (cause) {
-      if (process.env['GOON']) {
-        print(`BAD ${number} ${name}: ${(cause as Error).message}`)
-        await describeHosts(world)
-        print(keepLogs(world.mesh))
-        for (const h of world.hosts) for (const d of Object.values(h.drives)) await d.giveRoomBack()
-        await world.reunite()
-        for (const g of world.guests.splice(0)) await world.attempt(`vm delete ${g.id} --force --yes`)
-        continue
-      } // DEBUG
       throw new Error(`step ${number}, ${name}: ${(cause as Error).message}`, { cause })
     }
   }
