@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Random } from '../../../simulator/random.ts'
+import { checkBulk, writePastMerge } from './bulk.ts'
 import { type Chain, RPO_MS, SHOPS } from './chain.ts'
 import { sparing } from './checks.ts'
 import { PILOT, publish, untilRolledOut, update } from './fleet.ts'
@@ -73,7 +74,7 @@ export async function killDuringUpdate(chain: Chain, dice: Random): Promise<void
 }
 
 async function cutPower(chain: Chain, shop: Shop): Promise<void> {
-  const host = chain.hostOf(shop)
+  const host = await mergedHost(chain, shop)
   await chain.hosts.cutPower(host)
   await untilTakenFrom(chain, shop, host)
   await chain.hosts.boot(host)
@@ -82,7 +83,7 @@ async function cutPower(chain: Chain, shop: Shop): Promise<void> {
 
 /** The cashier of that host goes on, so its guest has to be frozen before the standby starts. */
 async function pullCable(chain: Chain, shop: Shop): Promise<void> {
-  const host = chain.hostOf(shop)
+  const host = await mergedHost(chain, shop)
   await chain.hosts.cable(host, 'down')
   await untilTakenFrom(chain, shop, host)
   await chain.hosts.cable(host, 'up')
@@ -155,7 +156,7 @@ async function loseBoxes(chain: Chain, dice: Random): Promise<void> {
 }
 
 async function loseHost(chain: Chain, shop: Shop, replace: Replace): Promise<void> {
-  const host = chain.hostOf(shop)
+  const host = await mergedHost(chain, shop)
   await chain.hosts.cutPower(host)
   await untilTakenFrom(chain, shop, host)
   await replace(chain, host)
@@ -163,18 +164,29 @@ async function loseHost(chain: Chain, shop: Shop, replace: Replace): Promise<voi
 
 /** The till has to return with all rows of its replica. After the box is replaced, only commands that `status` advises are typed. */
 async function loseOnlyHost(chain: Chain, shop: Shop, replace: Replace): Promise<void> {
-  const host = chain.hostOf(shop)
+  const host = await mergedHost(chain, shop)
   const till = await chain.till(shop)
+  const replicaMs = async (): Promise<number> => {
+    const replicas = await chain.ask(chain.hosts.office, 'replica.list')
+    return Date.parse(replicas?.find(({ vm }) => vm === till?.id)?.newest ?? '')
+  }
+  const mergedMs = Date.now()
+  await chain.until(async () =>
+    (await replicaMs()) > mergedMs ? [] : [`${shop}/till has no replica since its merge`],
+  )
   const { boot } = chain.lastSale(shop)
   const lostMs = Date.now()
   await chain.hosts.cutPower(host)
   await untilWarned(chain, shop)
-  const replica = (await chain.ask(chain.hosts.office, 'replica.list'))?.find(({ vm }) => vm === till?.id)
-  const fromMs = Date.parse(replica?.newest ?? '') - POINT_MS
-  assert(lostMs - fromMs <= RPO_MS + POINT_MS, `the replica is of ${replica?.newest}, which breaks its rpo`)
+  const fromMs = (await replicaMs()) - POINT_MS
+  assert(
+    lostMs - fromMs <= RPO_MS + POINT_MS,
+    `the replica is ${lostMs - fromMs} ms old, which breaks its rpo`,
+  )
   await replace(chain, host)
   await followAdvice(chain)
   await untilBack(chain, shop, { fromMs, untilMs: Infinity }, boot)
+  await checkBulk(chain, shop)
 }
 
 /** The spare joins with a token file on its disk, so every command is typed at the office. */
@@ -209,9 +221,17 @@ async function untilBack(chain: Chain, shop: Shop, moment: Moment, boot: string)
   chain.ledger(shop).goBack(moment, boot)
 }
 
+/** Returns the host of a shop's till once the till has written past a merge, and is protected as asked. */
+async function mergedHost(chain: Chain, shop: Shop): Promise<Host> {
+  await writePastMerge(chain, shop)
+  await chain.until(() => harmsOf(chain, shop))
+  return chain.hostOf(shop)
+}
+
 async function untilTakenFrom(chain: Chain, shop: Shop, { name, port }: Host): Promise<void> {
   await chain.untilSale(shop, `without ${name}`, (sale) => sale.port !== port)
   await untilWarned(chain, shop)
+  await checkBulk(chain, shop)
 }
 
 const othersOf = (shop: Shop): Shop[] => SHOPS.filter((other) => other !== shop)
