@@ -27,13 +27,20 @@ export class PromisedPoints {
     this.#shortestMs = shortestMs
   }
 
-  /** A forced prune is an operator's deletion of the points that nobody has asked for. It spares snapshots, history and replicas. */
+  /** A forced prune is an operator's deletion of the points that nobody has asked for. It spares snapshots, replicas and history that is due to stay. */
   notePrune(): void {
     for (const host of this.#cluster.hosts) {
-      const holdings = host.node?.context.points.holdings
-      for (const { point, role } of holdings?.vms().flatMap((vm) => holdings.of(vm)) ?? [])
-        if (role === 'own' && point.snapshot === undefined && point.cause !== 'schedule')
+      if (host.node === undefined) continue
+      const { points, vms } = host.node.context
+      const { holdings } = points
+      for (const { keepMs = Infinity, point, role, storedMs } of holdings
+        .vms()
+        .flatMap((vm) => holdings.of(vm))) {
+        const isOver =
+          vms.grantOf(point.vm) === undefined && holdings.uptimeMs() - storedMs > keepMs - SLACK_MS
+        if (role === 'own' && point.snapshot === undefined && (point.cause !== 'schedule' || isOver))
           this.deleted.add(point.id)
+      }
     }
   }
 

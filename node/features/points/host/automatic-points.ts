@@ -22,6 +22,10 @@ export const isAutomatic = (holding: Holding): boolean => isOf([...FOR_WORK, ...
 export const isSpare = (holding: Holding): boolean =>
   isOf(AS_RECORD, holding) || (isOf(FOR_WORK, holding) && holding.keepMs === 0)
 
+/** Whether a point of a rule stays only because it is the newest. No later point comes to a host that its VM has left. */
+export const isOverdue = (holding: Holding, uptimeMs: number): boolean =>
+  isOf(['schedule'], holding) && uptimeMs - holding.storedMs > (holding.keepMs ?? Infinity)
+
 /** @param holdings The points of one VM, the oldest first. */
 export function superseded(holdings: readonly Holding[]): Holding[] {
   const records = holdings.filter((each) => isOf(AS_RECORD, each))

@@ -20,7 +20,7 @@ import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../
 import type { Protection } from '../../../vm/spec-protection.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
-import { isAutomatic, isSpare } from './automatic-points.ts'
+import { isAutomatic, isOverdue, isSpare } from './automatic-points.ts'
 import { expired } from './expiry.ts'
 import type { HeldPoints } from './held-points.ts'
 import { type Holding, Holdings, imagesIn } from './holdings.ts'
@@ -173,7 +173,9 @@ export class Points {
   }
 
   #spareOf(vm: VmId, force: boolean): Holding[] {
-    if (force) return this.holdings.of(vm).filter(isAutomatic)
+    const hasLeft = this.#ports.vms.grantOf(vm) === undefined
+    const isOver = (holding: Holding): boolean => hasLeft && isOverdue(holding, this.holdings.uptimeMs())
+    if (force) return this.holdings.of(vm).filter((holding) => isAutomatic(holding) || isOver(holding))
     return this.#ports.vms.hasGrantedDisks(vm) ? this.holdings.of(vm).filter(isSpare) : []
   }
 

@@ -75,3 +75,18 @@ test('a host that is nearly full deletes the newest automatic point by itself, a
   mesh.run(20_000)
   t.deepEqual(causes(), ['snapshot'])
 })
+
+test('a forced prune deletes the last point of a rule on a host that the VM has left, once its time is over', (t) => {
+  const { causes, mesh, prune } = setUp()
+  mesh.value('aa-1', 'vm.protect', { name: 'web', changes: { every: '10s', keep: '2m' } })
+  mesh.run(15_000)
+  const job = mesh.move('aa-1', 'web', 'aa-2')
+  mesh.until('the move ends', () => mesh.job('aa-1', job)?.state === 'done')
+  prune(false, true)
+  t.true(causes().includes('schedule'))
+  mesh.run(180_000)
+  prune(false)
+  t.true(causes().includes('schedule'))
+  prune(false, true)
+  t.false(causes().includes('schedule'))
+})

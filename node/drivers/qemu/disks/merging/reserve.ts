@@ -65,6 +65,8 @@ export class MergeReserve {
       if ((await freeBytes(this.#folder)) < WORKING_BYTES + PIECE_BYTES) return
       await appendFile(path, randomBytes(PIECE_BYTES), { mode: 0o600 })
     }
+    // XFS allocates as much again past the end of a file that grows, until the file is truncated.
+    if (bytes < this.#wantedBytes) await truncate(path, (await stat(path)).size)
     if (bytes > 2 * this.#wantedBytes) await truncate(path, this.#wantedBytes)
     if (path.endsWith(DRAWN)) await rename(path, join(this.#folder, WHOLE))
   }
