@@ -7,6 +7,7 @@ import { execFile, execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { reserveBytesFor } from '../../node/drivers/qemu/disks/merging/policy.ts'
 import { realUntil } from '../contracts/until.ts'
 import { type Fact, GUEST_MIB, type Order, VM } from '../faults/merges/terms.ts'
 import { applied, HeldHost, KIB, MIB, type Write } from '../node/drivers/qemu/held-host.ts'
@@ -22,8 +23,9 @@ const EARLIER: Write[] = Array.from({ length: 16 }, (_, at) => ({
   bytes: 8 * KIB,
   seed: 50 + at,
 }))
+const RESERVE_MIB = reserveBytesFor([]) / MIB
 /** `made` has no room for its data twice. `merged` has so little more that a merge takes several steps. */
-const DISK_MIB = { made: 84, merged: 96 }
+const DISK_MIB = { made: 84 + RESERVE_MIB, merged: 96 + RESERVE_MIB }
 
 const run = (...argv: string[]): void => void execFileSync(argv[0] ?? '', argv.slice(1), { stdio: 'pipe' })
 

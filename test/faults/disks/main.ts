@@ -19,11 +19,14 @@ hosts: ${Object.keys(SITES).join(', ')}
 steps, with commas between them: ${Object.keys(STEPS).join(', ')}
 `
 const ROOT = join(import.meta.dirname, '../../..')
-/** With their set-up and their last checks these take about ten minutes. The shipped thresholds get the steps that depend most on merges. */
+/**
+ * With their set-up and their last checks these take about ten minutes. A slow machine takes fewer steps, and a fast one no others. The
+ * shipped thresholds get the steps that depend most on merges.
+ */
 const CI_RUNS = [
-  '--seed 4 --minutes 3',
-  '--seed 5 --minutes 3',
-  '--seed 3 --minutes 2 --thresholds shipped --only create,move-live,power-cut,restore,small-disk,takeover-automatic',
+  '--seed 4 --minutes 3 --steps 13',
+  '--seed 5 --minutes 3 --steps 9',
+  '--seed 3 --minutes 2 --steps 6 --thresholds shipped --only create,move-live,power-cut,restore,small-disk,takeover-automatic',
 ]
 /** `--more` puts a step into the deck this many times as often. */
 const MORE = 5

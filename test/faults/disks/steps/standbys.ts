@@ -68,7 +68,6 @@ const someHolder = (world: World, guest: Guest): Host =>
 export const STANDBY_STEPS: Steps = {
   standby: {
     uses: ['vm.protect'],
-    takes: 'either',
     async run(world, guest) {
       await perhapsInMerge(world, guest)
       await protect(world, guest, world.dice.pick(['manual', 'automatic']))
@@ -82,10 +81,9 @@ export const STANDBY_STEPS: Steps = {
       await guest.check('without its standby')
     },
   },
-  'takeover-automatic': { takes: 'either', run: (world, guest) => takeOver(world, guest, 'automatic') },
+  'takeover-automatic': { run: (world, guest) => takeOver(world, guest, 'automatic') },
   'takeover-from-standby': {
     uses: ['vm.failover'],
-    takes: 'either',
     run: (world, guest) => takeOver(world, guest, 'manual'),
   },
   'takeover-from-replica': {
