@@ -39,7 +39,7 @@ export async function runOnce(run: Run, print: Print): Promise<boolean> {
     )
   const summarize = (): void => world.tally.summary(Object.keys(STEPS)).forEach((line) => print(line))
   const interrupt = (): void => {
-    print('interrupted')
+    print(`interrupted; logs: ${keepLogs(world.mesh)}`)
     summarize()
     void world.close().finally(() => process.exit(130))
   }
