@@ -121,7 +121,7 @@ export type ImageData = { readonly image: ImageId; readonly dataBytes: number }
 export type PoolState = {
   readonly name: string
   readonly path: string
-  /** For VMs; 0 once the configuration no longer names it, and with `shares`. */
+  /** The room for VMs. It is 0 for a pool that the configuration no longer names, and for one that has `shares`. */
   readonly capacityBytes: number
   readonly totalBytes: number
   readonly freeBytes: number

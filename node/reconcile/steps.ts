@@ -35,7 +35,7 @@ export const STEPS = {
   'disks.archive': ['the renaming of its disks', 'removes', 120_000],
   // ext4 frees the blocks of a terabyte in minutes.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
-  // It reads a few small files of the host.
+  // This check reads only a few small files of the host.
   'start.check': ['the check of its host', 'none', 60_000],
   // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, which name the cause.
   'guests.start': ['the start of its guest', 'creates', 60_000],

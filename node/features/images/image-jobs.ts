@@ -43,7 +43,7 @@ export function runOnImage(
   })
 }
 
-/** As `runOnImage`, but `work` calls `pull` itself. */
+/** Starts a job on an image. The job downloads the image only when `work` calls `pull`. */
 function* startOnImage(
   context: Context,
   typed: string,

@@ -50,7 +50,7 @@ export const PAIR_QUESTIONS = {
     answer: z.object({ lacks: why.optional(), fault: why.optional(), isFetching: z.boolean().optional() }),
     askers: 'site',
   },
-  /** At a host that is to get a lost VM: what it lacks to start a guest of this spec. */
+  /** Asks a host that is to get a lost VM what it lacks to start a guest of this spec. */
   'failover.start-check': {
     params: z.strictObject({ vm, spec: z.string().max(SPEC_BYTES_MAX), isDrill: z.boolean() }),
     answer: z.object({ lacks: why.optional() }),

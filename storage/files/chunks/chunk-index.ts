@@ -9,9 +9,9 @@ import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { decodeLink, encodeLink, type Place, type Position } from './segment-frame.ts'
 import { openDatabase, type Change, type Database } from '../../level/database.ts'
 
-/** Of a damaged chunk (chunk-damage.ts). */
+/** What the index records about a damaged chunk (chunk-damage.ts). */
 export type Damage = {
-  /** As in `Remains`. */
+  /** The numbers of the chunk's blocks of 4 KiB that are wrong, or may be. */
   readonly lost: readonly number[]
   /** The chunk that has what was still readable. */
   readonly remains?: ChunkId | undefined

@@ -16,7 +16,7 @@ import type { DiskSize } from '../../images/merkle.ts'
 import { isZeros } from '../../zeros.ts'
 import type { Remains, Salvage } from '../chunks/chunk-damage.ts'
 
-/** As `Read`. It may resolve with the parts of `into` that the disk could not read, and that it has filled with zeros. */
+/** Reads like `Read`, and may resolve with the parts of `into` that the disk could not read, and that it has filled with zeros. */
 export type ReadAround = (position: number, into: Uint8Array) => Promise<readonly Extent[] | void>
 
 /** A disk with more unreadable chunks has failed as a whole, and so does its capture. */

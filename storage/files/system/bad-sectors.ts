@@ -15,7 +15,7 @@ declare const WebAssembly: {
 /** `unreadable`: the parts of `content` for which zeros stand. */
 export type ReadPart = { readonly content: Buffer<ArrayBuffer>; readonly unreadable: readonly Extent[] }
 
-/** As `readAround`, into a buffer of its own. */
+/** Reads a part of a file into a new buffer, with zeros for what is unreadable or past the end of the file. */
 export async function readAt(file: FileHandle, position: number, length: number): Promise<ReadPart> {
   const content = Buffer.allocUnsafeSlow(length)
   return { content, unreadable: await readAround(file, position, content) }

@@ -26,7 +26,7 @@ const PROGRESS_MS = 1_000
 export const basesIn = (here: Inventory, vm: VmId): ImageId[] =>
   (here.vms.get(vm) ?? []).flatMap((disk) => baseOf(disk) ?? [])
 
-/** @param name Of the VM, for the message. @throws GodwitError QUOTA when `to` lacks the room for what it does not have yet of the disks. */
+/** @param name The VM's name, for the message. @throws GodwitError QUOTA when `to` lacks the room for what it does not have yet of the disks. */
 export async function checkPoolChange(from: Inventory, to: Inventory, vm: VmId, name: string): Promise<void> {
   let neededBytes = await ownFilesBytes(from, vm)
   for (const image of new Set(basesIn(from, vm))) {

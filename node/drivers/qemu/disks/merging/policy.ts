@@ -27,7 +27,7 @@ export function mergeSizesOf(afterMiB = MERGE_AFTER_MIB, stepMiB = MERGE_STEP_MI
 const SMALL_BASE_BYTES = 32 * MIB
 /** A guest writes a few GiB at most in this time. */
 const LOOK_MS = 5_000
-/** Of the base's data: so much a disk at rest may take twice. */
+/** A disk at rest is merged when its overlay has this share of the base's data. */
 const OWN_SHARE = 0.05
 /** The same for a base that other disks use too, and that has to be copied first. */
 const SHARED_SHARE = 0.5
