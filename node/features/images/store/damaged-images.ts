@@ -1,4 +1,4 @@
-/** Which images of this peer contain a chunk that its disk has damaged, and which VMs, recovery points and names that harms. */
+/** Finds the images of this peer that contain a chunk which its disk has damaged, and the VMs, recovery points and names that need them. */
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { DAMAGE_NAMES_MAX } from '../../../../protocols/limits.ts'
@@ -9,6 +9,7 @@ import type { ChunkStore, Damaged, ManifestStore } from '../../../../storage/ima
 import type { Manifest } from '../../../../storage/images/manifest.ts'
 import { imagesWith } from '../../../../storage/images/mark.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
+import { describeOwner, type Owners } from './references.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'damaged'>
@@ -23,8 +24,9 @@ type Users = {
   readonly vms: readonly { readonly id: string; readonly name: string; readonly images: readonly ImageId[] }[]
   /** The points of each VM, the oldest first. */
   readonly points: readonly Point[]
-  /** Everything else that needs an image, for people. */
-  readonly othersOf: (image: ImageId) => readonly string[]
+  readonly owners: Owners
+  /** Returns the name of an image in the site's catalog, or an empty text. */
+  readonly imageName: (image: ImageId) => string
 }
 
 export class DamagedImages {
@@ -39,7 +41,7 @@ export class DamagedImages {
     this.#ports = ports
   }
 
-  /** As of the last `refresh`, like the next two. */
+  /** This count, `images` and `report` are as of the last `refresh`. */
   get chunkCount(): number {
     return this.#damaged.chunks.length
   }
@@ -48,10 +50,11 @@ export class DamagedImages {
     return this.#images
   }
 
-  /** Undefined while nothing needs a damaged image. */
+  /** Returns undefined while nothing needs a damaged image. */
   report(usersOf: () => Users): StoreDamage | undefined {
     if (this.#images.size === 0) return undefined
-    const { othersOf, points, vms } = usersOf()
+    const users = usersOf()
+    const { points, vms } = users
     const isDamaged = (image: ImageId): boolean => this.#images.has(image)
     // The image under a disk keeps the damage until the next merge, but a later point shows that the guest has overwritten it.
     const isOverwritten = (vm: string): boolean => {
@@ -69,7 +72,7 @@ export class DamagedImages {
     const harmedPoints = points
       .filter((point) => imagesOf(contentOf(point.disks, point)).some(isDamaged))
       .toSorted((a, b) => Number(a.snapshot === undefined) - Number(b.snapshot === undefined))
-    const others = [...new Set([...this.#images.keys()].flatMap(othersOf))]
+    const others = [...new Set([...this.#images.keys()].flatMap((image) => otherUsers(image, users)))]
     if (harmedVms.length + harmedPoints.length + others.length === 0) return undefined
     return {
       vms: harmedVms.slice(0, DAMAGE_NAMES_MAX).map(({ name }) => name),
@@ -104,4 +107,15 @@ export class DamagedImages {
     this.#searched = searched
     this.#images = images
   }
+}
+
+/** Describes what needs an image, apart from the recovery points and the VMs of this host. */
+function otherUsers(image: ImageId, { imageName, owners, vms }: Users): string[] {
+  const named = imageName(image)
+  const others = (owners.get(image) ?? []).flatMap((owner) => {
+    if (owner.kind === 'vm')
+      return vms.some(({ name }) => name === owner.name) ? [] : `standby of ${owner.name}`
+    return ['kept', 'volume', 'fleet'].includes(owner.kind) ? describeOwner(owner) : []
+  })
+  return named === '' ? others : [`image ${named}`, ...others]
 }

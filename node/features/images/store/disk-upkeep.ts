@@ -9,7 +9,7 @@ import type { Loop } from '../../../toolkit/loops.ts'
 import type { Retention } from './retention.ts'
 
 type Context = {
-  readonly retention: Pick<Retention, 'isShortOfRoom' | 'makeRoom'>
+  readonly retention: Pick<Retention, 'shortRoom'>
   readonly agreement: Pick<Agreement, 'site'>
   readonly ports: { readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
   readonly vms: Pick<Vms, 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
@@ -46,11 +46,10 @@ export const DISK_MERGES: Loop<Context> = {
   },
 }
 
-/** A merge frees no room for as long as a point or some garbage keeps the data that the guest has overwritten. */
 export const SHORT_ROOM: Loop<Context> = {
   ...ROW,
   name: 'short-room',
-  run: ({ retention }) => (retention.isShortOfRoom() ? retention.makeRoom() : undefined),
+  run: ({ retention: { shortRoom } }) => (shortRoom.isShort() ? shortRoom.makeRoom() : undefined),
 }
 
 export const HELD_BASES: Loop<Context> = {

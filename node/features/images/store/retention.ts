@@ -1,20 +1,21 @@
 /**
  * Decides which images stay on this peer. It combines the parts that do the work: what refers to an image
  * (references.ts, pins.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
- * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts), and their repair (store-maintenance.ts).
+ * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts, short-room.ts), and their repair
+ * (damaged-images.ts, store-maintenance.ts).
  */
 import type { Gateway } from '../../../../migration/torrent/gateway.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Directory } from '../../../../protocols/directory.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
-import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../../protocols/limits.ts'
+import { FRAME_SHARE } from '../../../../protocols/limits.ts'
 import { type Done, failed } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import type { StoreDamage } from '../../../../protocols/telemetry/messages.ts'
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import type { Store } from '../../../../storage/store.ts'
-import { type Routine, Runner, suspend } from '../../../base/routine.ts'
+import { Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
@@ -43,6 +44,7 @@ import {
   type RetentionFacts,
 } from './references.ts'
 import { RemoteCopies } from './remote-copies.ts'
+import { ShortRoom } from './short-room.ts'
 import { allVersions } from './versions.ts'
 import { uniqueName } from '../../../state/peer-names.ts'
 import type { Counters } from '../../../observation/counters.ts'
@@ -76,7 +78,7 @@ type Sources = {
   readonly vms: Pick<Vms, 'grants' | 'isSettled'>
   readonly sparePoints: SparePoints
   readonly pointUsers: PointUsers
-  /** The same points, for people. */
+  /** Describes the recovery points that have an image. */
   readonly pointsWith: (image: ImageId) => readonly string[]
   /** All points that this peer holds; those of each VM in their order. */
   readonly points: () => readonly Point[]
@@ -84,9 +86,6 @@ type Sources = {
   readonly outgrown: (vm: VmId) => readonly ImageId[]
   readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
 }
-
-/** A guest that a full disk has paused needs some MiB to go on, also on a file system whose reserve is smaller than that. */
-const SHORT_BYTES = 32 * 1024 ** 2
 
 export class Retention {
   readonly pins: Pins
@@ -96,6 +95,7 @@ export class Retention {
   readonly pruning: Pruning
   readonly keptCopies: KeptCopies
   readonly quota: StorageQuota
+  readonly shortRoom: ShortRoom
   readonly damage: DamagedImages
   readonly maintenance: StoreMaintenance
   readonly #sources: () => Sources
@@ -103,7 +103,7 @@ export class Retention {
   readonly #owners: (() => readonly Reference[])[] = []
   /** One for each job that uses an image. */
   readonly #uses = new Set<readonly ImageId[]>()
-  /** Discarded while references were unknown: at most one entry for each manifest. */
+  /** Images that were discarded while references were unknown, or while a job used them. It has at most one entry for each manifest. */
   readonly #toDiscard = new Set<ImageId>()
 
   /** @param sources Called only after all parts of the peer exist. */
@@ -115,13 +115,10 @@ export class Retention {
     this.remoteCopies = new RemoteCopies(ports, rpc)
     this.garbage = new GarbageCollection(ports)
     const { garbage, remoteCopies } = this
-    this.pruning = new Pruning({
-      ...ports,
-      facts: this.#facts,
-      remoteCopies,
-      garbage,
-      points: () => sources().sparePoints,
-    })
+    const tidy = (): void => this.discard([])
+    const deleting = { ...ports, facts: this.#facts, garbage, points: () => sources().sparePoints }
+    this.pruning = new Pruning({ ...deleting, remoteCopies })
+    this.shortRoom = new ShortRoom({ ...deleting, tidy })
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } =>
       ports.host.storeDisk?.() ?? ports.host.disk()
@@ -135,7 +132,7 @@ export class Retention {
       ...(this.references().get(image) ?? []).filter(({ kind }) => kind !== 'point').map(describeOwner),
     ]
     this.damage = new DamagedImages({ ...ports, imageDamaged })
-    const upkeep = { ...ports, damage: this.damage, usersOf, tidy: () => this.discard([]) }
+    const upkeep = { ...ports, damage: this.damage, usersOf, tidy }
     this.maintenance = new StoreMaintenance(upkeep, garbage, this.guard(ports.downloads.pull), ports.counts)
     ports.disks.upkeep?.follow({
       mark: (done) => garbage.mark(undefined, done),
@@ -145,60 +142,20 @@ export class Retention {
     })
   }
 
-  #imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner {
-    const { agreement, imagesOfVms } = this.#sources()
-    const named = allVersions(agreement.site.state.images).map(({ image }) => image)
-    const ofNoVm = this.#allReferences().filter(({ kind }) => ['pin', 'fleet', 'volume'].includes(kind))
-    const others = [
-      ...imagesOfVms((vm) => !isOwn(vm)),
-      ...named,
-      ...ofNoVm.flatMap(({ images = [] }) => images),
-    ]
-    return { own: [...imagesOfVms(isOwn)], others }
-  }
-
   /** Damage that was found before this start is reported at once. After a failure the next turn of the maintenance finds it. */
   start(): void {
     new Runner(this.#ports.clock).run(this.damage.refresh(), () => {})
   }
 
-  /** What needs chunks that the disk has damaged. */
+  /** Tells which VMs, points and names need chunks that the disk has damaged. */
   damageReport(): StoreDamage | undefined {
     return this.damage.report(() => {
-      const [{ points, vms }, references] = [this.#sources(), this.references()]
+      const { points, vms } = this.#sources()
       const own = vms
         .grants()
         .map(({ name, vm }) => ({ id: vm, name, images: this.#ports.disks.neededImages(vm) }))
-      const othersOf = (image: ImageId): string[] => {
-        const named = this.#facts.imageName(image)
-        const owners = (references.get(image) ?? []).flatMap((owner) => {
-          if (owner.kind === 'vm')
-            return own.some(({ name }) => name === owner.name) ? [] : `standby of ${owner.name}`
-          return owner.kind === 'kept' || owner.kind === 'volume' || owner.kind === 'fleet'
-            ? describeOwner(owner)
-            : []
-        })
-        return named === '' ? owners : [`image ${named}`, ...owners]
-      }
-      return { vms: own, points: points(), othersOf }
+      return { vms: own, points: points(), owners: this.references(), imageName: this.#facts.imageName }
     })
-  }
-
-  /** Whether a file system with disks or chunks has little more than its reserve left. */
-  isShortOfRoom(): boolean {
-    const { disks, host } = this.#ports
-    const pools = disks.pools?.().filter(({ away }) => away === undefined) ?? []
-    const isShort = ({ freeBytes, totalBytes }: { freeBytes: number; totalBytes: number }): boolean =>
-      totalBytes > 0 && freeBytes < totalBytes * DISK_RESERVE_SHARE + SHORT_BYTES
-    return [host.disk(), ...pools].some(isShort)
-  }
-
-  /** Deletes automatic points, and frees garbage without waiting for the next collection in the background. */
-  *makeRoom(): Routine {
-    if (this.#whyUnknown() === undefined) yield* this.#sources().sparePoints.deleteSpare(false)
-    if (!this.garbage.hasGarbage) return
-    this.garbage.hasGarbage = false
-    yield* suspend((resume) => this.garbage.freeSpace(resume))
   }
 
   use(...images: ImageId[]): Use {
@@ -208,21 +165,24 @@ export class Retention {
   }
 
   /**
-   * Deletes images that nothing refers to, and soon their chunks. Others stay: `image prune` deletes them later. While references
-   * are unknown the images wait for the next call.
+   * Deletes images that nothing refers to, and soon their chunks. Others stay: `image prune` deletes them later. An image waits
+   * for the next call while references are unknown, or while only a job uses it.
    */
   discard(images: readonly ImageId[]): void {
     for (const image of images) if (this.#ports.manifests.has(image)) this.#toDiscard.add(image)
     const facts = this.#facts
     if (this.#toDiscard.size === 0 || facts.whyUnknown() !== undefined) return
     const [references, surviving] = [facts.references(), facts.mustSurvive()]
-    for (const image of this.#toDiscard)
-      if (!references.has(image) && !surviving.has(image))
-        deleteImage(this.#ports, image, () => {
-          this.held.forget(image)
-          this.garbage.hasGarbage = true
-        })
-    this.#toDiscard.clear()
+    for (const image of this.#toDiscard) {
+      const owners = references.get(image)
+      if (owners?.every(({ kind }) => kind === 'use') === true) continue
+      this.#toDiscard.delete(image)
+      if (owners !== undefined || surviving.has(image)) continue
+      deleteImage(this.#ports, image, () => {
+        this.held.forget(image)
+        this.garbage.hasGarbage = true
+      })
+    }
   }
 
   /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
@@ -271,10 +231,26 @@ export class Retention {
     return ownersByImage(this.#allReferences(), this.#sources().pointUsers)
   }
 
+  #imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner {
+    const { imagesOfVms } = this.#sources()
+    const ofNoVm = this.#allReferences().filter(({ kind }) => ['pin', 'fleet', 'volume'].includes(kind))
+    const others = [
+      ...imagesOfVms((vm) => !isOwn(vm)),
+      ...this.#namedImages(),
+      ...ofNoVm.flatMap(({ images = [] }) => images),
+    ]
+    return { own: [...imagesOfVms(isOwn)], others }
+  }
+
+  /** The images that have a name in the site's catalog. */
+  #namedImages(): ImageId[] {
+    return allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
+  }
+
   /** Images that this peer holds only for recovery points, and that have no name. */
   pointImages(): ReturnType<typeof pointImages> {
-    const named = allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
-    return pointImages([...this.#allReferences(), { kind: 'pin', images: named }], this.#sources().pointUsers)
+    const named: Reference = { kind: 'pin', images: this.#namedImages() }
+    return pointImages([...this.#allReferences(), named], this.#sources().pointUsers)
   }
 
   #allReferences(): Reference[] {

@@ -2,6 +2,7 @@
 import { join } from 'node:path'
 import { failureOf } from '../../../../../protocols/errors.ts'
 import type { VmId } from '../../../../../protocols/ids.ts'
+import type { Orphan } from '../../../../../storage/files/in-place/held-files.ts'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
 import { baseName, baseOf } from '../files/layers.ts'
@@ -37,7 +38,8 @@ export class Background {
   }
 
   async holdBases(): Promise<void> {
-    await this.#noticeChanges()
+    const orphans = await this.#folders.main.stores.chunks.files.orphans()
+    await this.#noticeChanges(orphans)
     await this.#inEach(async (here) => {
       for (const { disks, folder } of here.held.isInPlace ? here.allSets() : [])
         for (const [slot, disk] of disks().slice().entries()) {
@@ -48,16 +50,15 @@ export class Background {
         }
     })
     // The bases come first, so that chunks move from an orphan into a base, and need not be copied.
-    await this.#inEach((here) => here.held.freeOrphans())
+    await this.#inEach((here) => here.held.freeOrphans(orphans))
   }
 
   /**
    * When a pool goes or comes, or the store is left with a file that no disk has, any base of this host may have the chunks that were held
    * there. A folder that was copied without its hard links also shows by such files.
    */
-  async #noticeChanges(): Promise<void> {
+  async #noticeChanges(orphans: readonly Orphan[]): Promise<void> {
     const folders = this.#folders
-    const orphans = await folders.main.stores.chunks.files.orphans()
     const seen = [
       ...folders.present().map(({ folder }) => folder),
       ...orphans.flatMap(({ number, under }) => (under === undefined ? number : [])),

@@ -97,8 +97,8 @@ export class HeldBases {
    * Gives back the room of files that no disk has any more. Whoever deletes such a file may crash before it has collected garbage, and a
    * guest may keep the file open for a while.
    */
-  async freeOrphans(): Promise<void> {
-    const orphans = (await this.stores.chunks.files.orphans()).filter(({ folder }) => folder === this.folder)
+  async freeOrphans(ofAllFolders: readonly Orphan[]): Promise<void> {
+    const orphans = ofAllFolders.filter(({ folder }) => folder === this.folder)
     const isDue = performance.now() >= this.#orphans.dueMs
     // A base stays an orphan for as long as points need it. An overlay is always emptied.
     const isOpen = ({ number, under }: Orphan): boolean =>

@@ -1,0 +1,52 @@
+/**
+ * Frees what can be freed on a host whose disk is nearly full. A merge gives no room back for as long as an automatic point or some
+ * garbage keeps the data that the guest has overwritten, and a guest that the full disk has paused waits for that room.
+ */
+import { DISK_RESERVE_SHARE } from '../../../../protocols/limits.ts'
+import { type Routine, suspend } from '../../../base/routine.ts'
+import type { Disks } from '../../../drivers/disks.ts'
+import type { HostFacts } from '../../../observation/history/host-facts.ts'
+import type { GarbageCollection } from './garbage-collection.ts'
+import type { SparePoints } from './pruning.ts'
+import type { RetentionFacts } from './references.ts'
+
+type Ports = {
+  readonly disks: Pick<Disks, 'pools'>
+  readonly host: Pick<HostFacts, 'disk'>
+  readonly facts: Pick<RetentionFacts, 'whyUnknown'>
+  readonly garbage: GarbageCollection
+  readonly points: () => SparePoints
+  /** Deletes the discarded images that could not be deleted at once. */
+  readonly tidy: () => void
+}
+
+/** A guest that a full disk has paused needs some MiB to go on, also on a file system whose reserve is smaller than that. */
+const SHORT_BYTES = 32 * 1024 ** 2
+
+export class ShortRoom {
+  readonly #ports: Ports
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+  }
+
+  /** Whether a file system with disks or chunks has little more than its reserve left. */
+  isShort(): boolean {
+    const { disks, host } = this.#ports
+    const pools = disks.pools?.().filter(({ away }) => away === undefined) ?? []
+    return [host.disk(), ...pools].some(
+      ({ freeBytes, totalBytes }) =>
+        totalBytes > 0 && freeBytes < totalBytes * DISK_RESERVE_SHARE + SHORT_BYTES,
+    )
+  }
+
+  /** Deletes automatic points, and frees garbage without waiting for the next collection in the background. */
+  *makeRoom(): Routine {
+    const { facts, garbage, points, tidy } = this.#ports
+    tidy()
+    if (facts.whyUnknown() === undefined) yield* points().deleteSpare(false)
+    if (!garbage.hasGarbage) return
+    garbage.hasGarbage = false
+    yield* suspend((resume) => garbage.freeSpace(resume))
+  }
+}
