@@ -70,7 +70,7 @@ export const CONFIRM_COPY_WAIT_MS = 10_000
 /** How long an answer is relied on; a disk may fail later. */
 export const CONFIRM_COPY_MS = 300_000
 assert(CONFIRM_COPY_WAIT_MS * 4 <= CONFIRM_COPY_MS)
-/** Of the VMs, of the points and of the other users that a host's report of damage names. */
+/** A host's report of damage names at most this many VMs, as many points, and as many other users. */
 export const DAMAGE_NAMES_MAX = 8
 /** Before a damaged image is requested again that no peer could repair. */
 export const REPAIR_RETRY_MS = 600_000

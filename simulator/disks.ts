@@ -58,7 +58,7 @@ export type Disk = {
   readonly renewal?: string | undefined
   /** The image that it had at its last merge. It needs that one, and no longer `base`. */
   merged?: ImageId
-  /** When a merge last looked at it. */
+  /** When a merge last looked at this disk. */
   mergedMs?: number
 }
 

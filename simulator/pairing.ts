@@ -53,7 +53,7 @@ export class SimPairing {
   isAsleep = false
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
-  /** How many of those had been merged. */
+  /** How many of the promoted copies had been merged. */
   promotedAfterMerge = 0
   readonly #world: World
   readonly #host: Host

@@ -58,7 +58,7 @@ export type Disks<Handle = unknown> = {
     images: readonly ImageData[],
     done: Done<void>,
   ) => void
-  /** QUOTA when the disks that this host has of the VM, as they are now, do not fit into that pool. */
+  /** Fails with QUOTA when the disks that this host has of the VM, as they are now, do not fit into that pool. */
   readonly checkPoolChange?: (vm: VmId, name: string, pool: string | undefined, done: Done<void>) => void
   readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
   /** Whether the VM has disks on this host; kept copies do not count. */
@@ -130,7 +130,7 @@ export type PoolState = {
   /** Also of kept copies and synchronous copies. */
   readonly hasDisks: boolean
   readonly hasChunks: boolean
-  /** It lies on the file system of the pool `with`, whose capacity it uses. `mark`: the file that says so is meant, until that exists. */
+  /** This pool lies on the file system of the pool `with`, and uses its capacity. `mark` is the file that an operator has yet to make to confirm that. */
   readonly shares?: { readonly with: string; readonly mark: string }
   /** `why` follows its name: `is missing`. `link` is what an operator deletes to give it up. */
   readonly away?: { readonly why: string; readonly link: string }

@@ -18,7 +18,7 @@ type Container = NonNullable<VmSpec['container']>
 type Mount = NonNullable<Container['mounts']>[number]
 
 const SPEC: Table<VmSpec> = {
-  // These describe the guest's own machine.
+  // These keys describe the guest's own machine.
   version: 'kept',
   name: 'kept',
   machine: 'kept',
@@ -43,15 +43,15 @@ const SPEC: Table<VmSpec> = {
   sidecars: (all) =>
     Object.fromEntries(Object.entries(all).map(([name, sidecar]) => [name, filtered(sidecar, CONTAINER)])),
 
-  // These say where its data may be, and whose quota it uses. They open nothing to the guest.
+  // These keys say where the clone's data may be, and whose quota it uses. They open nothing to the guest.
   project: 'kept',
   pool: 'kept',
   labels: 'kept',
   policy: 'kept',
-  // It serves nobody, so it is no member of a group.
+  // The clone serves nobody, so it is no member of a group.
   placement: ({ require }) => require && { require },
 
-  // These would lead to something of the host or the site: bridges, networks and ports, devices, secrets, workloads, other VMs.
+  // These keys would lead to something of the host or the site: bridges, networks and ports, devices, secrets, workloads, other VMs.
   nics: () => [],
   tags: 'dropped',
   services: 'dropped',

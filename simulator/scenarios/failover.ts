@@ -40,7 +40,7 @@ const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
 /** Less than a guest needs for a count. */
 const COUNT_MS = 50
 const LOOK_MS = 500
-/** For a host to find that it has all images. */
+/** A host may take this long to find that it has all images. */
 const FETCH_MS_MAX = 1_000
 /** For how long a forced command may be on its way. */
 const FORCE_MS = 5_000

@@ -20,7 +20,7 @@ export type NbdExport = {
   /**
    * Fills `into` with the disk's content from `position` on. The caller must not use the buffer meanwhile.
    *
-   * @param isUnfragmented Only for QEMU, which then sends holes as data. It answers a bad sector with an error then, and otherwise hangs up.
+   * @param isUnfragmented Set it only for QEMU. With it QEMU sends holes as data, and answers a bad sector with an error instead of hanging up.
    */
   read(position: number, into: Uint8Array, isUnfragmented?: boolean): Promise<void>
   /** Writes `content` from `position` on, without an order among writes that are not awaited. It is on disk after `flush`. */

@@ -88,7 +88,7 @@ export const CHUNK = {
   ERROR_OFFSET: 0x8002,
 } as const
 
-/** Flag of a READ: the answer is to be one chunk. */
+/** This flag of a READ asks for an answer in one chunk. */
 export const DONT_FRAGMENT = 4
 /** Flag of `base:allocation`: the range reads as zeros. */
 export const STATE_ZERO = 2

@@ -1,4 +1,4 @@
-/** What `vm export` and `image export` share of `--skip-damaged`. */
+/** The flag `--skip-damaged` and its report, which `vm export` and `image export` share. */
 import type { SkippedPart } from '../../rpc/skipped-parts.ts'
 import type { Session } from '../session.ts'
 
@@ -7,14 +7,14 @@ export const SKIP_DAMAGED = {
   summary: 'write zeros for blocks that are damaged and that no peer has, list them, and exit with 7',
 } as const
 
-/** The command has done only a part of its work. */
+/** This exit status says that the command has done only a part of its work. */
 export const EXIT_PARTIAL = 7
 
 /** An older peer does not know the parameter, so it is sent only when it is wanted. */
 export const skipParams = (session: Session): { skipDamaged?: true } =>
   session.has('skipDamaged') ? { skipDamaged: true } : {}
 
-/** Also with --quiet. */
+/** The list is also printed with --quiet. */
 export function warnOfSkipped(
   session: Session,
   parts: readonly (SkippedPart & { readonly disk?: number })[],

@@ -33,7 +33,7 @@ const READ_TURN_MS = 24 * 3_600_000
 const recordSchema = z.object({
   totalBytes: z.number(),
   contents: z.array(z.string()),
-  /** The pool on whose file system it lies, or empty. Absent in the records of version 0.2.0, like the next. */
+  /** The other pool on whose file system this pool lies, or an empty text. Records of version 0.2.0 lack this field and the next. */
   sharesWith: z.string().optional(),
   hasChunks: z.boolean().optional(),
 })
@@ -92,7 +92,7 @@ type Terms = {
   readonly capacity: number | undefined
   /** By the configuration. */
   readonly isNamed: boolean
-  /** Shared by all pools: the file system of each at its last look. The first pool on a file system counts its room. */
+  /** All pools share this table. It has the file system of each pool at its last look. The first pool on a file system counts its room. */
   readonly fileSystems: Map<string, string | undefined>
 }
 
@@ -112,9 +112,9 @@ export class Pool implements Mount {
   #looking: Promise<void> | undefined
   #isMeasuring = false
   #hasChunks = false
-  /** As it was when this peer started. */
+  /** The pool's record as it was when this peer started. */
   readonly #atStart: PoolRecord | undefined
-  /** Whether an operator has said that it may share a file system. */
+  /** Whether an operator has said that this pool may share a file system. */
   #mayShare = false
   #hasLooked = false
   /** Reads its disks. Others take it for away until then. */
@@ -214,7 +214,7 @@ export class Pool implements Mount {
     const vms = this.contents.flatMap((path) => /^vms\/(.+)/.exec(path)?.[1] ?? [])
     const away = this.isAway && { away: { why: this.#fault ?? 'is being read', link } }
     const other = this.#sharesWith()
-    // An operator who has also given it a capacity has divided the file system.
+    // An operator who has also given the pool a capacity has divided the file system.
     const isCounted = other === '' || (this.#mayShare && this.#terms.capacity !== undefined)
     const shares = !isCounted && { shares: { with: other, mark: this.#mayShare ? '' : `${link}.shared` } }
     const used = { vms, hasDisks: this.contents.length > 0, hasChunks: this.#hasChunks }
@@ -229,7 +229,7 @@ export class Pool implements Mount {
     }
   }
 
-  /** The name of the pool that counts the room of its file system; empty if it does so itself. */
+  /** The name of the pool that counts the room of this pool's file system. It is empty if this pool counts that room itself. */
   #sharesWith(): string {
     const { fileSystems, isNamed, name } = this.#terms
     const own = fileSystems.get(name)
@@ -326,7 +326,7 @@ export class Pool implements Mount {
     this.#hasLooked = true
   }
 
-  /** Whether it lay on the file system of another pool, and a different one is now mounted over its folder. */
+  /** Whether this pool was on the file system of another pool, and a different file system is now mounted over its folder. */
   async #isCovered(): Promise<boolean> {
     const before = this.#terms.fileSystems.get(this.#sharesWith())
     if (before === undefined) return false

@@ -6,7 +6,7 @@ import { qemuFailure } from '../common/failures.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { whyNoContainers } from './needs.ts'
 
-/** @param folders Those that the host's configuration names. */
+/** @param folders The folders that the host's configuration offers to containers. */
 export async function checkStart(spec: VmSpec, folders: Readonly<Record<string, string>>): Promise<void> {
   const { name } = spec
   const lack = whyNoContainers(spec.nics)

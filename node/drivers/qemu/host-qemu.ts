@@ -86,7 +86,7 @@ export class HostQemu {
     await Promise.race([known, idle(OPENING_MS)])
   }
 
-  /** For the check of a start, which waits for a probe only if the last one has failed. Undefined while the first probe runs. */
+  /** Returns the probe for the check of a start, or undefined while the first probe runs. It waits for a new probe only if the last one has failed. */
   async forCheck(): Promise<Probed | undefined> {
     if (this.isAutomatic && this.accelerator === 'none') await this.#probe()
     return this.#probed

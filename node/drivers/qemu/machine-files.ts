@@ -10,7 +10,7 @@ import { qemuFailure } from '../common/failures.ts'
 import { checkTpm, readFlash, TPM_FOLDER } from './firmware-files.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
-/** The host has passed start-check.ts. */
+/** Call it only after the host has passed the check in start-check.ts. */
 export async function createMachineFiles(folder: MachineFolder, machine: QemuMachine): Promise<MachinePaths> {
   const { vm, spec, disks } = machine
   const home = disks[0] === undefined ? folder.path : dirname(disks[0].path)

@@ -28,7 +28,7 @@ const ANSWER_MS = 1_000
 /** User data that is left after this is deleted at the peer's next start. */
 const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
-/** Between two looks at inputs that were complete. */
+/** The pause before inputs that were complete are checked again. */
 const RECHECK_MS = 5_000
 
 /** `of` names what is fetched. `outcome` is that of the last attempt. */
@@ -112,7 +112,7 @@ function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): 
   return supply
 }
 
-/** Storing it makes this host a recipient of its secrets. The last step proves that, with the call that a start makes. */
+/** Storing the user data makes this host a recipient of its secrets. The last step proves that, with the call that a start makes. */
 function* supplyUserData(context: Context, vm: SiteVm, supply: Supply): Routine {
   const { ports, secrets } = context
   const read = (): Routine<string | undefined> => waitFor((done) => ports.userData.get(vm.id, done))

@@ -32,7 +32,7 @@ export const progressOf =
 export function* exportImage(peer: Peer, job: Job, terms: Export): Routine<JobResult> {
   const { damage } = peer.retention
   const { image, skipDamaged, what } = terms
-  // A chunk that was missing a moment ago may be rebuilt by this.
+  // The refresh reads damaged places again, which may bring back a chunk that was missing a moment ago.
   yield* attempt(damage.refresh())
   const written = yield* attempt(skipDamaged ? writeSkipping(peer, job, terms) : write(peer, job, terms))
   if (written.ok && !skipDamaged) return written.value

@@ -26,7 +26,7 @@ export type ChunkIndex = {
   readonly checkpoint: Position
   /** The damaged chunks at the time when the index was opened. */
   readonly damage: ReadonlyMap<ChunkId, Damage>
-  /** Synced. Undefined takes the chunk off the list. */
+  /** The write is synced. An undefined entry takes the chunk off the list. */
   saveDamage(id: ChunkId, damage: Damage | undefined): Promise<void>
   get(id: ChunkId): Promise<Place | undefined>
   /** The place of each chunk, in the order of `ids`. */
@@ -55,7 +55,7 @@ const CHECKPOINT_KEY = Buffer.from('checkpoint')
 const SCRUBBED_KEY = Buffer.from('scrubbed')
 const OWN_KEYS = 3
 const KEY_BYTES = 32
-/** Precedes the id of a damaged chunk. These keys sort after all chunks, so the pages of earlier versions stay complete. */
+/** This prefix precedes the id of a damaged chunk. These keys sort after all chunks, so the pages of earlier versions stay complete. */
 const DAMAGE_PREFIX = Buffer.alloc(KEY_BYTES, 0xff)
 const PLACE_BYTES = 16
 /** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */

@@ -47,7 +47,7 @@ export type Located = {
 }
 
 export type Holding = {
-  /** Absent on a host without pools. */
+  /** A host without pools has no claims. */
   readonly claims: Claims | undefined
   /** Whether the chunks in a file stay there. Absent for a base that is still empty, into which all chunks are written. */
   readonly isKept?: (file: number) => boolean

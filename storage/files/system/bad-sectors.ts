@@ -7,7 +7,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { BLOCK_BYTES } from '../../images/fingerprint.ts'
 import type { Extent, Read } from '../../images/image-reader.ts'
 
-/** Node has it, and TypeScript declares it only together with the DOM. */
+/** Node has WebAssembly, but TypeScript declares it only together with the DOM. */
 declare const WebAssembly: {
   readonly Memory: new (pages: { initial: number; maximum: number }) => { readonly buffer: ArrayBuffer }
 }
@@ -38,7 +38,7 @@ export async function readAround(file: FileHandle, position: number, into: Uint8
   return unreadable
 }
 
-/** As `readAround`, for any source. A read that fails for a bad sector is repeated one block at a time. */
+/** Does what `readAround` does, for any source. A read that fails for a bad sector is repeated one block at a time. */
 export async function readByBlocks(
   read: Read,
   position: number,

@@ -8,10 +8,10 @@ import { specOf } from '../../../vm/stored-spec.ts'
 import { readBytes } from '../../points/host/attachments.ts'
 import type { Context } from '../context.ts'
 
-/** For one chunk from a holder that has just answered. */
+/** The time allowed for downloading one chunk from a holder that has just answered. */
 const READ_MS = 5_000
 
-/** Undefined also if the user data cannot be read now: the recovery then reports that itself. */
+/** The result is also undefined if the user data cannot be read now, because the recovery then reports that itself. */
 export function* whySealed(
   context: Context,
   point: Point,
@@ -19,7 +19,7 @@ export function* whySealed(
 ): Routine<string | undefined> {
   const opened = yield* within(READ_MS, attempt(open(context, point, holders)))
   const failure = opened?.ok === false ? opened.failure : undefined
-  // This peer need not be the host that gets the VM, so it does not count that it is no recipient.
+  // Another host may get the VM, so it is no obstacle that this peer cannot open the secrets.
   return failure?.code === 'SEALED' && failure.why !== 'hosts' ? describeFailure(failure) : undefined
 }
 

@@ -78,7 +78,7 @@ export class StoreMaintenance {
   readonly #pull: Pull
   readonly #counts: Counters
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
-  /** Number of damaged chunks at the last turn. */
+  /** The number of damaged chunks at the last turn. */
   #damagedChunks = 0
   #collectAtMs: number
   /** The earliest time to collect what deleted images have left. */

@@ -34,11 +34,11 @@ import { type MergeSizes, mergeSizesOf } from './policy.ts'
 const BATCH_CHUNKS = 1_024
 /** Chunks that are written before the room is looked at again. */
 const GROUP_CHUNKS = 64
-/** After this a base is looked at again whose damage no chunk could mend: the store may have fetched it meanwhile. */
+/** A base whose damage no chunk could mend is checked again after this time, because the store may have fetched the chunk meanwhile. */
 const DAMAGED_MS = 60_000
-/** The same for any base: a merge of another disk may have turned chunks that both had into frames. */
+/** Every base is checked again after this time, because a merge of another disk may have turned chunks that both had into frames. */
 const SOUND_MS = 24 * 3_600_000
-/** After this an overlay that a collection could not empty is tried again. */
+/** An overlay that a collection could not empty is tried again after this time. */
 const ORPHANS_MS = 60_000
 
 export class HeldBases {
@@ -46,7 +46,7 @@ export class HeldBases {
   readonly folder: string
   readonly sizes: MergeSizes
   #access: StoreAccess | undefined
-  /** On a host with pools: the images that this folder's VMs and their points need, and those that everything else needs. */
+  /** It is set on a host with pools. It returns the images that this folder's VMs and their points need, and those that everything else needs. */
   imagesByOwner: ((access: StoreAccess) => ImagesByOwner) | undefined
   /** The orphans that were left by the last collection for which this folder asked, and when it asks again because of them. */
   #orphans = { numbers: new Set<number>(), dueMs: 0 }
@@ -82,7 +82,7 @@ export class HeldBases {
 
   readonly mark = (): Promise<ChunkNames> => toPromise((done) => this.#access?.mark(done))
 
-  /** Which chunks may be held in this folder; undefined if any may. It reads the manifests of all images that are in use. */
+  /** Tells which chunks may be held in this folder, or returns undefined if any chunk may. It reads the manifests of all images that are in use. */
   async claims(): Promise<Claims | undefined> {
     const images = this.#access && this.imagesByOwner?.(this.#access)
     if (images === undefined) return undefined

@@ -113,7 +113,7 @@ export class Merge {
     return { coveredBytes, baseBytes: dataBytesOf(base), isShared, spareBytes: await spareBytes(folder) }
   }
 
-  /** As in policy.ts. Reads the overlay's tables. @throws GodwitError UNSUPPORTED for one that cannot be merged. */
+  /** Reads the overlay's tables to count `coveredBytes` of policy.ts. @throws GodwitError UNSUPPORTED for one that cannot be merged. */
   async coveredBytes(path: string): Promise<number> {
     const base = await this.#baseImage()
     await using overlay = await OverlayFile.open(path)
@@ -146,7 +146,7 @@ export class Merge {
   async #freeze(writer: Writer | undefined): Promise<void> {
     const { folder, name, slot } = this.#disk
     const disk = this.#disk.read()
-    // They have the last whole content of a copy that catches up.
+    // QEMU's internal snapshots keep the last whole content of a copy that catches up.
     if (await hasSnapshots(diskPath(folder, slot)))
       throw new GodwitError({ code: 'BUSY', vm: name, by: 'a catch-up' })
     // A base that a process serves goes right under the top overlay.

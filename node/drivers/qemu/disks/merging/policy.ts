@@ -29,7 +29,7 @@ const SMALL_BASE_BYTES = 32 * MIB
 const LOOK_MS = 5_000
 /** A disk at rest is merged when its overlay has this share of the base's data. */
 const OWN_SHARE = 0.05
-/** The same for a base that other disks use too, and that has to be copied first. */
+/** The share is larger for a base that other disks use too, because that base has to be copied first. */
 const SHARED_SHARE = 0.5
 /** A guest that keeps writing gets this many times as much, because it often writes the same blocks again. */
 const BUSY_FACTOR = 4
@@ -44,7 +44,7 @@ export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB
 const RESERVE_BYTES_MIN = 4 * WORKING_BYTES
 /** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
 const RECORDS_PER_DISK_BYTE = 1 / 512
-/** The same for the bytes of an overlay, in which a chunk that has changed takes at least 4 KiB. */
+/** A chunk that has changed takes at least 4 KiB of the overlay, so the size of the overlay also bounds those records. */
 const RECORDS_PER_OVERLAY_BYTE = 1 / 8
 
 export type Facts = {

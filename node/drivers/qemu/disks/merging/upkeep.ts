@@ -33,7 +33,7 @@ export type DiskSet = {
   readonly withWriter: (work: (writer: Writer | undefined) => Promise<void>) => Promise<void>
 }
 
-/** Of a top overlay. `coveredBytes` is as of `readAt`, its time of change. */
+/** What the last look found of a top overlay. `coveredBytes` was counted when the file's time of change was `readAt`. */
 type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
 
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
@@ -91,7 +91,7 @@ export class DiskUpkeep {
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
-      // Without it the capture stores frames, or says why it cannot.
+      // If the seal fails, the capture stores frames, or says why it cannot.
       const sealed = this.#sealForCapture(set, slot).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
@@ -120,7 +120,7 @@ export class DiskUpkeep {
   /**
    * Merges the overlay that needs it most.
    *
-   * @param leaving Those that are merged only if room is short.
+   * @param leaving The names of the disks that are merged only if room is short.
    * @returns Whether there was one.
    */
   async mergeNext(sets: readonly DiskSet[], leaving: ReadonlySet<string>): Promise<boolean> {
