@@ -89,6 +89,8 @@ export class Guest {
   #isInTransit = false
   /** For commands that change the state or the record. */
   readonly #inTurn = turns()
+  /** QEMU reports a change only once, so a state that could not be read then is read again at the next check. */
+  #isStateUnread = false
   #triedAt = -Infinity
   /** Its QEMU did not answer when this process found it. */
   #isUnreleased = false
@@ -123,6 +125,7 @@ export class Guest {
       check: async () => {
         if (this.#isUnreleased) await this.release().catch(() => {})
         if (this.#qmp !== undefined) void this.link.find()
+        if (this.#isStateUnread) await this.#refresh()
         await this.#resumeFullDisk().catch(() => {})
         await this.#switchToFiles().catch(() => {})
       },
@@ -312,8 +315,10 @@ export class Guest {
     if (this.process.fence.isFrozen && this.#state.state !== 'held')
       return { state: 'paused', paused: 'fenced' }
     if (this.process.fence.isFrozen) return this.#state
-    if (this.#qmp === undefined || this.#isInTransit || this.#isInSnapshot) return this.#state
-    const state = (await this.#askState(this.#qmp)) ?? this.#state
+    const isHidden = this.#isInTransit || this.#isInSnapshot
+    const state = this.#qmp === undefined || isHidden ? undefined : await this.#askState(this.#qmp)
+    this.#isStateUnread = state === undefined
+    if (state === undefined) return this.#state
     if (!this.#isLeaving || state.state !== 'held') return state
     // The guest is the source's until the transfer has ended.
     return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }

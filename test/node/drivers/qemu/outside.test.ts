@@ -1,6 +1,7 @@
 /** What happens to a guest without its user or its peer: signals from the host, and a full disk. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { Socket } from 'node:net'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
@@ -60,6 +61,31 @@ test('a guest that SIGTERM ends has not shut down, whether its peer saw it or no
   await countedTo(after.hypervisor, vm, 1)
   await toPromise<void>((done) => after.hypervisor.powerOff(vm, 10_000, done))
   t.like(after.events.slice(1), [{ vm, why: 'shutdown' }], 'the signal of an earlier start does not count')
+})
+
+test.serial('a pause is reported although QEMU did not answer the first question about it', async (t) => {
+  const folder = await folderOf(t)
+  const vm = ids(++vms)
+  const disk = { path: join(folder, 'disk.raw'), format: 'raw' } as const
+  await buildGuestImage(disk.path, { bytes: 4 * MIB, randomBytes: 0, seed: 1 })
+  const write = Reflect.get(Socket.prototype, 'write') as (this: Socket, ...args: unknown[]) => boolean
+  const monitors: Socket[] = []
+  let toDrop = 0
+  Socket.prototype.write = function (this: Socket, ...args: unknown[]) {
+    if (!String(args[0]).includes('query-status')) return write.apply(this, args)
+    monitors.push(this)
+    return toDrop-- > 0 || write.apply(this, args)
+  }
+  t.teardown(() => void Reflect.deleteProperty(Socket.prototype, 'write'))
+  const host = await open(t, join(folder, 'machines'), vm)
+  await started(host, vm, disk)
+  await countedTo(host.hypervisor, vm, 1)
+
+  toDrop = 1
+  monitors.at(-1)?.write('{"execute":"stop"}\n')
+  await realUntil(() => host.events.length > 0, 20_000)
+  t.like(host.events, [{ kind: 'changed', machine: { state: 'paused' } }])
+  t.true(toDrop < 0)
 })
 
 const place = join('/tmp', `godwit-small-disk-${process.pid}`)
