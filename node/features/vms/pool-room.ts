@@ -8,10 +8,15 @@ import type { Context } from './context.ts'
 /** An operator waits for the host's answer. */
 const ANSWER_MS = 10_000
 
-/** Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. */
+/**
+ * Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. A pool that is
+ * away is no reason to refuse, because the VM then starts in its present pool.
+ */
 export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: string | undefined): Routine {
   const { checkPoolChange } = ports.drivers.disks
-  if (checkPoolChange !== undefined) yield* waitFor((done) => checkPoolChange(id, name, pool, done))
+  if (checkPoolChange === undefined) return
+  const checked = yield* attempt(waitFor((done) => checkPoolChange(id, name, pool, done)))
+  if (!checked.ok && checked.failure.code === 'QUOTA') refuse(checked.failure)
 }
 
 /** A host that does not answer, or has an older version, is not a reason to refuse: `vm restart` asks again. */

@@ -1,0 +1,30 @@
+/** A restart brings a VM into its next pool, so it first asks whether that pool has the room. */
+import test from 'ava'
+import type { Failure } from '../../../../protocols/errors.ts'
+import { failed } from '../../../../protocols/outcome.ts'
+import { Mesh } from '../../mesh.ts'
+
+function restartWith(failure: Failure) {
+  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  mesh.running('web', 'aa-1')
+  const checkPoolChange = (...args: unknown[]) => (args.at(-1) as (outcome: unknown) => void)(failed(failure))
+  Object.assign(mesh.context('aa-1').ports.drivers.disks, { checkPoolChange })
+  return mesh.answer('aa-1', 'vm.restart', { name: 'web', kill: true })
+}
+
+test('a restart is refused when the next pool lacks the room', (t) => {
+  const failure = {
+    code: 'QUOTA',
+    what: 'web',
+    pool: 'bulk',
+    neededBytes: 2,
+    freeBytes: 1,
+    usedBytes: 0,
+    quotaBytes: null,
+  } as const
+  t.like(restartWith(failure), { ok: false, failure: { code: 'QUOTA' } })
+})
+
+test('a restart goes ahead while the next pool is away', (t) => {
+  t.like(restartWith({ code: 'IO', path: '/srv/bulk', why: 'it is not mounted' }), { ok: true })
+})
