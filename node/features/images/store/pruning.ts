@@ -27,10 +27,13 @@ import { describeOwner, type Owner, type Owners, type RetentionFacts } from './r
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
 
+/** The images that only automatic points have, each with the name of its VM. */
+type SpareImages = ReadonlyMap<ImageId, string>
+
 /** The points that nobody has asked for (node/features/points/host/automatic-points.ts). */
 export type SparePoints = {
   deleteSpare(force: boolean): Routine
-  spareImages(force: boolean): ReadonlySet<ImageId>
+  spareImages(force: boolean): SpareImages
 }
 
 type Ports = {
@@ -59,19 +62,14 @@ export class Pruning {
 
   /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
   *prune(terms: Terms): Routine<PruneItem[]> {
-    const points = this.#ports.points()
-    if (!terms.dryRun && this.#ports.facts.whyUnknown() === undefined) yield* points.deleteSpare(terms.force)
-    const spare = terms.dryRun ? points.spareImages(terms.force) : new Set<ImageId>()
-    const { images, freed } = yield* this.#pruneImages(terms, spare)
+    const { images, freed } = yield* this.#pruneImages(terms)
     const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
     return items.map((item) => withFreed(item, freed))
   }
 
-  /** @param spare In a dry run, the images of the points that a real run would have deleted by now. */
-  *#pruneImages(
-    { dryRun, force }: Terms,
-    spare: ReadonlySet<ImageId>,
-  ): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
+  *#pruneImages({ dryRun, force }: Terms): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
+    const points = this.#ports.points()
+    const spare = points.spareImages(force)
     const { facts, manifests, remoteCopies } = this.#ports
     const references = facts.references()
     const mustSurvive = facts.mustSurvive()
@@ -86,10 +84,12 @@ export class Pruning {
         return { kind: 'image', id, name: facts.imageName(id), bytes: sizes[index] ?? 0, ...decision }
       })
       const freed = yield* this.#measureFreed(images)
+      if (!dryRun && facts.whyUnknown() === undefined) yield* points.deleteSpare(force)
       for (const item of images.filter(({ drops }) => drops && !dryRun)) {
         // It is decided again, because a reference may have been added.
-        Object.assign(item, this.#decide(item.id, remote, force, spare))
-        if (item.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
+        const decision = this.#decide(item.id, remote, force, new Map())
+        if (decision.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
+        else Object.assign(item, decision)
       }
       return { images, freed }
     } finally {
@@ -97,13 +97,16 @@ export class Pruning {
     }
   }
 
-  #decide(image: ImageId, remote: ConfirmedCopies, force: boolean, spare: ReadonlySet<ImageId>): Decision {
+  #decide(image: ImageId, remote: ConfirmedCopies, force: boolean, spare: SpareImages): Decision {
     const { clock, facts } = this.#ports
     const unknown = facts.whyUnknown()
     if (unknown !== undefined) return { drops: false, why: unknown }
     const reference = ownerOf(image, facts.references(), spare)
     if (reference !== undefined) return { drops: false, why: describeOwner(reference) }
-    if (!facts.mustSurvive().has(image)) return { drops: true, why: 'nothing refers to it' }
+    const unused = spare.has(image)
+      ? `automatic recovery point of ${spare.get(image)}`
+      : 'nothing refers to it'
+    if (!facts.mustSurvive().has(image)) return { drops: true, why: unused }
     const copy = remote.get(image)
     if (copy !== undefined && clock.nowMs() < copy.untilMs)
       return { drops: true, why: `${facts.peerName(copy.peer)} holds it` }
@@ -145,7 +148,7 @@ export class Pruning {
   }
 }
 
-const ownerOf = (image: ImageId, references: Owners, spare: ReadonlySet<ImageId>): Owner | undefined =>
+const ownerOf = (image: ImageId, references: Owners, spare: SpareImages): Owner | undefined =>
   references.get(image)?.find(({ kind }) => kind !== 'point' || !spare.has(image))
 
 /** Deletes the manifest, which makes its chunks garbage, and stops offering the image to other peers. */

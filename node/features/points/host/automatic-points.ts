@@ -18,13 +18,16 @@ const isOf = (causes: readonly string[], { keepMs, point, role }: Holding): bool
 
 export const isAutomatic = (holding: Holding): boolean => isOf([...FOR_WORK, ...AS_RECORD], holding)
 
-/** Whether no work in progress, on this peer or another, can be reading the point. */
-export const isSpare = (holding: Holding): boolean =>
-  isOf(AS_RECORD, holding) || (isOf(FOR_WORK, holding) && holding.keepMs === 0)
+const hasExpired = ({ keepMs = Infinity, storedMs }: Holding, uptimeMs: number): boolean =>
+  keepMs === 0 || uptimeMs - storedMs > keepMs
+
+/** Whether no work in progress can be reading the point. Work that has failed, or has run on another peer, does not spend its point. */
+export const isSpare = (holding: Holding, uptimeMs: number): boolean =>
+  isOf(AS_RECORD, holding) || (isOf(FOR_WORK, holding) && hasExpired(holding, uptimeMs))
 
 /** Whether a point of a rule stays only because it is the newest. No later point comes to a host that its VM has left. */
 export const isOverdue = (holding: Holding, uptimeMs: number): boolean =>
-  isOf(['schedule'], holding) && uptimeMs - holding.storedMs > (holding.keepMs ?? Infinity)
+  isOf(['schedule'], holding) && hasExpired(holding, uptimeMs)
 
 /** @param holdings The points of one VM, the oldest first. */
 export function superseded(holdings: readonly Holding[]): Holding[] {

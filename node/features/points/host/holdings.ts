@@ -95,7 +95,7 @@ export class Holdings {
     }
   }
 
-  /** The work for which an automatic point was made has ended (automatic-points.ts). If this is lost, the point only stays longer. */
+  /** Sets the lifetime of an automatic point to 0, because its work has ended (automatic-points.ts). If the write is lost, the point only stays longer. */
   spend({ id, vm }: Pick<Point, 'id' | 'vm'>): void {
     const holding = this.of(vm).find(({ point }) => point.id === id)
     // A point that is being deleted must not be written again.

@@ -162,10 +162,12 @@ export class Points {
     }
   }
 
-  /** The images that no point has after `deleteSpare`. */
-  spareImages(force: boolean): Set<ImageId> {
+  /** Returns the images that no point has after `deleteSpare`, each with the name of its VM. */
+  spareImages(force: boolean): Map<ImageId, string> {
     const spare = new Set(this.holdings.vms().flatMap((vm) => this.#spareOf(vm, force)))
-    const images = new Set([...spare].flatMap(({ point }) => imagesIn(point)))
+    const images = new Map(
+      [...spare].flatMap(({ point }) => imagesIn(point).map((id) => [id, point.name] as const)),
+    )
     for (const vm of images.size === 0 ? [] : this.holdings.vms())
       for (const holding of this.holdings.of(vm))
         if (!spare.has(holding)) for (const image of imagesIn(holding.point)) images.delete(image)
@@ -173,10 +175,12 @@ export class Points {
   }
 
   #spareOf(vm: VmId, force: boolean): Holding[] {
-    const hasLeft = this.#ports.vms.grantOf(vm) === undefined
-    const isOver = (holding: Holding): boolean => hasLeft && isOverdue(holding, this.holdings.uptimeMs())
-    if (force) return this.holdings.of(vm).filter((holding) => isAutomatic(holding) || isOver(holding))
-    return this.#ports.vms.hasGrantedDisks(vm) ? this.holdings.of(vm).filter(isSpare) : []
+    const { vms } = this.#ports
+    const held = this.holdings.of(vm)
+    const uptimeMs = this.holdings.uptimeMs()
+    const hasLeft = vms.grantOf(vm) === undefined
+    if (force) return held.filter((each) => isAutomatic(each) || (hasLeft && isOverdue(each, uptimeMs)))
+    return vms.hasGrantedDisks(vm) ? held.filter((each) => isSpare(each, uptimeMs)) : []
   }
 
   /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */

@@ -113,7 +113,7 @@ export class Scene {
     }
     const gateway = nothingOutside(this.stage.world)
     const ports = { clock: life.clock, chunks, directory, gateway, manifests }
-    const points = () => ({ *deleteSpare() {}, spareImages: () => new Set<string>() })
+    const points = () => ({ *deleteSpare() {}, spareImages: () => new Map<string, string>() })
     const pruning = new Pruning({
       ...ports,
       facts,

@@ -50,6 +50,20 @@ test('a point that an export may still read goes only by force', (t) => {
   t.false(mesh.context('aa-1').ports.manifests.has(image))
 })
 
+test('the point of an export that never ended is deleted once its day is over, and the prune names it', (t) => {
+  const { causes, mesh } = setUp()
+  mesh.run(2_000)
+  mesh.done('aa-1', 'vm.export', { name: 'web' })
+  const { holdings } = mesh.context('aa-1').points
+  const tomorrowMs = holdings.uptimeMs() + 25 * 3_600_000
+  holdings.uptimeMs = () => tomorrowMs
+  for (const dryRun of [true, false]) {
+    const items = mesh.value<PruneItem[]>('aa-1', 'image.prune', { dryRun, force: false })
+    t.true(items.some(({ drops, why }) => drops && why === 'automatic recovery point of web'))
+  }
+  t.deepEqual(causes(), [])
+})
+
 test('a prune deletes the newest automatic point too, and its number is not used again', (t) => {
   const { causes, id, mesh, prune } = setUp()
   const newest = () => mesh.context('aa-1').points.holdings.of(id).at(-1)?.point
