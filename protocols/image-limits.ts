@@ -57,6 +57,8 @@ export const MERGE_AFTER_MIB = 32
 
 /** The default of `store.mergeStep`. Each step holds the guest's requests for some milliseconds. */
 export const MERGE_STEP_MIB = 1_024
+/** The free room that LevelDB needs to open again after a failed write: for its log as a table, a new log and a new manifest. */
+export const DATABASE_REOPEN_BYTES = 8 * 1024 ** 2
 /** `image prune`, for which an operator waits: half of what a small disk can do. */
 export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
 /** On one peer. */

@@ -11,6 +11,7 @@ import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { failureOf, GodwitError, type Failure } from '../../protocols/errors.ts'
+import { DATABASE_REOPEN_BYTES } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 
 export type Key = string | Uint8Array
@@ -41,12 +42,10 @@ export type Layout<K extends Key> = {
 }
 
 /** Size of LevelDB's memtable and log. The default suffices for small batches. */
-const WRITE_BUFFER_BYTES = 4 * 1024 * 1024
+const WRITE_BUFFER_BYTES = DATABASE_REOPEN_BYTES / 2
 /** LevelDB's block cache. The default of 8 MiB is too much of a peer's memory. */
 const CACHE_BYTES = 2 * 1024 * 1024
-/** Disk space that reopening may need: the log as a table, a new log, a new manifest. */
-const REOPEN_BYTES = WRITE_BUFFER_BYTES * 2
-/** File that tests for that space. A crash may leave it; LevelDB ignores it. */
+/** File that tests for the space that reopening needs. A crash may leave it; LevelDB ignores it. */
 const ROOM = 'room'
 
 /** DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, DISK_FULL or IO when the folder cannot be opened. */
@@ -174,7 +173,7 @@ async function probeRoom(folder: string): Promise<void> {
   const file = await open(path, 'w')
   try {
     const block = Buffer.alloc(1024 * 1024, 1)
-    for (let at = 0; at < REOPEN_BYTES; at += block.length) await file.writeFile(block)
+    for (let at = 0; at < DATABASE_REOPEN_BYTES; at += block.length) await file.writeFile(block)
     await file.datasync()
   } finally {
     await file.close()

@@ -264,7 +264,7 @@ const ROWS = [
     key: 'store.mergeAfter',
     kind: 'text',
     summary:
-      'how much a guest writes, at least, before that is merged into the base of its disk; a number alone is MiB',
+      'how much a guest writes, at least, before that is merged into the base of its disk; a number alone is MiB. A value below the default also makes the peer look at its disks more often, in proportion',
     otherwise: '32MiB',
   },
   {

@@ -334,7 +334,7 @@ export class Pool implements Mount {
     return now !== undefined && now !== before
   }
 
-  /** A covered pool that holds nothing gets a folder on the disk that was meant. Its disks are read once, so only a start can do that. */
+  /** Whether an empty pool that a mount has hidden may get a new folder on the mounted disk. This is possible only when the peer starts. */
   async #mayBeginAgain(): Promise<boolean> {
     const isEmpty = this.contents.length === 0 && this.#atStart?.hasChunks !== true
     return !this.#hasLooked && isEmpty && this.#isCovered()

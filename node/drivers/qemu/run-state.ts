@@ -2,19 +2,15 @@
  * Whether a guest runs, from what QEMU reports and what its record adds. QEMU pauses a guest that cannot write because its disk is full; this file
  * also tells when such a guest may go on.
  */
-import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
 import { nodesOf, topOf } from './disks/captures/dirty-bitmaps.ts'
-import { isReserveDrawn } from './disks/merging/reserve.ts'
-import { freeBytes } from '../common/host-files.ts'
+import { hasRoomForGuest } from './disks/merging/reserve.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
 /** Without an answer in this time the guest keeps the state that is known. */
 const STATUS_MS = 2_000
-/** With less than this a guest would be paused again at once. */
-const ROOM_BYTES = 8 * 1024 ** 2
 
 export type RunState = Pick<Machine, 'state' | 'paused' | 'arrived'>
 
@@ -68,12 +64,9 @@ export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunS
 export const statusOf = async (qmp: Qmp, timeoutMs = STATUS_MS): Promise<string> =>
   statusSchema.parse(await qmp.execute('query-status', {}, timeoutMs)).status
 
-/** Whether the file systems of the guest's full disks have room again. The room that a merge has drawn from its reserve does not count. */
+/** Whether the file systems of the guest's full disks have room again. */
 export async function hasRoom(qmp: Qmp): Promise<boolean> {
-  for (const path of await fullDisks(qmp)) {
-    const folderOfDisks = path.slice(0, path.lastIndexOf('/vms/'))
-    if ((await isReserveDrawn(folderOfDisks)) || (await freeBytes(dirname(path))) < ROOM_BYTES) return false
-  }
+  for (const path of await fullDisks(qmp)) if (!(await hasRoomForGuest(path))) return false
   return true
 }
 

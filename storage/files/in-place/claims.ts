@@ -36,7 +36,7 @@ export class Claims {
     this.#needed = needed
   }
 
-  /** Whether the chunk's record may become a reference into the pool. A chunk that cannot be read from the store now always may. */
+  /** Whether the store may hold this chunk in a file of the pool. It always may if the store cannot read the chunk at present. */
   async mayTake(id: ChunkId): Promise<boolean> {
     if (this.#pool === undefined || !this.#needed.others.has(id)) return true
     const end = (await this.#store.chains.entriesOf(id))?.at(-1)?.[1]

@@ -31,7 +31,7 @@ export class GarbageCollection {
   readonly #ports: Ports
   readonly #waiting: (() => void)[] = []
   #running = false
-  /** An image was deleted since the last background collection began (store-maintenance.ts). */
+  /** An image was deleted, or `freeSpace` has failed, since the last background collection began (store-maintenance.ts). */
   hasGarbage = false
 
   constructor(ports: Ports) {
@@ -57,7 +57,10 @@ export class GarbageCollection {
 
   /** Frees garbage at full speed: after a failed import or download, or for a reservation that waits. */
   freeSpace(done: () => void): void {
-    this.collect({ liveMax: COLLECT_LIVE_MAX, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }, () => done())
+    this.collect({ liveMax: COLLECT_LIVE_MAX, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }, ({ ok }) => {
+      this.hasGarbage ||= !ok
+      done()
+    })
   }
 
   /** Collects the names of all chunks that are referred to, except by the images and unfinished imports in `without`. */

@@ -174,6 +174,22 @@ for (const home of [undefined, 'fast'] as const)
     },
   )
 
+test.serial('of two overlays that are due, the larger one is merged first', async (t) => {
+  const { dataDir, host } = await setUp(t)
+  for (const [vm, mib] of [
+    [VM, 3],
+    [OTHER, 4],
+  ] as const) {
+    await host.start(vm, await host.import(noise(DATA_MIB * MIB, 10 + mib)))
+    await host.write(vm, [{ at: 0, bytes: mib * MIB, seed: mib }])
+    await host.kill(vm)
+  }
+  const mergeOne = () => toPromise<boolean>((done) => host.disks.upkeep?.merge([VM, OTHER], [], done))
+  for (let looks = 0; looks < 600 && !(await mergeOne()); looks++) await sleep(100)
+  const isMerged = (vm: string) => readdirSync(join(dataDir, 'disks/vms', vm)).includes('disk0.1.raw')
+  t.deepEqual([VM, OTHER].map(isMerged), [false, true])
+})
+
 test.serial('the files of a disk that was deleted give their room back at the next look', async (t) => {
   const { dataDir, host } = await setUp(t)
   const image = await host.import(FIRST)

@@ -17,7 +17,7 @@ export class Background {
   /** The bases that are ready in the next pool of a VM whose guest still runs. */
   readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
 
-  /** The folders and the orphans of the last look. */
+  /** The present folders and the orphaned bases at the last check, as one text, so that a change is noticed. */
   #seen = ''
 
   /** @param settle Brings the disks of a VM whose guest is off into the pool of its spec. */

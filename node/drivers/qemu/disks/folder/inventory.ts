@@ -140,7 +140,7 @@ export class Inventory {
       if (kind === 'kept' && kept !== undefined) this.keptDetails.set(name, kept)
     }
     await this.bases.load(new Set(this.#allDisks().flatMap((disk) => sharedBaseOf(disk) ?? [])))
-    await this.reserve.refill()
+    await this.upkeep.sizeReserve(this.allSets())
   }
 
   /** A VM whose disks.json is damaged does not start, because its folder exists already; other VMs are not affected. */

@@ -126,7 +126,7 @@ export class HeldBases {
     return this.#inTurn(image, work)
   }
 
-  /** A file has lost its last disk, or a pool has gone or come. Other bases may have the chunks that the store held there. */
+  /** Makes all bases due for a check. Call it when a file loses its last disk, or a pool goes or returns, because another base may have the same chunks. */
   lookAgain(): void {
     this.#dueMs.clear()
   }

@@ -234,7 +234,7 @@ export class Merge {
     return true
   }
 
-  /** A base with a bad sector is written from the store instead. What that lacks too becomes zeros, and is listed there as damaged. */
+  /** Copies a shared base. If the base has a bad sector, the copy is written from the store. Chunks that the store has lost too become zeros. */
   async #copyBase(base: string, own: string): Promise<void> {
     const { signal } = this.#disk
     const { chunks } = this.#ports.held.stores
@@ -273,7 +273,8 @@ export class Merge {
       () => unlessAborted(signal, held.mark()),
       async (mergeChunks) => {
         for (let start = 0; start < overlay.bytes;) {
-          // The writer of a base may itself be waiting for room. It checks each chunk, and begins again if one has moved.
+          // When room is short the merge does not wait for a process that writes a base, because that process may need the room.
+          // The process verifies each chunk, and begins again if a chunk has moved.
           if (isRead() && !terms.isTight)
             throw new GodwitError({ code: 'BUSY', vm: name, by: 'the writing of a base' })
           const { chunks, end } = await nextStep(overlay, image, {

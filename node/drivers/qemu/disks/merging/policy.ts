@@ -1,5 +1,5 @@
 /** When the overlay of a disk is merged, and in what steps. Pure. */
-import { MERGE_AFTER_MIB, MERGE_STEP_MIB } from '../../../../../protocols/limits.ts'
+import { DATABASE_REOPEN_BYTES, MERGE_AFTER_MIB, MERGE_STEP_MIB } from '../../../../../protocols/limits.ts'
 
 const MIB = 1024 ** 2
 
@@ -38,10 +38,13 @@ const SHORT_SHARE = 0.25
 const STEP_BYTES_MIN = MIB
 /** A step may need room for its blocks in the base, and for the old ones in the store, as whole chunks that have changed by half. */
 const ROOM_PER_STEP_BYTE = 3
-/** The least room with which a merge gets on: its smallest step, a new overlay and some records. */
-export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB
-/** The reserve is drawn by halves, and the second half must still be enough for a merge. */
-const RESERVE_BYTES_MIN = 4 * WORKING_BYTES
+/**
+ * The least free room that a merge needs: for its smallest step, for a new overlay and some records, and for opening a database again
+ * that has failed a write on the full disk.
+ */
+export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB + DATABASE_REOPEN_BYTES
+/** A guest that still runs may take the first half of the reserve. The second half must be enough for a merge, with some MiB to spare. */
+const RESERVE_BYTES_MIN = 2 * (WORKING_BYTES + 4 * MIB)
 /** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
 const RECORDS_PER_DISK_BYTE = 1 / 512
 /** A chunk that has changed takes at least 4 KiB of the overlay, so the size of the overlay also bounds those records. */

@@ -1,16 +1,16 @@
 /**
  * The room that is kept for merges on the file system of one folder of disks. A guest that rewrites its data can fill that file system,
- * and only a merge gives the room back, but a merge has to write first. So a file of noise takes some room in advance:
+ * and only a merge gives the room back, but a merge has to write first. So a file of noise takes some room in advance.
  *
- *   `reserve` ──draw: a merge lacks room──▶ `reserve.drawn`, half as large ──refill: it has its size again──▶ `reserve`
- *
+ * A merge that lacks room *draws* on that file: it renames `reserve` to `reserve.drawn`, and halves it. The file gets its first name back
+ * when it has its full size again.
  * Only half is drawn at a time, because a guest that still runs may take that room before the merge does. That guest is then paused.
  *
- * Invariant: a guest that a full disk has paused stays paused while the file is named `reserve.drawn` (../../run-state.ts).
+ * Invariant: a guest that a full disk has paused stays paused while the file is named `reserve.drawn` (`hasRoomForGuest`).
  */
 import { randomBytes } from 'node:crypto'
 import { appendFile, open, rename, stat, truncate } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { freeBytes } from '../../../common/host-files.ts'
 import { turns } from '../../../common/waits.ts'
@@ -21,8 +21,15 @@ const DRAWN = 'reserve.drawn'
 /** The file grows by this much at a time. It has noise, because zeros take no room on a file system that compresses. */
 const PIECE_BYTES = 1024 ** 2
 
-/** @param folder A folder of disks. */
-export const isReserveDrawn = (folder: string): Promise<boolean> => exists(join(folder, DRAWN))
+/**
+ * Whether a guest that a full disk has paused may go on. The room that a merge has drawn from the reserve does not count.
+ *
+ * @param overlay The file that the guest writes: `vms/VM/diskN.qcow2` in a folder of disks.
+ */
+export async function hasRoomForGuest(overlay: string): Promise<boolean> {
+  const isDrawn = await exists(join(overlay, '../../..', DRAWN))
+  return !isDrawn && (await freeBytes(dirname(overlay))) >= WORKING_BYTES
+}
 
 export class MergeReserve {
   readonly #folder: string
@@ -31,6 +38,10 @@ export class MergeReserve {
 
   constructor(folder: string) {
     this.#folder = folder
+  }
+
+  isDrawn(): Promise<boolean> {
+    return exists(join(this.#folder, DRAWN))
   }
 
   /** Whether the file system has less room than a merge may need. @param hasFailed A merge has just failed for lack of room. */
@@ -72,7 +83,7 @@ export class MergeReserve {
   }
 
   async #file(): Promise<{ path: string; bytes: number }> {
-    const path = join(this.#folder, (await isReserveDrawn(this.#folder)) ? DRAWN : WHOLE)
+    const path = join(this.#folder, (await this.isDrawn()) ? DRAWN : WHOLE)
     const found = await stat(path).catch(() => undefined)
     return { path, bytes: found?.size ?? 0 }
   }

@@ -6,6 +6,7 @@
  *   a rename, deletion   ends the merge first. It goes on later, under the new name
  */
 import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import { allocatedBytes, spareBytes } from '../../../common/host-files.ts'
 import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
@@ -13,7 +14,7 @@ import type { WorkInProgress } from '../../../common/work.ts'
 import { diskPath } from '../files/overlays.ts'
 import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
-import type { Layers } from '../files/layers.ts'
+import { layerName, type Layers } from '../files/layers.ts'
 import { Merge, type MergePorts } from './merges.ts'
 import { mayCopy, needOf, reserveBytesFor } from './policy.ts'
 import type { MergeReserve } from './reserve.ts'
@@ -128,7 +129,7 @@ export class DiskUpkeep {
       sets.flatMap(({ disks, folder }) => disks().map((_, slot) => diskPath(folder, slot))),
     )
     for (const path of this.#seen.keys()) if (!paths.has(path)) this.#seen.delete(path)
-    const due: { set: DiskSet; slot: number; isUrgent: boolean }[] = []
+    const due: { set: DiskSet; slot: number; isUrgent: boolean; bytes: number }[] = []
     for (const set of sets)
       for (const [slot, grownBytes] of (await this.measure(set)).entries()) {
         // Disks that cannot be read are left to their next start, which says why.
@@ -136,11 +137,13 @@ export class DiskUpkeep {
           ? await this.#needOf(set, slot, grownBytes).catch(() => undefined)
           : undefined
         if (need === 'urgent' || (need === 'due' && !leaving.has(set.name)))
-          due.push({ set, slot, isUrgent: need === 'urgent' })
+          due.push({ set, slot, isUrgent: need === 'urgent', bytes: await overlayBytesOf(set, slot) })
       }
-    await this.#sizeReserve(sets)
+    await this.sizeReserve(sets)
     let failure: unknown
-    for (const { set, slot } of due.toSorted((a, b) => Number(b.isUrgent) - Number(a.isUrgent)))
+    // On a nearly full disk every overlay is urgent, and a guest that keeps writing must not hold up the merge that frees most.
+    due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.bytes - a.bytes)
+    for (const { set, slot } of due)
       try {
         await this.#run(set, slot, (merge) => merge.seal())
         if (await this.#run(set, slot, (merge) => merge.complete())) return true
@@ -151,14 +154,12 @@ export class DiskUpkeep {
     return false
   }
 
-  async #sizeReserve(sets: readonly DiskSet[]): Promise<void> {
-    const sizes = sets.flatMap(({ disks, folder }) =>
-      disks().map(({ bytes }, slot) => ({
-        bytes,
-        overlayBytes: this.#seen.get(diskPath(folder, slot))?.bytes ?? 0,
-      })),
+  /** Gives the reserve of this folder the size that the merges of these disks need. */
+  async sizeReserve(sets: readonly DiskSet[]): Promise<void> {
+    const sizes = sets.flatMap((set) =>
+      set.disks().map(async ({ bytes }, slot) => ({ bytes, overlayBytes: await overlayBytesOf(set, slot) })),
     )
-    await this.#ports.reserves()[0]?.refill(reserveBytesFor(sizes))
+    await this.#ports.reserves()[0]?.refill(reserveBytesFor(await Promise.all(sizes)))
   }
 
   /** Runs a part of a merge, and repeats it with more room for as long as a reserve has some. */
@@ -179,8 +180,11 @@ export class DiskUpkeep {
   /** @returns Whether there is more room now. */
   async #drawReserves(hasFailed: boolean): Promise<boolean> {
     let hasDrawn = false
-    for (const reserve of this.#ports.reserves())
+    for (const [index, reserve] of this.#ports.reserves().entries()) {
+      // This merge gives no room back to another file system, so the second half of that reserve stays for the merges there.
+      if (index > 0 && (await reserve.isDrawn())) continue
       if ((await reserve.isShort(hasFailed)) && (await reserve.draw())) hasDrawn = true
+    }
     return hasDrawn
   }
 
@@ -247,6 +251,13 @@ export class DiskUpkeep {
     const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
     return new Merge({ name, folder, slot, read, save, alone, signal, onProgress }, this.#ports)
   }
+}
+
+/** The room that a disk's top overlay takes, and its frozen overlay while a merge has not ended. */
+async function overlayBytesOf({ disks, folder }: DiskSet, slot: number): Promise<number> {
+  const { number = 0, state = 'merged' } = disks()[slot]?.layers ?? {}
+  const frozenBytes = state === 'merged' ? 0 : await allocatedBytes(join(folder, layerName(slot, number)))
+  return frozenBytes + (await allocatedBytes(diskPath(folder, slot)))
 }
 
 /** QEMU and LevelDB pass on only the text of the system's error. */
