@@ -1098,8 +1098,9 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   NO_SOURCE: {
     retry: true,
     exit: 4,
+    // A download that has not found the manifest either counts one missing chunk.
     say: (f) =>
-      `no reachable peer has ${f.missing === 1 ? 'the missing chunk' : `the missing ${f.missing} chunks`} of image ${f.image}`,
+      `no reachable peer has ${f.missing === 1 ? 'a complete copy' : `the missing ${f.missing} chunks`} of image ${f.image}`,
     next: (f) => `godwit image locations ${f.image}`,
   },
   FILE_UNCHOSEN: {

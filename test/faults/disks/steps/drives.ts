@@ -136,7 +136,7 @@ export const DRIVE_STEPS: Steps = {
       const image = await importImage(world, host, SMALL_DISK.dataMiB)
       const guest = await createVm(world, { host, pool, image })
       await removeImage(world, image)
-      await world.type('image prune --force --yes', host)
+      await world.type('image prune --yes', host)
       world.causedErrors.add(FULL)
       await host.drives[pool].fill(SMALL_DISK.freeMiB)
       // Nobody makes room: the guest goes on because its merges free what it has overwritten.
