@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { layerName } from '../../../node/drivers/qemu/disks/files/layers.ts'
 import type { Guest } from './guest.ts'
 import { type Host, layersIn } from './host.ts'
+import { patiently } from './patience.ts'
 import { dataMiB, MIB } from './sectors.ts'
 import type { World } from './world.ts'
 import { drawWrite, noise } from './writes.ts'
@@ -15,7 +16,7 @@ type State = (typeof STATES)[number]
 /** A state may last for a few milliseconds only. */
 const LOOK_MS = 4
 const COUNT_MS = 200
-/** The lab does not wait longer for a merge that makes no progress. */
+/** The lab does not wait longer for a merge whose base is shared, which may rightly never go on. */
 const STANDSTILL_MS = 20_000
 /** In one merge. */
 const READS_MAX = 30
@@ -49,6 +50,15 @@ async function nextProgress(host: Host, guest: Guest): Promise<void> {
   const endMs = Date.now() + STANDSTILL_MS
   if (state === 'merged') return
   while (mergesOf(host, guest).progress === progress && Date.now() < endMs) await sleep(LOOK_MS)
+  await checkMergeGoesOn(host, guest, progress)
+}
+
+/** @throws Error if a merge stays at this progress. Only a merge that is `hashed` may wait, because its base may be shared. */
+function checkMergeGoesOn(host: Host, guest: Guest, progress: string): Promise<void> {
+  return patiently(`the merge of ${guest.name} at ${host.name} to go on`, () => {
+    const now = mergesOf(host, guest)
+    return now.progress !== progress || now.state === 'merged' || now.state === 'hashed'
+  })
 }
 
 export const isMerging = (host: Host, guest: Guest): boolean => mergesOf(host, guest).state !== 'merged'
@@ -87,7 +97,10 @@ export async function mergeUntil(
   for (let now = mergesOf(at, guest); ; now = mergesOf(at, guest)) {
     const hasBegun = now.begun > before
     if (hasBegun && STATES.indexOf(now.state) >= STATES.indexOf(state)) return true
-    if (Date.now() > endMs + (hasBegun ? 3 * STANDSTILL_MS : 0)) return hasBegun
+    if (Date.now() > endMs + (hasBegun ? 3 * STANDSTILL_MS : 0)) {
+      await checkMergeGoesOn(at, guest, now.progress)
+      return hasBegun
+    }
     await sleep(LOOK_MS)
   }
 }

@@ -40,6 +40,8 @@ async function takeOver(world: World, guest: Guest, failover: 'manual' | 'automa
   await guest.host.cutPower()
   if (failover === 'manual') await world.type(`vm failover ${guest.id} --force --yes`, standby)
   await checkTakenOver(world, guest, standby, guest.expected)
+  // What the standby has left in the folder of the disks shows only in the second merge after the takeover.
+  for (const _ of [1, 2]) await mergeUntil(world, guest, 'merged')
 }
 
 async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Expected): Promise<void> {

@@ -1,7 +1,7 @@
 /** What a merge must never do: change what a guest reads, mistake one file for another, or move a snapshot's data into another pool. */
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, readdirSync, renameSync } from 'node:fs'
-import { join } from 'node:path'
+import { linkSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { openPools } from '../../../../node/drivers/common/pools.ts'
@@ -173,6 +173,42 @@ for (const home of [undefined, 'fast'] as const)
       t.true((await host.contentOf(snapshot)).equals(FIRST))
     },
   )
+
+/** Merges a running guest twice, with a further hard link to the overlay of the second merge, and has it write enough for a third. */
+async function withLinkedOverlay(t: ExecutionContext, folderOfLink: string) {
+  const { dataDir, host } = await setUp(t)
+  const folder = join(dataDir, 'disks/vms', VM)
+  const link = join(folder, folderOfLink, 'disk0.2.qcow2')
+  await host.start(VM, await host.import(FIRST))
+  await host.write(VM, rewrite(2))
+  await merged(host, VM)
+  mkdirSync(dirname(link))
+  linkSync(join(folder, 'disk0.qcow2'), link)
+  await host.write(VM, rewrite(3))
+  await merged(host, VM)
+  await host.write(VM, rewrite(4))
+  return { host, link }
+}
+
+test.serial(
+  'a VM that was taken over goes on merging, although the daemon of its standby has left a link',
+  async (t) => {
+    const { host } = await withLinkedOverlay(t, 'daemon.lent')
+    await merged(host, VM)
+    t.true((await host.readByGuest(VM)).equals(applied(FIRST, rewrite(4))))
+  },
+)
+
+test.serial(
+  'a merge that a foreign hard link holds up says so, and ends once the link is gone',
+  async (t) => {
+    const { host, link } = await withLinkedOverlay(t, 'saved')
+    await t.throwsAsync(merged(host, VM), { message: /has a hard link that Godwit has not made/ })
+    rmSync(link)
+    await merged(host, VM)
+    t.true((await host.readByGuest(VM)).equals(applied(FIRST, rewrite(4))))
+  },
+)
 
 test.serial('of two overlays that are due, the larger one is merged first', async (t) => {
   const { dataDir, host } = await setUp(t)

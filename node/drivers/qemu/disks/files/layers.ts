@@ -12,8 +12,8 @@
  * Invariant: the headers lead from `disk0.qcow2` through the disk's whole content, so QEMU's tools can read it. The one exception is a
  * crash between the record of a freeze and `raiseTop`, which is then called before anything opens the disk.
  */
-import { link, readdir, rename, rm, stat, utimes } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { glob, link, readdir, rename, rm, stat, utimes } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import type { ImageId } from '../../../../../protocols/ids.ts'
 import { syncFolder } from '../../../../../storage/files/system/durable.ts'
@@ -135,7 +135,17 @@ export async function deleteOthers(folder: string, slot: number, layers: Layers 
     if (isOfDisk.test(name) && kept?.includes(name) !== true) await rm(join(folder, name), { force: true })
 }
 
-/** Of disks that no QEMU has open: the links that one was given would keep the room of a merged overlay. */
+/**
+ * Deletes the links to overlays of earlier merges from the folders through which QEMU is given files. A process that has ended leaves
+ * such a link behind, as the daemon of a standby does at a takeover, and the store gives an overlay up only when it has no other name.
+ */
+export async function deleteLentOverlays(folder: string, slot: number, { number }: Layers): Promise<void> {
+  const current = [layerName(slot, number), layerName(slot, number + 1)]
+  for (const path of await Array.fromAsync(glob(`*.lent/disk${slot}.*.qcow2`, { cwd: folder })))
+    if (!current.includes(basename(path))) await rm(join(folder, path), { force: true })
+}
+
+/** Call it only while no QEMU has the disks open. The links that a QEMU was given would keep the room of a merged overlay. */
 export async function deleteLent(folder: string): Promise<void> {
   for (const name of await readdir(folder))
     if (name.endsWith('.lent')) await rm(join(folder, name), { recursive: true, force: true })

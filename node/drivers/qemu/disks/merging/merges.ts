@@ -11,13 +11,14 @@
  * - A part of the frozen overlay is dropped only after the guest's QEMU has opened the base at its full size. QEMU reads the size of a
  *   file once, and answers with zeros past that size.
  */
-import { open, rename, rm } from 'node:fs/promises'
+import { open, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../../../../protocols/ids.ts'
 import { must } from '../../../../../protocols/outcome.ts'
 import { exists, syncFolder } from '../../../../../storage/files/system/durable.ts'
 import { copySparse, punchHoles } from '../../../../../storage/files/system/sparse-files.ts'
+import type { HeldFile } from '../../../../../storage/files/in-place/held-files.ts'
 import type { Located } from '../../../../../storage/files/in-place/in-place.ts'
 import { materialise } from '../../../../../storage/files/export/export.ts'
 import type { ReadAround } from '../../../../../storage/files/import/damaged-chunks.ts'
@@ -48,6 +49,7 @@ import {
   baseOf,
   contentOf,
   deleteLent,
+  deleteLentOverlays,
   deleteOthers,
   layerName,
   type Layers,
@@ -256,7 +258,7 @@ export class Merge {
   async #mergeSteps(hidden: ChunkSet | undefined): Promise<void> {
     const { name, onProgress, signal, slot } = this.#disk
     const { held, isRead, refillReserves } = this.#ports
-    const { files, inPlace } = held.stores.chunks
+    const { inPlace } = held.stores.chunks
     const [disk, paths] = [this.#layered(), this.#paths()]
     const image = await manifestOf(disk.layers.content, held.stores)
     using base = await held.pin(paths.base)
@@ -264,8 +266,7 @@ export class Merge {
     await using overlay = await OverlayFile.open(paths.frozen, 'r+')
     // What only these images have need not be saved.
     held.discard([...outgrownBy(disk), disk.layers.before ?? disk.image])
-    if (files.overlaysOn(base).some(({ number }) => number !== frozen.number))
-      await unlessAborted(signal, held.freeSpace())
+    await this.#freeEarlierOverlays(base, frozen)
     const terms = { isInPlace: held.isInPlace, isTight: await this.#isTight(), claims: await held.claims() }
     const merge = { base, held: frozen, overlay, disk: image, signal, ...terms }
     await inPlace.merging(
@@ -300,6 +301,22 @@ export class Merge {
         }
       },
     )
+  }
+
+  /** The store reads the chunks of an earlier overlay together with the base, so it must let go of that overlay before the base changes. */
+  async #freeEarlierOverlays(base: HeldFile, frozen: HeldFile): Promise<void> {
+    const { folder, signal, slot } = this.#disk
+    const { held } = this.#ports
+    const earlier = (): HeldFile[] =>
+      held.stores.chunks.files.overlaysOn(base).filter(({ number }) => number !== frozen.number)
+    if (earlier().length === 0) return
+    await deleteLentOverlays(folder, slot, this.#layered().layers)
+    await unlessAborted(signal, held.freeSpace())
+    const why =
+      'this overlay has a hard link that Godwit has not made, and no merge of its disk ends until that link is deleted'
+    for (const { path } of earlier())
+      if (((await stat(path).catch(() => undefined))?.nlink ?? 0) > 1)
+        throw new GodwitError({ code: 'IO', path, why })
   }
 
   /** The store's link to the frozen overlay becomes an orphan, which the collection deletes. */
