@@ -24,7 +24,7 @@ import { uuidOf } from '../../vm/uuid.ts'
 import { makeGroup, removeGroup } from '../common/control-group.ts'
 import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { Guest } from './guest.ts'
-import type { StartTerms } from './host-qemu.ts'
+import type { Probed } from './probe.ts'
 import { startFailure, startKeeper } from '../common/keeper.ts'
 import { launchOf } from './launch.ts'
 import {
@@ -54,7 +54,7 @@ export const LOCK_SECONDS = 5
 
 type StartOptions = {
   readonly folder: MachineFolder
-  readonly host: StartTerms
+  readonly host: Probed
   readonly taps?: Taps | undefined
   readonly devices: Pick<Devices, 'check' | 'take'>
   /** The guest was paused, or goes on. */
@@ -72,7 +72,6 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   const machine = m === undefined ? { ...config, spec: whole } : config
   const { vm, name, epoch } = machine
   await checkStart(machine.spec, host, options.devices)
-  const { hasDiskThread } = host
   const accelerator = host.accelerator as Accelerator
   const qemu = SYSTEMS[archOf(machine.spec)].program
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
@@ -81,7 +80,7 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   if (m === undefined) await refuseForeignGuest(machine)
   const newest = await newestEpoch(folder)
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
-  const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
+  const paths = await createMachineFiles(folder, machine)
   const passed = await options.devices.take(machine, folder)
   const { command, recorded } = await launchOf(machine, {
     folder,

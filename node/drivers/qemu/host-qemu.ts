@@ -23,8 +23,6 @@ const STARTS_WAIT_FOR = 3
 const OPENING_MS = 3_000
 /** How soon QEMU is asked again after it has failed to answer. */
 const ASK_AGAIN_MS = 10_000
-/** QEMU 7.2 aborts when an NBD client leaves a disk in an I/O thread, which ends each capture. 10.0 is tested not to. */
-const DISK_THREAD_SINCE = 10
 
 export type HostQemuOptions = {
   /** 'auto' probes the host. Another value is used without a test. */
@@ -34,9 +32,6 @@ export type HostQemuOptions = {
   /** Receives each new reason against KVM. */
   readonly note: (text: string) => void
 }
-
-/** What a start needs to know of this host. */
-export type StartTerms = Probed & { readonly hasDiskThread: boolean }
 
 type Reading = {
   readonly of: string
@@ -93,16 +88,14 @@ export class HostQemu {
   }
 
   /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */
-  async forStart(isArriving: boolean, arch: Arch = 'x86-64'): Promise<StartTerms> {
+  async forStart(isArriving: boolean, arch: Arch = 'x86-64'): Promise<Probed> {
     await this.#probing
     const isWorthIt = this.accelerator === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
     if (this.isAutomatic && this.accelerator !== 'kvm' && isWorthIt) await this.#probe()
     await this.#read(arch)?.done
-    const hasDiskThread = Number.parseInt(this.platform(arch)?.version ?? '', 10) >= DISK_THREAD_SINCE
     return {
       accelerator: this.#acceleratorOf(arch),
       why: this.#probed?.why ?? 'its peer is stopping',
-      hasDiskThread,
     }
   }
 

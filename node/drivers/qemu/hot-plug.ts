@@ -29,7 +29,6 @@ import { diskNode, netdev } from './layouts/parts.ts'
 import type { Qmp } from './qmp.ts'
 
 const names = z.array(z.object({ name: z.string() }))
-const threads = z.array(z.object({ id: z.string() }))
 const drives = z.array(z.object({ qdev: z.string().optional(), inserted: z.unknown().optional() }))
 
 export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promise<Machine> {
@@ -123,12 +122,10 @@ const diskOptions = (slot: number): object => ({
 })
 
 async function addDisk(qmp: Qmp, slot: number): Promise<void> {
-  const [thread] = threads.parse(await qmp.execute('query-iothreads'))
   await qmp.execute('device_add', {
     driver: 'virtio-blk-pci',
     bus: `disk-port${slot}`,
     ...diskOptions(slot),
-    ...(thread && { iothread: thread.id }),
   })
 }
 

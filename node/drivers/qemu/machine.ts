@@ -36,8 +36,6 @@ export type MachinePaths = {
   readonly firmware?: { readonly code: string; readonly variables: string }
   /** The folder with the state of its TPM, when the spec asks for one. */
   readonly tpm?: string
-  /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
-  readonly hasDiskThread?: boolean
   /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. */
   readonly taps?: { readonly hasVhost: boolean }
 }

@@ -40,12 +40,17 @@ export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[]
   ])
 }
 
-/** It has the same id on every bus, by which pairing/link-nodes.ts finds it. */
-export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string, virtioOptions: string): string[] {
+/**
+ * A disk has the same id on every bus, by which pairing/link-nodes.ts finds it.
+ *
+ * No disk gets an I/O thread. QEMU 10.0 can lose the interrupt of a request that such a thread completes while the guest is being paused,
+ * and the guest then waits for its disk for ever (test/drills/pauses.test.ts). QEMU 7.2 aborts when an NBD client leaves such a disk.
+ */
+export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string): string[] {
   const { slot } = disk
   const [id, rest] = [`id=virtio-disk${slot}`, `serial=disk${slot},${drive},${ON_ERROR}`]
   const devices = {
-    virtio: [`virtio-blk-pci,${id},bus=disk-port${slot},${rest}${virtioOptions}`],
+    virtio: [`virtio-blk-pci,${id},bus=disk-port${slot},${rest}`],
     scsi: [`virtio-scsi-pci,id=scsi${slot},bus=disk-port${slot}`, `scsi-hd,${id},bus=scsi${slot}.0,${rest}`],
     sata: [`ide-hd,${id},${sataPort(slot)},${rest}`],
   }

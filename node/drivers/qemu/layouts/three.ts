@@ -4,14 +4,11 @@
  *   the CPU          may be a level (node/vm/cpu-levels.ts). QEMU refuses to start where it would have to drop a feature
  *   address bits     follow from the guest's memory alone
  *   no S3            a guest cannot suspend to memory, where it would hear neither its network nor its power button
- *   an I/O thread    serves the disks where the host's QEMU can, so that they wait neither for the screen nor for QMP
  */
 import { addressBitsOf } from '../../../vm/address-bits.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../../../vm/cpu-levels.ts'
 import { layoutTwo } from './two.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
-
-const DISK_THREAD = 'disks'
 
 export const layoutThree = {
   cpu(spec: QemuMachine['spec']): string {
@@ -24,11 +21,9 @@ export const layoutThree = {
   },
 
   devices(machine: QemuMachine, paths: MachinePaths): string[] {
-    const hasThread = paths.hasDiskThread === true
     return [
       machine.spec.arch === 'arm64' ? [] : ['-global', 'ICH9-LPC.disable_s3=1'],
-      hasThread ? ['-object', `iothread,id=${DISK_THREAD}`] : [],
-      layoutTwo.devices(machine, paths, hasThread ? `,iothread=${DISK_THREAD}` : ''),
+      layoutTwo.devices(machine, paths),
     ].flat()
   },
 }

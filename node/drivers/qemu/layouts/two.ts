@@ -32,8 +32,7 @@ export const layoutTwo = {
   /** The default model stands for x86-64-v2. */
   cpu: ({ cpuModel }: Spec): string => (cpuModel === 'qemu64' ? V2 : cpuModel),
 
-  /** @param diskOptions What later layouts add to the device of each disk. */
-  devices(machine: QemuMachine, paths: MachinePaths, diskOptions = ''): string[] {
+  devices(machine: QemuMachine, paths: MachinePaths): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
     const disks = slotted(spec)
@@ -47,7 +46,7 @@ export const layoutTwo = {
       const device =
         own.media === 'cdrom'
           ? discDevice(spec, discsBefore(spec, position), drive)
-          : diskDevice(spec, own, drive, diskOptions)
+          : diskDevice(spec, own, drive)
       return [...diskBlock(disk, index), ...device]
     })
     const cards = spec.nics.flatMap((nic, index) => {

@@ -116,11 +116,13 @@ test('the address bits of layout 3 grow with the memory; a 32-bit CPU has its ow
   t.is(cpuOf({ cpuModel: 'pentium3' }), 'pentium3,enforce')
 })
 
-test('layout 3 has no S3, and a thread for its disks where QEMU can', (t) => {
+test('layout 3 has no S3', (t) => {
   t.true(third({}).includes('ICH9-LPC.disable_s3=1'))
-  t.notRegex(third({}).join(' '), /iothread/)
-  const line = commandLine(machineConfig({ spec: { machine: 3 } }), { ...paths, hasDiskThread: true }, 'kvm')
-  t.regex(line.join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
+})
+
+test('no disk gets an I/O thread, in which QEMU can lose an interrupt', (t) => {
+  for (const machine of [1, 2, 3, 4])
+    t.notRegex(commandLine(machineConfig({ spec: { machine } }), paths, 'kvm').join(' '), /iothread/)
 })
 
 test('QEMU starts no program for a bridge whose device it inherits', (t) => {
