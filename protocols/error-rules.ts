@@ -1050,7 +1050,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 1,
     say: (f) => `${f.what} has damaged blocks that no other peer has supplied`,
-    next: () => 'the same command with --skip-damaged, which writes zeros for these blocks and lists them',
+    next: (f) =>
+      f.next ?? 'the same command with --skip-damaged, which writes zeros for these blocks and lists them',
   },
   SNAPSHOT_DAMAGED: {
     retry: false,

@@ -264,7 +264,7 @@ export type Failure =
   | { code: 'IMAGE_INVALID'; path: string; why: string }
   | { code: 'CHUNK_MISSING'; image: string; chunks: number }
   | { code: 'CHUNK_CORRUPT'; chunk: string; from: string }
-  | { code: 'DISK_DAMAGED'; what: string }
+  | { code: 'DISK_DAMAGED'; what: string; next?: string }
   | { code: 'SNAPSHOT_DAMAGED'; vm: string; snapshot: string }
   /** `quotaBytes`: null when the disk is full, not the quota. */
   | {

@@ -70,11 +70,12 @@ export type LocalState =
   | 'failed'
 
 export const PAUSED_BY_OPERATOR = 'paused by an operator'
+export const PAUSED_BY_FULL_DISK = 'disk full'
 export const PAUSED_BY_LEASE = 'frozen: its lease has ended'
 const PAUSED: { readonly [R in PauseReason]: string } = {
   operator: PAUSED_BY_OPERATOR,
   asleep: 'it has suspended itself',
-  'disk-full': 'disk full',
+  'disk-full': PAUSED_BY_FULL_DISK,
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
   watchdog: 'its watchdog has fired',

@@ -49,8 +49,9 @@ const numberIfDigits = (value: unknown): unknown =>
   typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value
 
 const mergeSizeMiB = z
-  .preprocess(numberIfDigits, sizeIn(1024 ** 2, 1024 ** 2))
-  .refine((mib) => mib >= 1, 'must be at least 1MiB')
+  .unknown()
+  .transform((value) => sizeIn(1024 ** 2, 1024 ** 2).safeParse(numberIfDigits(value)).data ?? 0)
+  .refine((mib) => mib >= 1, 'must be a size from 1MiB to 1TiB, such as 64MiB')
 
 const DEVICE_FORMS =
   'must be usb:VENDOR:PRODUCT[:SERIAL], usb:BUS-PORT or pci:BUS:SLOT.FUNCTION, as `godwit device scan` prints it'

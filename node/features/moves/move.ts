@@ -223,7 +223,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const { agreement } = context
   const named = findTarget(context, params.to)
   yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
-  refuseIf(whyNotNow(context, vm))
+  refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm))
   const target = targetOf(context, vm, params.to)
   const bound = whyBound(agreement.site.state, vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
@@ -293,6 +293,13 @@ function whyNotNow(
     return whyPinned(vm) ?? { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
+}
+
+/** The host has already asked the other peers for the damaged chunks, so a move would send all the rest and then fail. */
+function whyDamaged({ retention }: Context, { name }: SiteVm): Failure | undefined {
+  if (retention.damageReport()?.vms.includes(name) !== true) return undefined
+  const why = 'its disk has damaged blocks that no other peer has supplied'
+  return { code: 'MOVE_REFUSED', vm: name, why, next: 'godwit status, which says how to mend or save it' }
 }
 
 /** @throws GodwitError */

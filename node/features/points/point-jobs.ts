@@ -3,7 +3,7 @@ import type { DiskState } from '../../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok, refuse } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
@@ -83,7 +83,14 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
 export function* pullPoint(context: Context, job: Job, point: Point, holders: PeerId[]): Routine {
   job.endIfCancelled('the download of the recovery point')
   usePoint(context, job, point)
-  yield* pullImages(context, job, contentOf(point.disks, point), holders)
+  const images = contentOf(point.disks, point)
+  const pulled = yield* attempt(pullImages(context, job, images, holders))
+  const isDamaged = images.some(({ image }) => context.retention.damage.images.has(image))
+  if (!pulled.ok && pulled.failure.code === 'NO_SOURCE' && isDamaged) {
+    const what = `point ${point.snapshot ?? point.id} of ${point.name}`
+    refuse({ code: 'DISK_DAMAGED', what, next: `godwit vm points ${point.name}, and choose another point` })
+  }
+  must(pulled)
 }
 
 /** Downloads images of a point that the caller protects with `usePoint`. */

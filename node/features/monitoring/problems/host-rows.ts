@@ -162,7 +162,7 @@ export const HOST_ROWS = {
     of: ({ peers }) => peers.filter((peer) => peer.poolFault?.link === '' && !isOut(peer)),
     title: (peers) => `A pool is nearly full on ${placesOf(peers)}`,
     text: ([{ name, poolFault }]) =>
-      `Pool ${poolFault?.pool} of ${name}, ${poolFault?.path}, has only its reserve left. A full one stops ${poolFault?.stops || 'no VM'}.`,
+      `Pool ${poolFault?.pool} of ${name}, ${poolFault?.path}, has almost no room left. A full one stops ${poolFault?.stops || 'no VM'}.`,
     ...remedy(forMissingPool),
   }),
   'critical-host': row<PeerView>({

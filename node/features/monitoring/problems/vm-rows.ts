@@ -1,5 +1,5 @@
 /** Problems of single VMs whose hosts answer: they have failed, are paused or unhealthy, or lack something. */
-import { PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
+import { PAUSED_BY_FULL_DISK, PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
 import type { VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
 import { machineOf } from '../../../vm/twins.ts'
@@ -26,6 +26,8 @@ import {
 
 /** States of a VM that last as long as a step of its host. */
 const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
+
+const isOnFullDisk = ({ why }: VmView): boolean => why === PAUSED_BY_FULL_DISK
 
 const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
 
@@ -108,9 +110,13 @@ export const VM_ROWS = {
     of: ({ vms }) =>
       vms.filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
     title: vmsThat('is paused', 'are paused'),
-    text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
-    next: resume,
-    does: () => 'let it go on, once that is repaired',
+    text: ([vm], known) =>
+      isOnFullDisk(vm)
+        ? `A disk of ${vm.site}/${vm.host} is full. Nothing in the guest's memory is lost, and it goes on by itself once that disk has room again.`
+        : `${sentence(vm.why, known)} Nothing in its memory is lost.`,
+    on: ([vm]) => (isOnFullDisk(vm) ? hostOf([vm]) : undefined),
+    next: (vms) => (isOnFullDisk(vms[0]) ? ['godwit', 'df'] : resume(vms)),
+    does: ([vm]) => (isOnFullDisk(vm) ? 'see what takes the room' : 'let it go on, once that is repaired'),
   }),
   'running-twins': row<readonly [VmView, VmView]>({
     level: 'act',

@@ -192,6 +192,13 @@ const faults: [what: string, flags: Flags, env: Record<string, string>, text: st
     /:2:1: http\.listen: is set twice/,
   ],
   ['a fault under a dotted key', {}, {}, 'name: a\nlog.level: loud\n', /:2:1: log\.level: must be debug or/],
+  ...['abc', '0', '-5', '512KiB', '9999TiB'].map((size) => [
+    `a merge after ${size}`,
+    {},
+    {},
+    `store: { mergeAfter: ${size} }\n`,
+    /store\.mergeAfter: must be a size from 1MiB to 1TiB/,
+  ]),
   ['a quota without a unit', {}, {}, 'store: { quota: 200 }\n', /store\.quota: must be a size \(200GiB\)/],
   ['a wrong type', {}, {}, 'mdns: maybe\n', /\.yaml:1:\d+: mdns: must be true or false/],
   ['a wrong number', {}, {}, 'capacity:\n  cpus: -1\n', /:2:\d+: capacity\.cpus: must be at least 0/],

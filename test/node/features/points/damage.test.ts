@@ -19,6 +19,7 @@ test('status names a damaged snapshot at every peer and after a reboot, until it
 
   const exported = { name: 'web', point: 'monday', slot: 0, path: 'web.raw', format: 'raw' }
   t.is(mesh.ended('aa-2', 'point.export', exported).code, 'DISK_DAMAGED')
+  t.is(mesh.ended('aa-2', 'vm.restore', { name: 'web', point: 'monday' }).code, 'DISK_DAMAGED')
   mesh.run(30_000)
   for (const peer of ['aa-1', 'aa-2', 'bb-1']) t.regex(textAt(peer) ?? '', /point monday of web/, peer)
   mesh.reboot('aa-2')
@@ -42,6 +43,10 @@ test('a VM moves once its guest has overwritten the damaged chunk of its image',
   const kinds = (): string[] => mesh.value<StatusView>('aa-1', 'status', {}).problems.map(({ kind }) => kind)
   mesh.run(70_000)
   t.true(kinds().includes('damaged-vm'))
+  for (const method of ['vm.forecast', 'vm.move'])
+    t.like(mesh.answer('aa-1', method, { name: 'web', to: 'bb-1', mode: 'cold' }), {
+      failure: { code: 'MOVE_REFUSED', why: 'its disk has damaged blocks that no other peer has supplied' },
+    })
 
   disks.writeChunk(id, index, Buffer.alloc(disks.chunkLength(id, index), 7))
   mesh.done('aa-1', 'vm.snapshot', { name: 'web' })
