@@ -50,7 +50,7 @@ export const VM_ROWS = {
     of: ({ vms }) => vms.filter((vm) => vm.lacksDisks !== undefined && !isLost(vm)),
     title: vmsThat('lacks its disks', 'lack their disks'),
     text: ([vm]) =>
-      `${vm.site}/${vm.host} does not find the disks of ${vm.name}, and makes no new ones. If they are on a disk that is not mounted, mount it and restart that peer. From a backup, godwit backup restore brings them back.`,
+      `${vm.site}/${vm.host} does not find the disks of ${vm.name}, and makes no new ones. If they are on a disk that is not mounted, mount it, and restart that peer unless the disk is a pool. From a backup, godwit backup restore brings them back.`,
     ...remedy(forMissingDisks),
   }),
   'failed-vm': row<VmView>({
