@@ -154,7 +154,8 @@ export class Retention {
       const own = vms
         .grants()
         .map(({ name, vm }) => ({ id: vm, name, images: this.#ports.disks.neededImages(vm) }))
-      return { vms: own, points: points(), owners: this.references(), imageName: this.#facts.imageName }
+      const imageName = (image: ImageId): string => this.#facts.imageName(image)
+      return { vms: own, points: points(), owners: this.references(), imageName }
     })
   }
 
