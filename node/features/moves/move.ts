@@ -5,7 +5,7 @@ import { namesSigners } from '../../state/signers.ts'
 import { permitMove, inviteOwnMove } from '../../toolkit/invitations.ts'
 import { CHANGED_SPECS, PAIRS } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
-import { newUlid, type VmId } from '../../../protocols/ids.ts'
+import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { nameOfCheck, serverOf } from '../../vm/check-text.ts'
@@ -223,7 +223,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const { agreement } = context
   const named = findTarget(context, params.to)
   yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
-  refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm))
+  refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm, named.ok ? named.value.host : undefined))
   const target = targetOf(context, vm, params.to)
   const bound = whyBound(agreement.site.state, vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
@@ -295,11 +295,17 @@ function whyNotNow(
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }
 
-/** The host has already asked the other peers for the damaged chunks, so a move would send all the rest and then fail. */
-function whyDamaged({ retention }: Context, { name }: SiteVm): Failure | undefined {
-  if (retention.damageReport()?.vms.includes(name) !== true) return undefined
+/** Such a move would send all the rest and then fail. Only the VM's standby needs no chunk from this host, because it has the disks. */
+function whyDamaged(
+  { retention }: Context,
+  { id, name, standby }: SiteVm,
+  to: PeerId | undefined,
+): Failure | undefined {
+  if ((retention.damageReport(id)?.vmsTotal ?? 0) === 0 || (to !== undefined && to === standby?.host))
+    return undefined
   const why = 'its disk has damaged blocks that no other peer has supplied'
-  return { code: 'MOVE_REFUSED', vm: name, why, next: 'godwit status, which says how to mend or save it' }
+  const next = `godwit status; or godwit vm snapshot create ${name}, if the guest has overwritten those blocks`
+  return { code: 'MOVE_REFUSED', vm: name, why, next }
 }
 
 /** @throws GodwitError */

@@ -85,8 +85,8 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
   usePoint(context, job, point)
   const images = contentOf(point.disks, point)
   const pulled = yield* attempt(pullImages(context, job, images, holders))
-  const isDamaged = images.some(({ image }) => context.retention.damage.images.has(image))
-  if (!pulled.ok && pulled.failure.code === 'NO_SOURCE' && isDamaged) {
+  const failure = pulled.ok ? undefined : pulled.failure
+  if (failure?.code === 'NO_SOURCE' && context.retention.damage.images.has(failure.image)) {
     const what = `point ${point.snapshot ?? point.id} of ${point.name}`
     refuse({ code: 'DISK_DAMAGED', what, next: `godwit vm points ${point.name}, and choose another point` })
   }

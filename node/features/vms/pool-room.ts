@@ -9,14 +9,15 @@ import type { Context } from './context.ts'
 const ANSWER_MS = 10_000
 
 /**
- * Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. A pool that is
- * away is no reason to refuse, because the VM then starts in its present pool.
+ * Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. It is no
+ * reason to refuse that the next pool is away, because the VM then starts in its present pool, unless that one is away too.
  */
 export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: string | undefined): Routine {
   const { checkPoolChange } = ports.drivers.disks
   if (checkPoolChange === undefined) return
   const checked = yield* attempt(waitFor((done) => checkPoolChange(id, name, pool, done)))
-  if (!checked.ok && checked.failure.code === 'QUOTA') refuse(checked.failure)
+  const cannotStay = ports.drivers.disks.unknownFolder?.(id) !== undefined
+  if (!checked.ok && (checked.failure.code === 'QUOTA' || cannotStay)) refuse(checked.failure)
 }
 
 /** A host that does not answer, or has an older version, is not a reason to refuse: `vm restart` asks again. */

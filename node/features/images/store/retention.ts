@@ -147,12 +147,13 @@ export class Retention {
     new Runner(this.#ports.clock).run(this.damage.refresh(), () => {})
   }
 
-  /** Tells which VMs, points and names need chunks that the disk has damaged. */
-  damageReport(): StoreDamage | undefined {
+  /** Tells which VMs, points and names need chunks that the disk has damaged. @param only The one VM that it may name. */
+  damageReport(only?: VmId): StoreDamage | undefined {
     return this.damage.report(() => {
       const { points, vms } = this.#sources()
       const own = vms
         .grants()
+        .filter(({ vm }) => only === undefined || vm === only)
         .map(({ name, vm }) => ({ id: vm, name, images: this.#ports.disks.neededImages(vm) }))
       const imageName = (image: ImageId): string => this.#facts.imageName(image)
       return { vms: own, points: points(), owners: this.references(), imageName }

@@ -108,7 +108,10 @@ export const VM_ROWS = {
   'stuck-vm': row<VmView>({
     level: 'act',
     of: ({ vms }) =>
-      vms.filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
+      vms
+        .filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR)
+        // The first VM decides the advice, so one that needs a command comes before one that goes on by itself.
+        .toSorted((a, b) => Number(isOnFullDisk(a)) - Number(isOnFullDisk(b))),
     title: vmsThat('is paused', 'are paused'),
     text: ([vm], known) =>
       isOnFullDisk(vm)

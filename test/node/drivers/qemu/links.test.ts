@@ -1,4 +1,4 @@
-/** `Links` with the QEMU of PATH. Run it with test/guest/qemu-10.sh too, whose disks have a thread of their own. */
+/** `Links` with the QEMU of PATH. Run it with test/guest/qemu-10.sh too. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'

@@ -4,11 +4,11 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import { failed } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
 
-function restartWith(failure: Failure) {
+function restartWith(failure: Failure, more = {}) {
   const mesh = new Mesh([{ name: 'aa', peers: 1 }])
   mesh.running('web', 'aa-1')
   const checkPoolChange = (...args: unknown[]) => (args.at(-1) as (outcome: unknown) => void)(failed(failure))
-  Object.assign(mesh.context('aa-1').ports.drivers.disks, { checkPoolChange })
+  Object.assign(mesh.context('aa-1').ports.drivers.disks, { checkPoolChange, ...more })
   return mesh.answer('aa-1', 'vm.restart', { name: 'web', kill: true })
 }
 
@@ -27,4 +27,9 @@ test('a restart is refused when the next pool lacks the room', (t) => {
 
 test('a restart goes ahead while the next pool is away', (t) => {
   t.like(restartWith({ code: 'IO', path: '/srv/bulk', why: 'it is not mounted' }), { ok: true })
+})
+
+test('a restart is refused while the present pool is away, because the guest could not start again', (t) => {
+  const away = { code: 'IO', path: '/srv/bulk', why: 'it is not mounted' } as const
+  t.like(restartWith(away, { unknownFolder: () => '/srv/bulk' }), { ok: false, failure: away })
 })
