@@ -355,6 +355,8 @@ function names(
   if (kind === 'taken-over' || kind === 'recovered-site') return false
   const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
+  // This text gives the fleet with its site, and the VM by its name alone. The two names differ once the VM was renamed.
+  if (kind === 'unproven-vm' && words.includes(site) && words.includes(record.name)) return true
   const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
   return (
     isOfPlace && [site, host.terms.name, `${site}/${host.terms.name}`].some((name) => words.includes(name))
