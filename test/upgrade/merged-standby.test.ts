@@ -121,6 +121,8 @@ longSerial(
     await run('vm stop mail --kill')
     await run('vm move mail --to buoy')
     await run('vm start mail')
-    t.like(await vm('mail'), { host: 'buoy', state: 'running' })
+    // The list is that of quay, which hears of the start a moment after the command has ended.
+    await until('quay to list mail as running', async () => (await vm('mail'))?.state === 'running')
+    t.like(await vm('mail'), { host: 'buoy' })
   },
 )
