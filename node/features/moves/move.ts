@@ -19,6 +19,7 @@ import { strandedCards } from '../../drivers/network/bridge-subnets.ts'
 import { whyPinned } from './host/remedies.ts'
 import type { Order } from './host/outbound.ts'
 import { refusesVms } from '../../state/mesh.ts'
+import { standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
@@ -296,13 +297,10 @@ function whyNotNow(
 }
 
 /** Such a move would send all the rest and then fail. Only the VM's standby needs no chunk from this host, because it has the disks. */
-function whyDamaged(
-  { retention }: Context,
-  { id, name, standby }: SiteVm,
-  to: PeerId | undefined,
-): Failure | undefined {
-  if ((retention.damageReport(id)?.vmsTotal ?? 0) === 0 || (to !== undefined && to === standby?.host))
-    return undefined
+function whyDamaged({ retention }: Context, vm: SiteVm, to: PeerId | undefined): Failure | undefined {
+  const { id, name } = vm
+  const isToStandby = to !== undefined && to === standbyOf(vm)
+  if (isToStandby || (retention.damageReport(id)?.vmsTotal ?? 0) === 0) return undefined
   const why = 'its disk has damaged blocks that no other peer has supplied'
   const next = `godwit status; or godwit vm snapshot create ${name}, if the guest has overwritten those blocks`
   return { code: 'MOVE_REFUSED', vm: name, why, next }
