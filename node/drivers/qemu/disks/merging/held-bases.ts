@@ -46,7 +46,7 @@ export class HeldBases {
   readonly folder: string
   readonly sizes: MergeSizes
   #access: StoreAccess | undefined
-  /** It is set on a host with pools. It returns the images that this folder's VMs and their points need, and those that everything else needs. */
+  /** A host with pools sets this function, which tells the images that this folder's VMs and points need from those that others need. */
   imagesByOwner: ((access: StoreAccess) => ImagesByOwner) | undefined
   /** The orphans that were left by the last collection for which this folder asked, and when it asks again because of them. */
   #orphans = { numbers: new Set<number>(), dueMs: 0 }

@@ -141,7 +141,7 @@ export class DiskUpkeep {
       }
     await this.sizeReserve(sets)
     let failure: unknown
-    // On a nearly full disk every overlay is urgent, and a guest that keeps writing must not hold up the merge that frees most.
+    // The largest overlay goes first. All overlays are urgent on a nearly full disk, and a busy guest must not hold up the others.
     due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.bytes - a.bytes)
     for (const { set, slot } of due)
       try {
