@@ -68,6 +68,18 @@ for (const [run, mib] of [
     t.is(mesh.copy(standby, id)?.at, host)
   })
 
+test('a VM with a damaged chunk moves to its standby, and to no other host', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const { host, id, standby } = written(mesh, 0)
+  const other = ['aa-1', 'aa-2', 'aa-3'].find((name) => name !== host && name !== standby)
+  const { retention } = mesh.host(host).node!.context
+  // The standby would mend a chunk within a minute, so the report stands for one that it cannot supply.
+  retention.damageReport = () => ({ vms: ['web'], vmsTotal: 1, points: [], pointsTotal: 0, others: [] })
+  t.like(mesh.answer(host, 'vm.move', { name: 'web', to: other }), { failure: { code: 'MOVE_REFUSED' } })
+  t.like(mesh.ended(host, 'vm.move', { name: 'web', to: standby }), { state: 'done' })
+  t.deepEqual(mesh.whereRuns(id), [standby])
+})
+
 long('a drain does not wait for the host that it has emptied to be the standby', (t) => {
   const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
   const { host, id, standby } = written(mesh, 0)
