@@ -85,6 +85,7 @@ export const SITE_RIGHTS = 36
 export const STACKS = 37
 export const UNATTENDED = 38
 export const BARRED_VMS = 39
+export const FAST_DISKS = 40
 
 /** docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -344,6 +345,13 @@ export const FEATURES: readonly Feature[] = [
     name: 'VMs that are barred from starting',
     gates: 'key `barred` of a spec',
     until: 'no VM is transferred to another mesh',
+  },
+  {
+    level: FAST_DISKS,
+    name: 'fast disks, and machine layout 5',
+    gates: 'overlays with lazy reference counts; field `deltas` of recovery points; `machine: 5` in a spec',
+    until:
+      'a flush writes more to the disk, each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
   },
 ]
 
