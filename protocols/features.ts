@@ -349,9 +349,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: FAST_DISKS,
     name: 'fast disks, and machine layout 5',
-    gates: 'overlays with lazy reference counts; field `deltas` of recovery points; `machine: 5` in a spec',
-    until:
-      'a flush writes more to the disk, each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
+    gates: 'field `deltas` of recovery points; `machine: 5` in a spec',
+    until: 'each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
   },
 ]
 

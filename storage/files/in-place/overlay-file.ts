@@ -23,7 +23,7 @@ const READS_AS_ZEROS = 1
 /** A part of the disk that the overlay has: zeros, or data at `offset` in the file. `isUnreadable`: its entry is in a bad sector. */
 export type Piece = ChangedExtent & { readonly offset?: number; readonly isUnreadable?: true }
 
-/** A cluster with an entry. `entry` and `offset` are in the file; `offset` is 0 without data. */
+/** A cluster with data or zeros. `entry` and `offset` are in the file; `offset` is 0 without data. */
 type Cluster = {
   readonly start: number
   readonly entry: number
@@ -154,10 +154,13 @@ export class OverlayFile implements AsyncDisposable {
       const { content: entries, unreadable } = await readAt(this.#file, entriesAt, count * this.#entryBytes)
       const clusters: Cluster[] = []
       for (let at = 0; at < entries.length; at += this.#entryBytes) {
-        const [offset, { data, zeros }] = [offsetIn(entries, at), this.#statesIn(entries, at)]
+        const isUnreadable = unreadable.some((bad) => at >= bad.start && at < bad.start + bad.length)
+        const { data, zeros } = this.#statesIn(entries, at)
+        // Most clusters of an overlay whose tables were made in advance have a place in the file, and no content.
+        if (data === 0 && zeros === 0 && !isUnreadable) continue
+        const offset = offsetIn(entries, at)
         const place = { start: (from + at / this.#entryBytes) * clusterBytes, entry: entriesAt + at }
-        if (unreadable.some((bad) => at >= bad.start && at < bad.start + bad.length))
-          clusters.push({ ...place, offset: 0, data: -1, zeros: 0, isUnreadable: true })
+        if (isUnreadable) clusters.push({ ...place, offset: 0, data: -1, zeros: 0, isUnreadable })
         else if (offset > 0 || zeros !== 0) clusters.push({ ...place, offset, data, zeros })
       }
       yield clusters

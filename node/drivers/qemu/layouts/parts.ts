@@ -44,8 +44,11 @@ export const fileNode = (name: string, filename: string, isDirect: boolean): obj
   ...(isDirect && { cache: { direct: true } }),
 })
 
-/** For the tables of 2 TiB. QEMU takes only what a disk needs; by default it stops at 256 GiB, and then reads a table for most requests. */
-const L2_CACHE = { 'l2-cache-size': 256 * 1024 ** 2 }
+/**
+ * The cache has room for the tables of 2 TiB. QEMU takes only what a disk needs; by default it stops at 256 GiB, and then reads a table for
+ * most requests. A flush writes each entry of the cache that has changed, and by default an entry is a whole table of 128 KiB.
+ */
+const L2_CACHE = { 'l2-cache-size': 256 * 1024 ** 2, 'l2-cache-entry-size': 4_096 }
 
 /** The guest's TRIM and blocks of zeros punch holes into the file, so that it takes only the space of its data. */
 export const overlayNode = (

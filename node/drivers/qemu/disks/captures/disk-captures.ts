@@ -4,7 +4,7 @@
  *
  * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
  */
-import { open, rm, stat } from 'node:fs/promises'
+import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
@@ -30,6 +30,7 @@ import {
   storedDisk,
 } from './frozen-disks.ts'
 import { openOverlay, type Overlay } from '../files/overlays.ts'
+import { writtenBytes } from '../files/overlay-tables.ts'
 import { qemuImg } from '../../../common/tools.ts'
 import type { ReadAround } from '../../../../../storage/files/import/damaged-chunks.ts'
 import { readByBlocks } from '../../../../../storage/files/system/bad-sectors.ts'
@@ -206,5 +207,5 @@ async function ingestChanges(
   const ingested = await ingestRanges({ bytes, ...part }, read, stores, options)
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value
-  return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }
+  return { image: manifest.image, bytes, newBytes, overlayBytes: await writtenBytes(path) }
 }

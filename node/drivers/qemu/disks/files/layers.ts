@@ -18,6 +18,7 @@ import { z } from 'zod'
 import type { ImageId } from '../../../../../protocols/ids.ts'
 import { syncFolder } from '../../../../../storage/files/system/durable.ts'
 import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.ts'
+import type { Manifest } from '../../../../../storage/images/manifest.ts'
 import { backingOf, setRawBacking } from './overlay-header.ts'
 import { backingName, createLayer, diskPath } from './overlays.ts'
 
@@ -67,11 +68,11 @@ export const baseName = (slot: number, disk: Layered): string =>
   disk.layers?.own === undefined ? backingName(baseOf(disk) ?? disk.image) : ownName(slot, disk.layers.own)
 
 /** Makes the files of a freeze, before it is recorded. This fails on a file system without hard links. */
-export async function addTop(folder: string, slot: number, number: number): Promise<void> {
+export async function addTop(folder: string, slot: number, number: number, base: Manifest): Promise<void> {
   const [top, frozen] = [diskPath(folder, slot), layerName(slot, number)]
   await using overlay = await OverlayFile.open(top)
   await linkAs(top, join(folder, frozen))
-  await createLayer(join(folder, layerName(slot, number + 1)), frozen, overlay.bytes)
+  await createLayer(join(folder, layerName(slot, number + 1)), frozen, overlay.bytes, base)
   await keepTime(top, join(folder, layerName(slot, number + 1)))
   await syncFolder(folder)
 }

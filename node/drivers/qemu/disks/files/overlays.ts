@@ -6,9 +6,11 @@ import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../../protocols/ids.ts'
 import { PARTIAL, syncFolder as syncFile } from '../../../../../storage/files/system/durable.ts'
+import type { Manifest } from '../../../../../storage/images/manifest.ts'
 import type { NbdExport } from '../../../../../storage/nbd/client.ts'
 import { type ExportOptions, openExport } from '../../nbd-export.ts'
 import { lastErrorLine, qemuImg } from '../../../common/tools.ts'
+import { addTables, CLUSTER_BYTES } from './overlay-tables.ts'
 
 const SECTOR_BYTES = 512
 
@@ -21,16 +23,29 @@ export const backingName = (base: ImageId): string => `../../bases/${base}.raw`
 
 export const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
 
-/** A first write of 4 KiB takes 4 KiB, and reads nothing from the base. */
-const SUBCLUSTERS = ['-o', 'extended_l2=on,cluster_size=128k']
+/**
+ * With subclusters a first write of 4 KiB takes 4 KiB, and reads nothing from the base. By default qemu-img also asks XFS to allocate a
+ * whole MiB for each write into a hole.
+ */
+const SUBCLUSTERS = ['-o', `extended_l2=on,cluster_size=${CLUSTER_BYTES},extent_size_hint=0`]
 
 /** An empty overlay, two folders below that of the bases. The base file may not exist yet. */
-export const createOverlay = (path: string, base: ImageId, bytes: number): Promise<void> =>
-  createLayer(path, backingName(base), bytes)
+export const createOverlay = (path: string, base: ImageId, bytes: number, content: Manifest): Promise<void> =>
+  createLayer(path, backingName(base), bytes, content)
 
-/** The same on any file of a disk (layers.ts). */
-export async function createLayer(path: string, backing: string, bytes: number): Promise<void> {
+/**
+ * The same on any file of a disk (layers.ts).
+ *
+ * @param content For an overlay that a guest will write: an image that has data about where the disk has it (overlay-tables.ts).
+ */
+export async function createLayer(
+  path: string,
+  backing: string,
+  bytes: number,
+  content?: Manifest,
+): Promise<void> {
   await createQcow2(path, bytes, backing, SUBCLUSTERS)
+  if (content !== undefined) await addTables(path, bytes, content)
   await syncFile(path)
 }
 

@@ -167,7 +167,7 @@ export class StagedDisks {
           const isThere = near !== undefined && this.#ports.bases().includes(near.base)
           const base = isThere ? near.base : manifest.image
           staged.disks[index] = { path, base, bytes: size, content: undefined }
-          await createOverlay(path, base, size)
+          await createOverlay(path, base, size, manifest)
           if (old !== undefined && old.base !== base) await this.#ports.deleteUnusedBase(old.base)
           return isThere ? near.changed : []
         })

@@ -115,8 +115,9 @@ async function createOverlays(
 ): Promise<Disk[]> {
   const disks = [...existing]
   for (const { image, bytes } of added) {
-    const size = overlayBytes(bytes, (await manifestOf(image, stores)).bytes)
-    await createOverlay(diskPath(folder, disks.length), image, size)
+    const manifest = await manifestOf(image, stores)
+    const size = overlayBytes(bytes, manifest.bytes)
+    await createOverlay(diskPath(folder, disks.length), image, size, manifest)
     disks.push({ image, bytes: size })
   }
   await writeRecord(folder, { version: 1, disks, origin })
@@ -144,8 +145,9 @@ export async function change(
         disks[slot] = { ...before, bytes: await (open?.grow(slot, wanted) ?? growOverlay(path, wanted)) }
       continue
     }
-    const bytes = overlayBytes(wanted, (await manifestOf(image, here.stores)).bytes)
-    await createOverlay(nextPath(path, swap), image, bytes)
+    const manifest = await manifestOf(image, here.stores)
+    const bytes = overlayBytes(wanted, manifest.bytes)
+    await createOverlay(nextPath(path, swap), image, bytes, manifest)
     await open?.replace(slot, nextPath(path, swap), here.bases.path(image))
     const isAdded = before === undefined || before.later === 'added'
     disks[slot] = {

@@ -156,7 +156,7 @@ export class Merge {
       throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
     await this.#ports.held.stores.chunks.beginLinks()
     const number = (disk.layers?.number ?? 0) + 1
-    await addTop(folder, slot, number)
+    await addTop(folder, slot, number, await this.#baseImage())
     const content = contentOf(disk)
     await this.#disk.save({ ...disk.layers, number, state: 'frozen', content, base: content })
     await this.#arrange(writer)

@@ -8,9 +8,10 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
-import { allocatedBytes, spareBytes } from '../../../common/host-files.ts'
+import { spareBytes } from '../../../common/host-files.ts'
 import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
 import type { WorkInProgress } from '../../../common/work.ts'
+import { writtenBytes } from '../files/overlay-tables.ts'
 import { diskPath } from '../files/overlays.ts'
 import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
@@ -77,7 +78,7 @@ export class DiskUpkeep {
     const grown = disks().map(async (_, slot) => {
       const path = diskPath(folder, slot)
       const seen = this.#seen.get(path) ?? { bytes: 0, coveredBytes: 0, readAt: 0, nextReadMs: 0 }
-      const bytes = await allocatedBytes(path)
+      const bytes = await writtenBytes(path)
       this.#seen.set(path, { ...seen, bytes })
       return bytes - seen.bytes
     })
@@ -103,7 +104,7 @@ export class DiskUpkeep {
     const state = set.disks()[slot]?.layers?.state ?? 'merged'
     if (state === 'frozen') return this.#run(set, slot, (merge) => merge.seal())
     const idle = this.#merge(set, slot, AbortSignal.abort())
-    const facts = await idle.facts(await allocatedBytes(diskPath(set.folder, slot)))
+    const facts = await idle.facts(await writtenBytes(diskPath(set.folder, slot)))
     // The store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
     const need = needOf(
@@ -256,8 +257,8 @@ export class DiskUpkeep {
 /** The room that a disk's top overlay takes, and its frozen overlay while a merge has not ended. */
 async function overlayBytesOf({ disks, folder }: DiskSet, slot: number): Promise<number> {
   const { number = 0, state = 'merged' } = disks()[slot]?.layers ?? {}
-  const frozenBytes = state === 'merged' ? 0 : await allocatedBytes(join(folder, layerName(slot, number)))
-  return frozenBytes + (await allocatedBytes(diskPath(folder, slot)))
+  const frozenBytes = state === 'merged' ? 0 : await writtenBytes(join(folder, layerName(slot, number)))
+  return frozenBytes + (await writtenBytes(diskPath(folder, slot)))
 }
 
 /** QEMU and LevelDB pass on only the text of the system's error. */

@@ -1,0 +1,121 @@
+/**
+ * Gives a new overlay its tables in advance, so that a guest's first write to a block changes no reference count. QEMU would otherwise
+ * rewrite a whole block of reference counts, 128 KiB, at the next flush. The clusters that the tables point to are holes without any
+ * subcluster, so the overlay still has no content, and each GiB of the disk takes only the 144 KiB of its table and its counts.
+ *
+ *   what qemu-img has written │ more blocks of reference counts │ L2 tables │ the clusters, in the order of the disk
+ *
+ * QEMU's `preallocation=metadata` does the same, but for the whole of a large disk that is nearly empty. Its `lazy-refcounts` must not be
+ * used: QEMU then writes a table before the data that it points to is synced, and after a power cut a block that was being rewritten
+ * reads as zeros (test/drills/flushes.test.ts).
+ */
+import { type FileHandle, open, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { writeAt } from '../../../../../storage/files/export/export.ts'
+import { chunkCount, type Manifest, nextContent } from '../../../../../storage/images/manifest.ts'
+import { spareBytes } from '../../../common/host-files.ts'
+
+export const CLUSTER_BYTES = 128 * 1024
+/** An extended L2 entry has the offset of its cluster, and two bits for each subcluster. */
+const ENTRY_BYTES = 16
+const TABLE_ENTRIES = CLUSTER_BYTES / ENTRY_BYTES
+/** The part of the disk that one L2 table maps: 1 GiB. */
+const TABLE_SPAN_BYTES = TABLE_ENTRIES * CLUSTER_BYTES
+const COUNT_OF_ONE = Buffer.of(0, 1)
+const COUNTS_PER_BLOCK = CLUSTER_BYTES / COUNT_OF_ONE.length
+/** The highest bit of an entry says that no snapshot shares its cluster. It is given as a part of the upper 32 bits. */
+const COPIED = 0x8000_0000
+const AT = { l1: 40, countTable: 48 }
+/** A blank disk gets these tables too, because a guest begins to fill it from its start. */
+const FIRST_TABLES = 4
+/** The tables only save writes, so they are left out if they would take more than this share of the spare room. */
+const SPARE_SHARE = 1 / 16
+/** A file that grows by this much shows whether its file system has holes. */
+const TRIAL_BYTES = 4 * 1024 ** 2
+const STAT_BLOCK_BYTES = 512
+
+/**
+ * Adds the tables for those parts of the disk in which `content` has data. Not synced.
+ *
+ * @param path An overlay that qemu-img has just made, and that no record names yet.
+ * @param bytes The size of the disk.
+ */
+export async function addTables(path: string, bytes: number, content: Manifest): Promise<void> {
+  const tables = tablesFor(bytes, content)
+  if (tables.length * CLUSTER_BYTES > SPARE_SHARE * (await spareBytes(dirname(path)))) return
+  await using file = await open(path, 'r+')
+  const used = Math.ceil((await file.stat()).size / CLUSTER_BYTES)
+  if (!(await hasHoles(file))) return
+
+  const entriesOf = (table: number): number =>
+    Math.min(TABLE_ENTRIES, Math.ceil(bytes / CLUSTER_BYTES) - table * TABLE_ENTRIES)
+  const counted = tables.reduce((sum, table) => sum + 1 + entriesOf(table), used)
+  // The file has one block of counts already, and each further block needs a count itself.
+  const addedBlocks = Math.ceil((counted - 1) / (COUNTS_PER_BLOCK - 1)) - 1
+  const clusters = counted + addedBlocks
+  await file.truncate(clusters * CLUSTER_BYTES)
+
+  const countTable = await offsetAt(file, AT.countTable)
+  await writeAt(file, entriesFor(used, addedBlocks, 8, 0), countTable + 8)
+  for (let block = 0; block <= addedBlocks; block++) {
+    const count = Math.min(COUNTS_PER_BLOCK, clusters - block * COUNTS_PER_BLOCK)
+    const counts = Buffer.alloc(count * COUNT_OF_ONE.length, COUNT_OF_ONE)
+    await writeAt(file, counts, await offsetAt(file, countTable + block * 8))
+  }
+
+  const l1 = await offsetAt(file, AT.l1)
+  const firstTable = used + addedBlocks
+  for (const [index, table] of tables.entries()) {
+    // Only the last table of a disk can be short.
+    const firstCluster = firstTable + tables.length + index * TABLE_ENTRIES
+    const entries = entriesFor(firstCluster, entriesOf(table), ENTRY_BYTES, COPIED)
+    await writeAt(file, entries, (firstTable + index) * CLUSTER_BYTES)
+    await writeAt(file, entriesFor(firstTable + index, 1, 8, COPIED), l1 + table * 8)
+  }
+}
+
+/** The room that an overlay takes beyond its tables, which follow from the length of the file. It is 0 for a missing file. */
+export async function writtenBytes(path: string): Promise<number> {
+  const { blocks, size } = await stat(path).catch(() => ({ blocks: 0, size: 0 }))
+  const tableBytes = Math.floor(size / CLUSTER_BYTES) * (ENTRY_BYTES + COUNT_OF_ONE.length)
+  return Math.max(0, blocks * STAT_BLOCK_BYTES - tableBytes)
+}
+
+/** The numbers of the L2 tables, ascending. */
+function tablesFor(bytes: number, content: Manifest): number[] {
+  const chunksPerTable = TABLE_SPAN_BYTES / content.chunkBytes
+  const all = Math.ceil(bytes / TABLE_SPAN_BYTES)
+  const tables = Array.from({ length: Math.min(FIRST_TABLES, all) }, (_, table) => table)
+  for (let table = tables.length; table < all; table++) {
+    const chunk = nextContent(content, table * chunksPerTable)
+    if (chunk >= chunkCount(content)) break
+    table = Math.floor(chunk / chunksPerTable)
+    tables.push(table)
+  }
+  return tables
+}
+
+/** On a file system without holes, such as exFAT, the clusters would take their full size. */
+async function hasHoles(file: FileHandle): Promise<boolean> {
+  const { size } = await file.stat()
+  await file.truncate(size + TRIAL_BYTES)
+  const { blocks } = await file.stat()
+  await file.truncate(size)
+  return blocks * STAT_BLOCK_BYTES < TRIAL_BYTES
+}
+
+/** Entries of a table that point to `count` clusters of the file, from the cluster `first` on. */
+function entriesFor(first: number, count: number, entryBytes: number, flags: number): Buffer {
+  const entries = Buffer.alloc(count * entryBytes)
+  for (let index = 0; index < count; index++) {
+    const offset = (first + index) * CLUSTER_BYTES
+    entries.writeUInt32BE(flags + Math.floor(offset / 2 ** 32), index * entryBytes)
+    entries.writeUInt32BE(offset % 2 ** 32, index * entryBytes + 4)
+  }
+  return entries
+}
+
+async function offsetAt(file: FileHandle, position: number): Promise<number> {
+  const { buffer } = await file.read(Buffer.alloc(8), 0, 8, position)
+  return Number(buffer.readBigUInt64BE())
+}
