@@ -14,6 +14,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'bytes of an image and its updates beside a pull of layers; start, memory and synced writes of a container',
     load: async () => (await import('./containers.ts')).containers,
   },
+  disk: {
+    what: "a database's commits on a VM with a replica every 30 s, through two merges, beside a plain qcow2 file; --case 300, 2000 or files",
+    load: async () => (await import('./disk.ts')).disk,
+  },
   failover: {
     what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,

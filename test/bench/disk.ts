@@ -1,0 +1,239 @@
+/**
+ * The disk of a protected VM under the load of a database, beside a plain qcow2 file (disk/scene.ts). Each commit writes a block of a log
+ * and random blocks, and flushes them. The host sends a replica every 30 s, and each case lasts until two merges have ended.
+ *
+ * At 300 IOPS a guest needs nine minutes to cause a merge. Unless the run is `--full`, that case skips most of this time:
+ *
+ *   two points ─▶ fill the overlay at full speed ─▶ wait for the fill's replica ─▶ commit until the merge ends ─▶ fill again …
+ *
+ * The commits during a fill and the wait after it are not judged. All CPU time counts, and the peer is also charged for the time that the
+ * fills have skipped, at its rate during the first two points. So the figure is an upper bound.
+ */
+import { existsSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { mergeSizesOf, needOf } from '../../node/drivers/qemu/disks/merging/policy.ts'
+import { until } from '../e2e/support.ts'
+import { type Bench, lower, median, type Options, type Row, row } from './bench.ts'
+import type { Commit, Pattern } from './disk/load.ts'
+import { Scene } from './disk/scene.ts'
+
+const MIB = 1024 ** 2
+const BLOCK_BYTES = 4_096
+const COMMIT_MS = 10
+const MERGES = 2
+const LIMIT_MS = 3_600_000
+const FLUSHED_WRITES = 2_000
+/** The overlay's share of the data while the disk is read. With a little more, a disk at rest is merged. */
+const READ_OVERLAY_SHARE = 0.045
+const READ_ROUNDS = 3
+const FILL: Pattern = { hasLog: false, randomBlocks: 64, isFlushed: false, everyMs: 0 }
+
+type Sizes = { readonly mib: number; readonly pointSeconds: number; readonly plainSeconds: number }
+const SIZES: Sizes = { mib: 2_048, pointSeconds: 30, plainSeconds: 30 }
+const QUICK_SIZES: Sizes = { mib: 256, pointSeconds: 5, plainSeconds: 2 }
+
+type Terms = Pick<Row, 'aim' | 'must'>
+type Case = {
+  readonly name: string
+  readonly blocks: number
+  readonly mayFill: boolean
+  readonly iops: Terms
+  readonly p99?: Terms
+  readonly cpu?: Terms
+}
+
+const CASES: readonly Case[] = [
+  {
+    name: '300 IOPS',
+    blocks: 3,
+    mayFill: true,
+    iops: { must: 0.85, aim: 0.97 },
+    p99: { must: 3, aim: 1.3 },
+    cpu: { must: 0.15, aim: 0.03 },
+  },
+  { name: '2000 IOPS', blocks: 20, mayFill: false, iops: { must: 0.55, aim: 0.9 } },
+]
+
+/** Each part is a time of commits without a break. */
+type Measured = { readonly parts: Commit[][]; readonly cpuPerMib: number; readonly holderCpuPerMib: number }
+
+export const disk: Bench = async (options) => {
+  if (process.getuid?.() !== 0 || !existsSync('/dev/fuse'))
+    return { rows: [], note: 'It needs root, loop devices and FUSE.', impossible: true }
+  const { data, full, only = '', print, quick } = options
+  const sizes = quick ? QUICK_SIZES : SIZES
+  const cases = CASES.filter(({ name }) => name.startsWith(only))
+  await using scene = await Scene.open(sizes.mib, data, print)
+  const rows = cases[0] === CASES[0] || only === 'files' ? await measureFiles(scene, sizes, print) : []
+  const onPlain = async (): Promise<Commit[][]> => {
+    const parts: Commit[][] = []
+    for (const each of cases)
+      parts.push(await scene.plain.write(patternOf(each), () => sleep(1_000 * sizes.plainSeconds)))
+    return parts
+  }
+  if (cases.length > 0) {
+    // The plain file runs before and after, because the speed of a machine drifts.
+    const before = await onPlain()
+    await scene.protect(sizes.pointSeconds)
+    const measured: Measured[] = []
+    for (const each of cases) measured.push(await measureCase(scene, each, sizes, options))
+    await scene.checkReplica()
+    const after = await onPlain()
+    for (const [at, each] of cases.entries())
+      rows.push(...rowsOf(each, measured[at] as Measured, [before[at] ?? [], after[at] ?? []], print))
+  }
+  const filled = full
+    ? ''
+    : ' At 300 IOPS the overlay is filled close to the merge threshold beforehand, and the CPU figure is an upper bound.'
+  const note =
+    `${sizes.mib} MiB on ext4 on a loop device, through QEMU's FUSE export; a replica every ${sizes.pointSeconds} s to a peer with ` +
+    `its data in memory.${filled}`
+  return { rows, note }
+}
+
+const patternOf = ({ blocks }: Case): Pattern => ({
+  hasLog: true,
+  randomBlocks: blocks - 1,
+  isFlushed: true,
+  everyMs: COMMIT_MS,
+})
+
+/** Measures what the files of a disk cost without points: first writes that are flushed one by one, and reads with a cold cache. */
+async function measureFiles(scene: Scene, { mib }: Sizes, print: Options['print']): Promise<Row[]> {
+  const { device, ours, plain, timeline } = scene
+  const count = Math.min(FLUSHED_WRITES, mib)
+  const kibPerFlush: number[] = []
+  for (const load of [ours, plain]) {
+    const before = await device.writtenBytes()
+    await load.write({ ...FILL, randomBlocks: 1, isFlushed: true, count })
+    kibPerFlush.push(((await device.writtenBytes()) - before) / 1_024 / count)
+  }
+  const [oursKib = 0, plainKib = 0] = kibPerFlush
+  print(`KiB for each flushed write: ${oursKib.toFixed(1)}; plain ${plainKib.toFixed(1)}`)
+
+  const lackingBytes = READ_OVERLAY_SHARE * mib * MIB - timeline.overlayBytes
+  await ours.write({ ...FILL, count: lackingBytes / BLOCK_BYTES / FILL.randomBlocks })
+  const ratios: number[] = []
+  for (let round = 0; round < READ_ROUNDS; round++) {
+    await scene.dropCaches()
+    const oursSeconds = await ours.secondsToRead()
+    const plainSeconds = await plain.secondsToRead()
+    print(`MiB read a second: ${(mib / oursSeconds).toFixed(0)}; plain ${(mib / plainSeconds).toFixed(0)}`)
+    ratios.push(plainSeconds / oursSeconds)
+  }
+  const name = 'files, before 300 IOPS'
+  return [
+    lower(name, 'device_kib_per_flush', oursKib, 'KiB', { must: 40, aim: 12 }),
+    higher(name, 'read_over_qcow2', median(ratios), { must: 0.85, aim: 1 }),
+  ]
+}
+
+async function measureCase(
+  scene: Scene,
+  each: Case,
+  sizes: Sizes,
+  { full, print }: Options,
+): Promise<Measured> {
+  const { device, ours, timeline } = scene
+  const pattern = patternOf(each)
+  const bytesPerSecond = (each.blocks * BLOCK_BYTES * 1_000) / COMMIT_MS
+  const began = { atMs: Date.now(), cpu: scene.cpuSeconds(), deviceBytes: await device.writtenBytes() }
+  const parts: Commit[][] = []
+  const unjudged: Commit[][] = []
+  const mergeEnds = (count: number): Promise<void> =>
+    until('a merge', () => timeline.merges >= count, LIMIT_MS)
+  // A merge that an earlier case has begun does not count.
+  const lastMerge = timeline.merges + MERGES + Number(timeline.state !== 'merged')
+  let filledBytes = 0
+  let skippedCpuSeconds = 0
+
+  if (full || !each.mayFill) parts.push(await ours.write(pattern, () => mergeEnds(lastMerge)))
+  else {
+    const steadySeconds = 2 * sizes.pointSeconds
+    parts.push(await ours.write(pattern, () => sleep(1_000 * steadySeconds)))
+    const cpuShare = (scene.cpuSeconds().host - began.cpu.host) / steadySeconds
+    print(`${each.name}: the host's peer takes ${cpuShare.toFixed(3)} of a core during the first two points`)
+    while (timeline.merges < lastMerge) {
+      const next = timeline.merges + 1
+      if (timeline.state === 'merged') {
+        const fillBeganMs = Date.now()
+        // The last two points before the merge have their usual size.
+        const bytes = await fill(
+          scene,
+          sizes,
+          (steadySeconds * bytesPerSecond * pattern.randomBlocks) / each.blocks,
+        )
+        filledBytes += bytes
+        skippedCpuSeconds +=
+          cpuShare * Math.max(0, bytes / bytesPerSecond - (Date.now() - fillBeganMs) / 1_000)
+        unjudged.push(await ours.write(pattern, () => settle(scene)))
+        timeline.note('commits are judged again')
+      }
+      parts.push(await ours.write(pattern, () => mergeEnds(next)))
+    }
+  }
+
+  const cpu = scene.cpuSeconds()
+  const mib = (filledBytes + [...parts, ...unjudged].flat().length * each.blocks * BLOCK_BYTES) / MIB
+  const perMib = (whose: keyof typeof cpu): number => (cpu[whose] - began.cpu[whose]) / mib
+  const deviceRatio = ((await device.writtenBytes()) - began.deviceBytes) / MIB / mib
+  for (const line of timeline.lines(began.atMs, parts.flat())) print(line)
+  print(
+    `${each.name}: ${mib.toFixed(0)} MiB written, ${deviceRatio.toFixed(1)} times that to the device; CPU s per MiB: ` +
+      `host ${perMib('host').toFixed(3)} and ${(skippedCpuSeconds / mib).toFixed(3)} for skipped time, ` +
+      `holder ${perMib('holder').toFixed(3)}, QEMU ${perMib('qemu').toFixed(3)}`,
+  )
+  return { parts, cpuPerMib: perMib('host') + skippedCpuSeconds / mib, holderCpuPerMib: perMib('holder') }
+}
+
+/** Fills the overlay until a busy guest has `leftBytes` to write before a merge is due. @returns The bytes that were written. */
+async function fill({ ours, timeline }: Scene, { mib }: Sizes, leftBytes: number): Promise<number> {
+  const facts = { baseBytes: mib * MIB, isShared: false, spareBytes: Infinity, isBusy: true }
+  const isFull = (): boolean =>
+    timeline.state !== 'merged' ||
+    needOf({ ...facts, coveredBytes: timeline.overlayBytes + leftBytes }, mergeSizesOf()) !== undefined
+  timeline.note('a fill begins')
+  const commits = await ours.write(FILL, () => until('a full overlay', isFull, LIMIT_MS))
+  timeline.note('the fill ends')
+  return commits.length * FILL.randomBlocks * BLOCK_BYTES
+}
+
+/** Waits until the holder has what a fill has written, or a merge begins. */
+async function settle(scene: Scene): Promise<void> {
+  const over = new AbortController()
+  const isMerging = (): boolean => over.signal.aborted || scene.timeline.state !== 'merged'
+  await Promise.race([scene.replicaAfter(Date.now(), over.signal), until('a merge', isMerging, LIMIT_MS)])
+  over.abort()
+}
+
+function rowsOf(each: Case, measured: Measured, plainParts: Commit[][], print: Options['print']): Row[] {
+  const { name } = each
+  const ours = summaryOf(measured.parts, each)
+  const plain = summaryOf(plainParts, each)
+  for (const [whose, { iops, longestMs, p50Ms, p99Ms }] of Object.entries({ ours, plain })) {
+    const times = [p50Ms, p99Ms, longestMs].map((ms) => ms.toFixed(1)).join(', ')
+    print(`${name}, ${whose}: ${iops.toFixed(0)} IOPS; p50, p99 and longest commit ${times} ms`)
+  }
+  const stallSeconds = Math.max(0, ours.longestMs - plain.longestMs) / 1_000
+  return [
+    higher(name, 'iops_over_qcow2', ours.iops / plain.iops, each.iops),
+    lower(name, 'p99_over_qcow2', ours.p99Ms / plain.p99Ms, 'x', each.p99),
+    lower(name, 'longest_stall_s', stallSeconds, 's', { must: 0.5, aim: 0.1 }),
+    lower(name, 'cpu_s_per_mib', measured.cpuPerMib, 's', each.cpu),
+    lower(name, 'holder_cpu_s_per_mib', measured.holderCpuPerMib, 's'),
+  ]
+}
+
+function summaryOf(parts: readonly Commit[][], { blocks }: Case) {
+  const spanMs = (part: readonly Commit[]): number => {
+    const last = part.at(-1)
+    return last === undefined ? 0 : last.atMs + Math.max(COMMIT_MS, last.tookMs) - (part[0] as Commit).atMs
+  }
+  const seconds = parts.reduce((sum, part) => sum + spanMs(part), 0) / 1_000
+  const times = Float64Array.from(parts.flat(), ({ tookMs }) => tookMs).sort()
+  const at = (share: number): number => times[Math.floor(share * (times.length - 1))] ?? Number.NaN
+  return { iops: (times.length * blocks) / seconds, p50Ms: at(0.5), p99Ms: at(0.99), longestMs: at(1) }
+}
+
+const higher = (name: string, metric: string, value: number, terms: Terms): Row =>
+  row({ case: name, metric, value, unit: 'x', better: 'higher', ...terms })
