@@ -482,6 +482,12 @@ export const POINT_DESCRIPTION_MAX = 200
 export const POINTS_PAGE = 200
 /** Of one VM at one peer: a week of a point every 10 s. A peer that reports more counts as silent. */
 export const POINTS_LISTED_MAX = 65_536
+/** The deltas in the chains of one point. Resolving the point keeps two chunks of each in memory: 48 MiB. */
+export const DELTAS_MAX = 96
+/** The size of one delta. More changes than that are hashed at once, and held in place. */
+export const DELTA_BYTES_MAX = 1024 ** 3
+/** The extents of one delta: enough for DELTA_BYTES_MAX in single blocks. They take 16 MiB of memory. */
+export const DELTA_EXTENTS_MAX = 262_144
 /** Holders that one rule names. Each downloads the points from the VM's host. */
 export const REPLICA_TARGETS_MAX = 4
 /** Of one VM at one holder, which then refuses more. Half of what can be listed. */

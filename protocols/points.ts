@@ -2,13 +2,23 @@
  * A recovery point: the disks, spec, UEFI variables and user data of a VM at one moment. It never changes. All of its data are images, so
  * the swarm carries it and retention keeps it like any other. No log has points: each peer records those that it holds (node/features/points/host/).
  *
+ * A scheduled point may have *deltas* in place of the images of its disks (docs/internals/decisions/0030-deltas.md). It is *resolved*
+ * before anything is made from it, which gives it those images.
+ *
  * The points of a VM are ordered by epoch, then by number. Their times are for people, because clocks jump.
  */
 import { type DiskImage, diskImage, type DiskState, diskState } from './disk-state.ts'
 import { compareEpochs, epoch } from './epoch.ts'
 import { PAIRS } from './features.ts'
-import { name, ulid, vmId } from './ids.ts'
-import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limits.ts'
+import { imageId, name, ulid, vmId } from './ids.ts'
+import {
+  DELTA_BYTES_MAX,
+  DELTAS_MAX,
+  DISKS_MAX,
+  POINT_DESCRIPTION_MAX,
+  POINT_LINEAGE_MAX,
+  SPEC_BYTES_MAX,
+} from './limits.ts'
 import { engine } from './move/messages.ts'
 import { boolean, integer, list, matching, type Of, oneOf, optional, record, since, text } from './shape.ts'
 import { issuedAddresses } from './networks.ts'
@@ -26,6 +36,16 @@ const spec = text(SPEC_BYTES_MAX)
 /** The snapshots from which a state descends, the nearest first. Its parent is the first of them that still exists. Empty: it
  * descends from the last point of an earlier epoch, which another host may hold. */
 const lineage = list(ulid, POINT_LINEAGE_MAX)
+
+/** The deltas that lead from the point `after` to a later one. A disk without a delta has its image in the later point. */
+export const step = record({
+  after: ulid,
+  deltas: list(
+    record({ slot: integer(0, DISKS_MAX - 1), image: imageId, bytes: integer(1, DELTA_BYTES_MAX) }),
+    DISKS_MAX,
+  ),
+})
+export type Step = Of<typeof step>
 
 export const point = record({
   id: ulid,
@@ -52,6 +72,13 @@ export const point = record({
   addresses: optional(issuedAddresses),
   /** Only a VM of a fleet has one. */
   revision: optional(diskRevision),
+  /**
+   * By slot, the image of a disk followed by the deltas on it, or an empty list. A disk with such a chain has the id of its last delta in
+   * `disks`, because its own id is not known yet.
+   */
+  chains: optional(list(list(diskImage, DELTAS_MAX + 1), DISKS_MAX)),
+  /** The VM's host keeps this for the holders of replicas, also when the point is resolved. */
+  step: optional(step),
 })
 export type Point = Of<typeof point>
 /** Where a point stands among those of its VM. */
@@ -108,11 +135,19 @@ export function withoutMemory<T extends Attached>(from: T): Omit<T, 'memory'> {
   return Object.fromEntries(Object.entries(from).filter(([key]) => key !== 'memory')) as T
 }
 
+export function withoutDeltas({ chains: _chains, step: _step, ...rest }: Point): Point {
+  return rest
+}
+
 /** All images of a point, or of disks with their origin. */
-export const contentOf = (disks: DiskState, attached: Attached = {}): DiskState => [
-  ...disks,
-  ...(Object.values(attachedTo(attached)) as DiskImage[]),
-]
+export function contentOf(disks: DiskState, rest: Attached & Pick<Point, 'chains' | 'step'> = {}): DiskState {
+  const deltas = [...(rest.chains ?? []).flat(), ...(rest.step?.deltas ?? [])]
+  return [
+    ...new Map(deltas.map(({ bytes, image }) => [image, { image, bytes }])).values(),
+    ...disks.filter(({ image }) => !deltas.some((each) => each.image === image)),
+    ...(Object.values(attachedTo(rest)) as DiskImage[]),
+  ]
+}
 
 /** The older first. */
 export const comparePoints = (a: Pick<Point, 'epoch' | 'number'>, b: typeof a): number =>

@@ -9,6 +9,7 @@ import { hash } from 'node:crypto'
 import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
 import type {
   CapturedDisk,
+  Deltas,
   Disks,
   KeptCopyDetails,
   KeptCopy,
@@ -31,6 +32,8 @@ import {
   partsOf,
 } from '../storage/images/manifest.ts'
 import type { SimChunkStore, SimManifestStore } from './chunk-store.ts'
+import type { Moment, Series } from '../node/drivers/moment.ts'
+import { simDeltas, storeWrites } from './deltas.ts'
 import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
 import { outcomeOf } from './outcome-of.ts'
 import type { World } from './world.ts'
@@ -60,6 +63,8 @@ export type Disk = {
   merged?: ImageId
   /** When a merge last looked at this disk. */
   mergedMs?: number
+  /** The last scheduled point of its running guest, with the chunks that were written by then. `merged`: the image of a merge since. */
+  point?: { readonly id: string; readonly written: Disk['written']; merged?: ImageId } | undefined
 }
 
 /** What a guest has changed since a capture: chunks by slot, and the state of its firmware. */
@@ -107,6 +112,10 @@ type Shelf = Folder & {
   accepted: Folder
   /** VMs whose guest has opened the disks, each with what writes the guest's count to them. */
   readonly open: Map<VmId, () => void>
+  /** Of the disks that a scheduled point could store as a delta, each one with a multiple of this number gets its image at once. */
+  imageEvery: number
+  /** How many disks could have been stored as a delta. */
+  deltaTurns: number
   /** Where containers count. */
   readonly slots: Map<VmId, number>
   /** Extra time to make the disks of a VM: seconds for some gigabytes. */
@@ -137,6 +146,7 @@ export class SimDisks implements Disks {
   #store: StoreAccess | undefined
   /** The pool in a VM's spec. */
   wishOf: (vm: VmId) => string | undefined = () => undefined
+  readonly deltas: Deltas
   readonly upkeep: Upkeep = {
     follow: (store) => void (this.#store = store),
     merge: (vms, leaving, done) =>
@@ -155,12 +165,15 @@ export class SimDisks implements Disks {
     this.#world = world
     this.#runner = new Runner(world.clock())
     this.#stores = stores
+    this.deltas = simDeltas(this.#runner, stores, (disk) => this.#captureOne(disk))
     const folder = emptyFolder()
     this.#shelf = found?.shelf ?? {
       ...folder,
       mounted: folder,
       accepted: folder,
       open: new Map(),
+      imageEvery: 7,
+      deltaTurns: 0,
       slots: new Map(),
       prepareMs: 0,
       isFull: false,
@@ -344,12 +357,14 @@ export class SimDisks implements Disks {
   /** @param isThere False once the disk was deleted, set aside or replaced, which ends its merge. @returns Whether it was merged. */
   *#merge(disk: Disk, isThere: () => boolean): Routine<boolean> {
     if (!isThere()) return false
+    const { point } = disk
     const before = neededBy(disk)
     const [captured] = yield* waitFor<CapturedDisk[]>((done) => this.captureAll([disk], done))
     if (captured === undefined || !this.#stores.manifests.has(captured.image) || !isThere()) return false
     disk.mergedMs = this.#world.nowMs
     if (captured.image === before) return false
     disk.merged = captured.image
+    if (point !== undefined) point.merged = captured.image
     this.#store?.discard([...outgrownBy(disk), before])
     return true
   }
@@ -396,12 +411,14 @@ export class SimDisks implements Disks {
     return unpackSync(id, frame, chunkLength(base, COUNTER_CHUNK))
   }
 
-  capture(vm: VmId, done: Done<CapturedDisk[]>): void {
+  capture(vm: VmId, done: Done<CapturedDisk[]>, { series }: Moment = {}): void {
     const disks = this.#shelf.vms.get(vm)
     if (disks === undefined)
       return this.#fail(done, this.poolFailure(vm) ?? { code: 'NOT_FOUND', what: 'disk', name: vm })
     this.#shelf.open.get(vm)?.()
-    this.captureAll(disks, done)
+    if (series === undefined || !this.#shelf.open.has(vm)) return this.captureAll(disks, done)
+    this.captureAll(disks, done, series)
+    for (const disk of disks) disk.point = { id: series.id, written: new Map(disk.written) }
   }
 
   captureKept(name: string, done: Parameters<Disks['captureKept']>[1]): void {
@@ -413,21 +430,52 @@ export class SimDisks implements Disks {
   }
 
   /** Stores all disks as they are now, whatever a guest writes meanwhile. */
-  captureAll(open: readonly Disk[], done: Done<CapturedDisk[]>): void {
+  captureAll(open: readonly Disk[], done: Done<CapturedDisk[]>, series?: Series): void {
     const hold = this.#stores.chunks.hold()
-    this.#runner.run(this.#captureEach(open.map(cloned)), (captured) => {
-      hold.release()
-      this.#later(CHANGE_MS, done, () => must(captured))
-    })
+    this.#runner.run(
+      this.#captureEach(
+        open.map((disk) => ({ ...cloned(disk), point: disk.point })),
+        series,
+      ),
+      (captured) => {
+        hold.release()
+        this.#later(CHANGE_MS, done, () => must(captured))
+      },
+    )
   }
 
-  *#captureEach(disks: readonly Disk[]): Routine<CapturedDisk[]> {
+  *#captureEach(disks: readonly Disk[], { after }: Partial<Series> = {}): Routine<CapturedDisk[]> {
     const captured: CapturedDisk[] = []
-    for (const disk of disks) captured.push(yield* this.#captureOne(disk))
+    for (const [slot, disk] of disks.entries()) {
+      const isContinued =
+        after !== undefined && after.id === disk.point?.id && after.disks[slot]?.bytes === disk.bytes
+      const isDelta = isContinued && ++this.#shelf.deltaTurns % this.#shelf.imageEvery !== 0
+      captured.push(yield* isDelta ? this.#captureDelta(disk) : this.#captureOne(disk))
+    }
     return captured
   }
 
-  *#captureOne({ base, bytes, merged, written }: Disk): Routine<CapturedDisk> {
+  *#captureDelta({ base: { chunkBytes }, bytes, merged, point, written }: Disk): Routine<CapturedDisk> {
+    const changed = [...written].filter(([index, content]) => point?.written.get(index) !== content)
+    const writes = new Map(changed.map(([index, content]) => [index * chunkBytes, content]))
+    const base = merged !== undefined && point?.merged === merged ? { image: merged, bytes } : undefined
+    const stored = yield* storeWrites(this.#stores, bytes, writes)
+    const delta = { bytes: stored.bytes, base }
+    return {
+      image: stored.image,
+      bytes,
+      newBytes: stored.bytes,
+      overlayBytes: written.size * chunkBytes,
+      delta,
+    }
+  }
+
+  *#captureOne({
+    base,
+    bytes,
+    merged,
+    written,
+  }: Pick<Disk, 'base' | 'bytes' | 'merged' | 'written'>): Routine<CapturedDisk> {
     const { chunks, manifests } = this.#stores
     // A real capture of a merged disk is derived from the manifest of its last merge.
     if (merged !== undefined && !manifests.has(merged))
@@ -556,6 +604,7 @@ export class SimDisks implements Disks {
 
   release(vm: VmId): void {
     this.#shelf.open.delete(vm)
+    for (const disk of this.#shelf.vms.get(vm) ?? []) disk.point = undefined
   }
 
   // For the host
@@ -598,7 +647,7 @@ export class SimDisks implements Disks {
   }
 }
 
-export const cloned = (disk: Disk): Disk => ({ ...disk, written: new Map(disk.written) })
+export const cloned = (disk: Disk): Disk => ({ ...disk, written: new Map(disk.written), point: undefined })
 
 /** A chunk as a guest reads it; undefined beyond the end of the disk. */
 export function contentAt(disk: Disk, index: number): Uint8Array | undefined {

@@ -38,9 +38,10 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
       done(closed === undefined ? ok(undefined) : failed({ code: 'HYPERVISOR', vm: spec.name, why }))
     },
     follow: ({ poolOf }) => void (disks.wishOf = poolOf),
-    capture: (vm, done, { meet, memory } = {}) => {
+    capture: (vm, done, moment = {}) => {
+      const { meet, memory } = moment
       if (memory) return done(failed({ code: 'UNSUPPORTED', what: 'the memory of a simulated guest' }))
-      if (meet === undefined) return disks.capture(vm, done)
+      if (meet === undefined) return disks.capture(vm, done, moment)
       inOrder(STAGES, meet, (met) => (met.ok ? disks.capture(vm, done) : done(met)))
     },
     plug: (vm, plugs, done) => hypervisor.plug(vm, plugs, done),

@@ -39,6 +39,7 @@ const TABLE: Table = {
     'node/cli/{join,launcher,whole-operations}',
     'node/cluster/{agreement/backup-generations,agreement/rival-generations,data-folder/restored-host}',
     'node/cluster/{peers/removed-destination,raft/group,raft/slow-hosts}',
+    'node/features/points/deltas',
     'node/features/{background-work,balance/loop,hosts/inventory,jobs/restarts,monitoring/absences,placement/sites}',
     'node/features/vms/{acknowledged-commands,arriving-vms,lists,silent-hosts}',
     'node/observation/alerts/{delivery,targets}',

@@ -75,6 +75,8 @@ export class Download {
   #manifest: Manifest | undefined
   /** An earlier image of the same disk that is here. */
   #like: Manifest | undefined
+  /** The image belongs to a later point of a disk, whether or not this peer has the earlier one. */
+  readonly #isLater: boolean
   /** The missing chunks, if there is an earlier image and they are few: then no step reads the whole image. */
   #need: number[] | undefined
   /** When the chunks that are not fetched were looked up. */
@@ -98,6 +100,7 @@ export class Download {
   ) {
     const ports = guardedPorts(shared, (callback) => this.#guard(callback))
     this.#image = image
+    this.#isLater = like !== undefined
     this.#ports = ports
     this.#callbacks = callbacks
     this.#requests = new DownloadRequests(shared.clock)
@@ -537,7 +540,7 @@ export class Download {
       if (!outcome.ok) return this.#finish(outcome)
       this.#callbacks.complete.add(this.#image, this.#checkedMs)
       this.#provide()
-      if (this.#like === undefined) this.#ports.imageStored?.(this.#image)
+      if (!this.#isLater) this.#ports.imageStored?.(this.#image)
       const manifest = this.#manifest as Manifest
       const { dedupBytes, compressedBytes, duplicateBytes } = (this.#state as DownloadState).meter
       const matchedBytes = this.#blocks?.matchedBytes ?? 0
@@ -549,7 +552,7 @@ export class Download {
 
   /** Not for later points of a disk: a peer may hold thousands, and is asked for them by its points' records. */
   #provide(): void {
-    if (this.#like === undefined) this.#ports.directory.provide(this.#image)
+    if (!this.#isLater) this.#ports.directory.provide(this.#image)
   }
 
   #report(manifest: Manifest, fetched: typeof NOTHING_FETCHED): Report {

@@ -73,6 +73,8 @@ export type Disks<Handle = unknown> = {
   readonly hasMovedOn?: (vm: VmId) => boolean
   /** Without it the store and the disks each keep their own copy of the data. */
   readonly upkeep?: Upkeep
+  /** A driver whose captures make deltas has this. */
+  readonly deltas?: Deltas
   /** The UEFI variables and the TPM of a VM (node/vm/firmware-state.ts); undefined when it has none. They stay with its disks. */
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void
   /** Turns the disks of a stopped VM into a kept copy named after `label`. A later `prepare` creates new disks. */
@@ -109,6 +111,19 @@ export type Upkeep = {
   /** Brings the disks of these VMs into the pools that their specs name; of a guest that runs, all that does not change. */
   changePools(vms: readonly VmId[], done: Done<void>): void
 }
+
+/** Works on the deltas of recovery points in the chunk store (storage/images/disk-delta.ts). Its results are synced. */
+export type Deltas = {
+  /** Call it before a delta from another peer is recorded. It fails with IMAGE_INVALID unless that is a delta for a disk of this size. */
+  accept(delta: DiskImage, diskBytes: number, done: Done<void>): void
+  /** Makes one delta that does what these do one after the other. */
+  join(deltas: DiskState, diskBytes: number, done: Done<DiskImage>): void
+  /** Makes the image of a disk from an earlier image, followed by the deltas on it. */
+  resolve(chain: DiskState, diskBytes: number, done: Done<Resolved>): void
+}
+
+/** `isDamaged`: the store has lost blocks that the image needs, and lists their chunks as damaged. */
+export type Resolved = DiskImage & { readonly isDamaged: boolean }
 
 /** `isShared`: the disk also has the changes of sidecars, or mounted files. */
 export type KeptChanges = {
@@ -166,6 +181,11 @@ export type CapturedDisk = DiskImage & {
   readonly newBytes: number
   /** About how much of the disk was written on this host. */
   readonly overlayBytes: number
+  /**
+   * Set if `image` is a delta of this size on the previous point of its series (moment.ts). `base` is an image that the disk has had
+   * since that point.
+   */
+  readonly delta?: { readonly bytes: number; readonly base: DiskImage | undefined }
 }
 
 export type KeptCopyDetails = {

@@ -234,6 +234,7 @@ function routedDisks(drivers: Drivers): Disks {
     outgrown: (vm) => of(vm).outgrown?.(vm) ?? [],
     hasMovedOn: (vm) => of(vm).hasMovedOn?.(vm) === true,
     ...(main.upkeep && { upkeep: main.upkeep }),
+    ...(main.deltas && { deltas: main.deltas }),
     variables: (vm, done) => of(vm).variables(vm, done),
     archive: (vm, ...rest) => of(vm).archive(vm, ...rest),
   }

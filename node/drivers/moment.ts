@@ -20,10 +20,18 @@ export type Moment = {
   readonly freeze?: boolean
   /** Stores the guest's memory too. Nothing is frozen then: the guest would be resumed so. ILLEGAL_STATE unless it runs. */
   readonly memory?: boolean
+  /** The point is a scheduled one, whose disks may be stored as deltas. */
+  readonly series?: Series
   /** Called at each stage. The capture goes on with `go`, or fails. The driver bounds the wait of a guest that is frozen or held. */
   readonly meet?: (stage: Stage, go: Done<void>) => void
   /** Called before the capture is answered, unless there is nothing to say. */
   readonly taken?: (taken: Taken) => void
+}
+
+/** `after` is the scheduled point before this one, if the caller can continue from it. */
+export type Series = {
+  readonly id: string
+  readonly after?: { readonly id: string; readonly disks: DiskState } | undefined
 }
 
 export type Taken = {

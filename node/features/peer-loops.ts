@@ -13,6 +13,7 @@ import { FEATURE_LOADING, loadFeature } from './loader.ts'
 import { DISK_MERGES, HELD_BASES, POOL_CHANGES, SHORT_ROOM } from './images/store/disk-upkeep.ts'
 import { STORE_MAINTENANCE } from './images/store/store-maintenance.ts'
 import { POINT_EXPIRY } from './points/host/points.ts'
+import { POINT_RESOLVING } from './points/host/resolver.ts'
 import { POINT_SCHEDULE } from './points/host/schedule.ts'
 import { SNAPSHOT_OFFERS } from './points/host/following.ts'
 import { KEPT_POINTS } from './points/host/kept-points.ts'
@@ -87,6 +88,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   HELD_BASES,
   POOL_CHANGES,
   POINT_EXPIRY,
+  POINT_RESOLVING,
   POINT_SCHEDULE,
   SNAPSHOT_OFFERS,
   KEPT_POINTS,

@@ -15,7 +15,6 @@ import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Events } from '../base/events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -24,6 +23,7 @@ import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
+import type { CapturedDisk } from '../drivers/disks.ts'
 import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import {
@@ -308,7 +308,11 @@ export class Vms {
   }
 
   /** Stores the disks for a recovery point. BUSY while they, or the guest, are about to change. A guest that is off starts afterwards. */
-  capture(vm: VmId, done: Done<{ disks: DiskState; guest: 'off' | 'running' }>, moment: Moment = {}): void {
+  capture(
+    vm: VmId,
+    done: Done<{ disks: CapturedDisk[]; guest: 'off' | 'running' }>,
+    moment: Moment = {},
+  ): void {
     const local = this.#local(vm)
     const { machine, grant } = local
     const isLeaving =
@@ -318,7 +322,7 @@ export class Vms {
     const busy = this.#deps.blocked() ?? this.#busyWith(local) ?? (isLeaving ? 'its move' : planned)
     if (busy !== undefined) return done(failed({ code: 'BUSY', vm: grant?.name ?? vm, by: busy }))
     local.isRead = machine === undefined
-    const captured: Done<DiskState> = (outcome) => {
+    const captured: Done<CapturedDisk[]> = (outcome) => {
       local.isRead = false
       // A guest that was ended meanwhile has taken its disks away.
       const isGone =

@@ -7,13 +7,14 @@ import { compareHomes } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { contentOf } from '../../../protocols/points.ts'
 import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
+import { imagesToFetch } from '../points/host/delta-chains.ts'
+import { imagesIn } from '../points/host/holdings.ts'
 import type { Context } from './context.ts'
 
 type Offer = Params<'sleep.inherit'>
@@ -73,7 +74,7 @@ function checkOffer(context: Context, { from, what }: Offer): void {
 }
 
 function* download(
-  { points: { holdings }, pull }: Context,
+  { points: { holdings }, ports, pull, retention }: Context,
   { from, what }: Offer,
   signal: AbortSignal,
 ): Routine {
@@ -82,9 +83,11 @@ function* download(
   }
   if (!('point' in what)) return yield* pullImages([what])
   const { keepMs, point, role } = what
-  const earlier = holdings.of(point.vm).at(-1)?.point.disks
-  const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier?.[at]?.image }))
-  yield* pullImages(contentOf(disks, point))
+  using _use = retention.use(...imagesIn(point))
+  yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
+  for (const [slot, chain] of point.chains?.entries() ?? [])
+    for (const delta of chain.slice(1).slice(-1))
+      yield* waitFor((done) => ports.drivers.disks.deltas?.accept(delta, point.disks[slot]?.bytes ?? 0, done))
   if (holdings.has(point.vm, point.id)) return
   yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
 }

@@ -1,4 +1,5 @@
 /** What this feature sees of its peer. It may import only the features that it names here. */
+import type { Routine } from '../../base/routine.ts'
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfPlacement } from '../placement/context.ts'
@@ -10,6 +11,9 @@ export type Context = OfImages &
   OfPlacement &
   OfVms & {
     readonly moves: Moves
-    readonly points: { readonly holdings: { vms(): VmId[] } }
+    readonly points: {
+      readonly holdings: { vms(): VmId[] }
+      readonly resolver: { resolveNewest(vm: VmId): Routine<unknown> }
+    }
   }
 export type Handlers = HandlersOf<Context>

@@ -144,6 +144,7 @@ export const DESTINATION_FORECAST = {
     const { from } = params
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
+    yield* context.points.resolver.resolveNewest(params.vm)
     const standbyImages = yield* storeCopy(ports.drivers, params.vm)
     if (standbyImages.length > 0) discardLater(context, standbyImages)
     const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }

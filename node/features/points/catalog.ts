@@ -29,7 +29,11 @@ import type { Context, Handlers } from './context.ts'
 
 export type Found = Summary & {
   /** This peer first. */
-  readonly holders: readonly { readonly peer: PeerId; readonly role: string }[]
+  readonly holders: readonly {
+    readonly peer: PeerId
+    readonly role: string
+    readonly hasChains?: boolean | undefined
+  }[]
 }
 
 export type Catalog = {
@@ -43,6 +47,9 @@ export type Catalog = {
 
 /** The holder has the point, and keeps it from this site. */
 const DENIALS: ReadonlySet<string> = new Set(['GUESTS_CLOSED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
+
+/** Well within the timeout of a request. */
+const RESOLVE_ANSWER_MS = 3_000
 
 type OfVm = Catalog & { readonly vm: string }
 
@@ -75,9 +82,13 @@ export const POINT_CATALOG = {
     return { points: wanted.slice(0, POINTS_PAGE).map(summaryOf), hasMore: wanted.length > POINTS_PAGE }
   },
 
-  'point.read'({ points }, { params: { id, name } }) {
-    const holding = points.holdings.of(name).find(({ point }) => point.id === id)
-    return holding?.point ?? refuse({ code: 'NOT_FOUND', what: 'recovery point', name: id })
+  *'point.read'({ points }, { params: { asStored, id, name } }) {
+    const { point } =
+      points.holdings.find({ id, vm: name }) ??
+      refuse({ code: 'NOT_FOUND', what: 'recovery point', name: id })
+    if (asStored) return point
+    const resolved = yield* points.resolver.resolveWithin(point, RESOLVE_ANSWER_MS)
+    return resolved ?? refuse({ code: 'BUSY', vm: point.name, by: 'the hashing of that recovery point' })
   },
 } satisfies Handlers
 
@@ -117,7 +128,7 @@ function* askHolders(context: Context, question: Question): Routine<Omit<Catalog
   const held = peers.flatMap((peer, at) => answers[at]?.map((point) => ({ peer, point })) ?? [])
   const points = [...Map.groupBy(held, ({ point }) => point.id).values()].map((same) => ({
     ...(same[0]?.point as Summary),
-    holders: same.map(({ peer, point }) => ({ peer, role: point.role })),
+    holders: same.map(({ peer, point }) => ({ peer, role: point.role, hasChains: point.hasChains })),
   }))
   const missing = peers.flatMap((peer, at) => (answers[at] ? [] : [uniqueNameOf(context, peer)]))
   return { points: points.toSorted(comparePoints), missing: missing.toSorted() }
@@ -175,11 +186,13 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
   return failed({ code: 'NO_POINT', vm: name, which: which ?? 'yet', ...silent })
 }
 
-/** The whole point, from any of its holders. */
+/** The record of a point, from any of its holders. Its disks may name deltas, so whoever needs their data calls `resolvePoint`. */
 export function* readPoint(context: Context, { holders, id, name, vm }: Found): Routine<Point> {
   const refusals: Failure[] = []
-  const point = yield* firstOf(holders, function* ({ peer }) {
-    const read = yield* attempt(ask(context, peer, 'point.read', { name: vm, id }))
+  const point = yield* firstOf(holders, function* ({ hasChains, peer }) {
+    const read = yield* attempt(
+      ask(context, peer, 'point.read', { name: vm, id, ...(hasChains && { asStored: true }) }),
+    )
     if (!read.ok && DENIALS.has(read.failure.code)) refusals.push(read.failure)
     return must(read)
   })
@@ -205,6 +218,7 @@ export function viewing(context: Context, { points }: Catalog): (point: Found) =
     isCurrent: point.id === current,
     guest: point.guest,
     hasMemory: point.hasMemory ?? false,
+    ...(point.holders.some(({ hasChains }) => hasChains) && { hasDeltas: true }),
     bytes: point.bytes,
     holders: point.holders.map(({ peer }) => uniqueNameOf(context, peer)),
   })
@@ -217,6 +231,7 @@ function summaryOf({ point, role }: Holding): Summary {
     ...(snapshot && { snapshot }),
     ...(description && { description }),
     ...(point.memory && { hasMemory: true }),
+    ...(point.chains && { hasChains: true }),
   }
   return { id, vm, name, epoch, number, atMs, cause, lineage, guest, bytes, role, ...named }
 }

@@ -21,7 +21,7 @@ import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
 import { readBytes, storeBytes } from './host/attachments.ts'
-import { captureSoon, describePoint, pullImages, usePoint } from './point-jobs.ts'
+import { captureSoon, describePoint, pullImages, resolvePoint, usePoint } from './point-jobs.ts'
 import type { Handlers } from './context.ts'
 
 /** As long as the command waits for the export of a disk. */
@@ -55,7 +55,7 @@ export const VM_EXPORT = {
     const { slot } = params
     const found = yield* findPoint(context, params.name, params)
     return yield* startJob(context, { kind: 'export', subject: found.name }, function* (job) {
-      const point = yield* readPoint(context, found)
+      const point = yield* resolvePoint(context, job, found)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
       usePoint(context, job, point)
       // Damage in another disk of the point must not keep this one from being written.

@@ -1,6 +1,7 @@
 /** `vm files`: a holder of the point gives a ticket, and sends the list or the file through the channel that follows (node/drivers/guest-access/). */
 import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Reading } from '../../drivers/point-files.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
@@ -27,15 +28,24 @@ export const POINT_FILES = {
 
 function admit(context: Context, params: Params<'vm.files'>, point: Point): Answer<'vm.files'> {
   const { action, by, filesystem, path } = params
-  const { disks, name, vm } = point
+  const { name, vm } = point
   const { files } = context.ports.drivers.namedIn(point)
   if (files === undefined) refuse({ code: 'UNSUPPORTED', what: 'reading files with the driver of this VM' })
   const read = (take: (bytes: Uint8Array) => boolean, end: Done<void>): Reading => {
-    const use = context.retention.use(...disks.map(({ image }) => image))
-    return files({ name, disks, action, path, filesystem }, take, (outcome) => {
-      use.release()
-      end(outcome)
-    })
+    let reading: Reading | undefined
+    let isCancelled = false
+    function* resolveAndRead(): Routine {
+      const { disks } = yield* context.points.resolver.resolve(point)
+      if (isCancelled) refuse({ code: 'CANCELLED', what: `the reading of ${path}` })
+      using _use = context.retention.use(...disks.map(({ image }) => image))
+      yield* waitFor((done) => (reading = files?.({ name, disks, action, path, filesystem }, take, done)))
+    }
+    context.bugs.runner('vm files').run(resolveAndRead(), end)
+    const cancel = (): void => {
+      isCancelled = true
+      reading?.cancel()
+    }
+    return { resume: () => reading?.resume(), cancel }
   }
   return ticketFor(context, { id: vm, name }, by, { kind: 'files', read })
 }

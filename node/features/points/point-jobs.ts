@@ -6,6 +6,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { catchUp } from '../../toolkit/logs.ts'
@@ -74,9 +75,25 @@ function withFreeze(order: Order, spec: VmSpec): Order {
 
 /** Brings all of a point to this peer, where it stays until the job ends. */
 export function* fetchPoint(context: Context, job: Job, found: Found): Routine<Point> {
-  const point = yield* readPoint(context, found)
+  const point = yield* resolvePoint(context, job, found)
   yield* pullPoint(context, job, point, otherHolders(context, found))
   return point
+}
+
+/** Returns a point with the images of its disks. Its holders are asked one after the other, this peer first, because each would hash them. */
+export function* resolvePoint(context: Context, job: Job, found: Found): Routine<Point> {
+  if (!found.holders.some(({ hasChains }) => hasChains)) return yield* readPoint(context, found)
+  job.phase('hashing')
+  let failure: Failure = { code: 'NO_POINT', vm: found.name, which: `named ${found.id}` }
+  for (const { peer } of found.holders)
+    for (;;) {
+      job.endIfCancelled('the hashing of the recovery point')
+      const read = yield* attempt(ask(context, peer, 'point.read', { name: found.vm, id: found.id }))
+      if (read.ok) return read.value
+      failure = read.failure
+      if (failure.code !== 'BUSY') break
+    }
+  return refuse(failure)
 }
 
 /** Downloads the images of a point. They stay until the job ends. */

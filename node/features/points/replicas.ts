@@ -15,7 +15,7 @@ export const REPLICAS = {
 
   *'replica.offer'(context, { params }) {
     const check = () => demandProof(context, params.host, params.point)
-    return { isStored: yield* context.points.receiver.offer(params, check) }
+    return yield* context.points.receiver.offer(params, check)
   },
 
   'replica.list': (context) => viewsOf(context),

@@ -38,6 +38,10 @@ export const pointView = z.object({
   isCurrent: z.boolean().describe("the snapshot from which the VM's present state descends"),
   guest: z.string().describe('off, running or frozen when it was made'),
   hasMemory: z.boolean().describe('a restore resumes the guest'),
+  hasDeltas: z
+    .literal(true)
+    .optional()
+    .describe('a holder has to hash its changes before anything is made from it'),
   bytes: z.number().describe('size of its disks'),
   freesBytes: z
     .number()
@@ -154,6 +158,8 @@ const summary = z.object({
   hasMemory: z.boolean().optional(),
   bytes: z.number(),
   role: z.string().max(16),
+  /** This holder has yet to resolve the point. */
+  hasChains: z.boolean().optional(),
 })
 export type Summary = z.infer<typeof summary>
 
@@ -164,8 +170,9 @@ export const POINT_QUESTIONS = {
     answer: z.object({ points: z.array(summary).max(POINTS_PAGE), hasMore: z.boolean() }),
     askers: 'mesh',
   },
+  /** A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until that has ended, so the asker repeats. */
   'point.read': {
-    params: z.strictObject({ name: vm, id: z.ulid() }),
+    params: z.strictObject({ name: vm, id: z.ulid(), asStored: z.literal(true).optional() }),
     answer: shaped(point),
     askers: 'mesh',
     secret: true,

@@ -1,6 +1,6 @@
 /** Operations on the replicas that a peer holds (operations.ts), and the offer of one (peer-questions.ts). */
 import { z } from 'zod'
-import { point } from '../../../protocols/points.ts'
+import { point, step } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { IMAGE_ID, listOf, named, type Rows, typedName, VM_ID } from './row.ts'
 
@@ -34,13 +34,13 @@ export const REPLICAS = {
 } as const satisfies Rows
 
 export const REPLICA_QUESTIONS = {
-  /** Repeated until the point is stored. `keep` and `everyMs`: as for `lifetimeMs` (node/vm/protection.ts). */
   /** From a host that has fetched a point of a limited site (node/features/points/proofs.ts). */
   'point.prove': {
     params: z.strictObject({ images: z.array(z.string().regex(IMAGE_ID)).max(POINT_IMAGES_MAX) }),
     answer: z.object({ proofs: z.array(z.string().max(64)).max(POINT_IMAGES_MAX) }),
     askers: 'mesh',
   },
+  /** Repeated until the point is stored. `keep` and `everyMs`: as for `lifetimeMs` (node/vm/protection.ts). */
   'replica.offer': {
     params: z.strictObject({
       vm: z.string().regex(VM_ID),
@@ -48,8 +48,14 @@ export const REPLICA_QUESTIONS = {
       point: shaped(point),
       keep: z.string().max(64),
       everyMs: z.int().min(1).optional(),
+      /** The deltas that stand for the images of some disks. It is no field of the point, so that a released peer refuses it. */
+      step: shaped(step).optional(),
     }),
-    answer: z.object({ isStored: z.boolean() }),
+    answer: z.object({
+      isStored: z.boolean(),
+      /** The holder cannot take this step. It could take one from the point with this id, or needs the images if this is empty. */
+      needsStepFrom: z.string().max(26).optional(),
+    }),
     askers: 'home',
   },
 } as const

@@ -48,7 +48,7 @@ export type ChunkIndex = {
 }
 
 /** The version of the folder from which its segments may contain each kind of record. */
-const VERSIONS = { plain: 1, encrypted: 2, linked: 3 }
+const VERSIONS = { plain: 1, encrypted: 2, linked: 3, deltas: 4 }
 // Shorter than a chunk's key, so they never collide.
 const VERSION_KEY = Buffer.from('format')
 const CHECKPOINT_KEY = Buffer.from('checkpoint')
@@ -67,7 +67,7 @@ export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex
   const opened = await openDatabase<Uint8Array>(folder, {
     keyEncoding: 'view',
     versionKey: VERSION_KEY,
-    version: VERSIONS.linked,
+    version: VERSIONS.deltas,
     created: VERSIONS.plain,
   })
   if (!opened.ok) return opened

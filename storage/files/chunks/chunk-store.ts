@@ -53,6 +53,8 @@ export type FileChunkStore = ChunkStore & {
   mayLink(): boolean
   /** Synced. From then on earlier versions refuse the data folder. */
   beginLinks(): Promise<void>
+  /** The same before the first delta. Earlier versions would take it for a disk, and delete the image that it lies on. */
+  beginDeltas(): Promise<void>
   /** How many chunks that were held in place have turned out damaged since the store was opened. */
   readonly damagedInPlace: number
   /** Waits for running calls and a last checkpoint. Do not call the store afterwards. */
@@ -210,6 +212,10 @@ class SegmentedChunkStore implements FileChunkStore {
 
   async beginLinks(): Promise<void> {
     if (!this.#index.mayHave('linked')) await this.#enqueue(() => this.#index.allow('linked'))
+  }
+
+  async beginDeltas(): Promise<void> {
+    if (!this.#index.mayHave('deltas')) await this.#enqueue(() => this.#index.allow('deltas'))
   }
 
   has(ids: readonly ChunkId[], done: Done<boolean[]>): void {

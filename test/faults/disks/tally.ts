@@ -28,6 +28,8 @@ export class Tally {
   stepsInMerges = 0
   readsInMerges = 0
   comparisons = 0
+  /** Replicas that had deltas when a step began to use them. */
+  replicasWithDeltas = 0
 
   /** @param kinds The names of all steps. */
   summary(kinds: readonly string[]): string[] {
@@ -37,7 +39,7 @@ export class Tally {
       `${operations.total} operations: ${operations.toString()}`,
       `${faults.total} faults: ${faults.toString()}`,
       `${merges} merges; ${stepsInMerges} of ${operations.total + faults.total} steps began during one, and guests read ${readsInMerges} times during one`,
-      `${comparisons} comparisons of every sector`,
+      `${comparisons} comparisons of every sector; ${this.replicasWithDeltas} replicas had deltas`,
       ...(refusals.size === 0 ? [] : [`typed again after a refusal: ${refusals.toString()}`]),
       `not met: ${unmet.join(', ') || 'nothing'}`,
     ]

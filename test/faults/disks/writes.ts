@@ -33,6 +33,20 @@ const scattered: Kind = ({ count, disk }, dice, disks) => {
   return { kind: 'scatter', disk, sector, count: writes, stamp: freshStamps(writes * step), step }
 }
 
+/** Small writes all over the first disk, which a scheduled point stores as a delta. */
+export function sprinkled(dice: Random, [first]: Disks): Order {
+  const step = dice.pick([1, 8, 8])
+  const count = 16 + dice.below(48)
+  return {
+    kind: 'scatter',
+    disk: 0,
+    sector: first?.length ?? 0,
+    count,
+    stamp: freshStamps(count * step),
+    step,
+  }
+}
+
 /** Repeats data from the same place in another chunk, so that whole chunks come out equal. */
 const repeated: Kind = (place, dice, [first = new Uint32Array()]) => {
   const stamp = first[dice.below(Math.floor(first.length / CHUNK)) * CHUNK + (place.sector % CHUNK)] ?? 0

@@ -27,7 +27,7 @@ import type { Disks, KeptCopy, KeptChanges, KeptCopyDetails } from '../../disks.
 import type { Capture } from '../../driver.ts'
 import { CaptureTurns } from './captures/capture-turns.ts'
 import { Background } from './folder/background.ts'
-import { capture, captureKept } from './captures/captures.ts'
+import { capture, captureKept, deltasIn } from './captures/captures.ts'
 import { checkCopy, makeCopy, type NewCopy, promoteCopy } from './folder/copy-disks.ts'
 import { DiskFolders, type FoldersOptions } from './folder/folders.ts'
 import type { Inventory, Kind, WithWriter } from './folder/inventory.ts'
@@ -156,6 +156,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       holdBases: withDone(() => background.holdBases()),
       changePools: withDone((vms: readonly VmId[]) => background.changePools(vms)),
     },
+    deltas: deltasIn(folders.main.stores),
     outgrown: (vm) => disksOf(vm)?.flatMap(outgrownBy) ?? [],
     hasMovedOn: (vm) => of(vm).upkeep.hasMovedOn(of(vm).setOf('vms', vm)),
     basesOf: (vm) =>

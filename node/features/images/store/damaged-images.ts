@@ -59,7 +59,10 @@ export class DamagedImages {
     // The image under a disk keeps the damage until the next merge, but a later point shows that the guest has overwritten it.
     const isOverwritten = (vm: string): boolean => {
       const newest = points.findLast(
-        (point) => point.vm === vm && imagesOf(point.disks).every((image) => this.#searched.has(image)),
+        (point) =>
+          point.vm === vm &&
+          !point.chains &&
+          imagesOf(point.disks).every((image) => this.#searched.has(image)),
       )
       return (
         newest !== undefined &&

@@ -62,6 +62,7 @@ export class Inbound {
   readonly #reservations: Pick<Reservations, 'renew'>
   /** The images of this host's synchronous copy of the VM, as of the newest round. */
   #copied: readonly ImageId[] = []
+  #hasResolved = false
   #scope: Offer['scope']
   /** The VM's UEFI variables on its earlier host. */
   #variables: Uint8Array | undefined
@@ -241,12 +242,21 @@ export class Inbound {
     if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
     let isCancelled = false
     this.#pull = { cancel: () => void (isCancelled = true) }
-    this.#deps.runner.run(storeCopy(this.#deps.drivers, this.destination.vm), (images) => {
+    this.#deps.runner.run(this.#storeOwnData(), (images) => {
       this.#keepCopied(must(images))
       if (!isCancelled) return this.#download(effect)
       this.#pull = undefined
       this.#keepCopied([])
     })
+  }
+
+  /** Stores what this host has of the VM as chunks. A replica is resolved only once, because each later one has little that is new. */
+  *#storeOwnData(): Routine<ImageId[]> {
+    const { vm } = this.destination
+    const isFirst = !this.#hasResolved
+    this.#hasResolved = true
+    if (isFirst) yield* this.#deps.resolveNewestPoint(vm)
+    return yield* storeCopy(this.#deps.drivers, vm)
   }
 
   #keepCopied(images: readonly ImageId[]): void {

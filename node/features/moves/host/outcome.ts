@@ -49,6 +49,8 @@ export type Dependencies = {
     vm: VmId,
     to: { readonly site: string; readonly host: PeerId },
   ) => DiskState | undefined
+  /** Computes the ids of the chunks in this host's newest point of the VM, so that a download finds them here. */
+  readonly resolveNewestPoint: (vm: VmId) => Routine<unknown>
   /** Whether the disk of this host has damaged a chunk of the image. */
   readonly isDamaged: (image: ImageId) => boolean
   /** Deletes images that nothing on this host refers to. */

@@ -7,19 +7,21 @@
  * Invariant: a point that is answered is whole. A crash before that leaves only images without a reference.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
-import { newUlid, type VmId } from '../../../../protocols/ids.ts'
+import { type ImageId, newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { type Done, must, refuse } from '../../../../protocols/outcome.ts'
 import {
   attachedTo,
   type Cause,
+  contentOf,
   type Origin,
   type Point,
   withoutMemory,
 } from '../../../../protocols/points.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
-import type { KeptCopy } from '../../../drivers/disks.ts'
+import type { CapturedDisk, KeptCopy } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Moment, Taken } from '../../../drivers/moment.ts'
 import { asRunning } from '../../../vm/changed-spec.ts'
@@ -29,6 +31,7 @@ import type { UserDataFiles } from '../../../vm/user-data-files.ts'
 import type { Reservation } from '../../images/store/quota.ts'
 import { readManifest } from '../../images/store/stored-chunks.ts'
 import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
+import { chainsAfter, hasRoomForStep } from './delta-chains.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../../../vm/disk-slots.ts'
 import type { SnapshotTerms } from '../../../reconcile/wanted-state.ts'
@@ -45,6 +48,9 @@ export type CapturerPorts = Stores & {
   revisionOf(vm: VmId): DiskRevision | undefined
   /** The VM's user data with secrets that the holders of its replicas can open. */
   forReplicas(vm: VmId, userData: string, done: Done<string>): void
+  readonly isDamaged: (image: ImageId) => boolean
+  /** Whether all peers that may get or read a point of this peer know deltas. */
+  readonly mayUseDeltas: () => boolean
   readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
@@ -109,10 +115,22 @@ export class Capturer {
       const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
       const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
-      const { disks, guest } = yield* waitFor<Pick<Draft, 'disks' | 'guest'>>((done) =>
-        vms.capture(vm, done, { ...moment, ...(isLeaving && { isLeaving }), taken: note }),
+      const id = newUlid(atMs, dice)
+      const isOfSeries = order.cause === 'schedule' && this.#ports.mayUseDeltas()
+      const after = isOfSeries ? this.#previousOfSeries(grant) : undefined
+      using _after = this.#ports.use(...(after === undefined ? [] : imagesIn(after)))
+      const terms = {
+        ...moment,
+        ...(isLeaving && { isLeaving }),
+        ...(isOfSeries && { series: { id, after } }),
+      }
+      const { disks, guest } = yield* waitFor<{ disks: CapturedDisk[]; guest: Draft['guest'] }>((done) =>
+        vms.capture(vm, done, { ...terms, taken: note }),
       )
-      const captured = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks }
+      // The previous point may have been resolved meanwhile.
+      const deltas = after && deltasOf(disks, this.#holdings.find(after)?.point ?? after)
+      using _deltas = this.#ports.use(...imagesOf(contentOf([], deltas)))
+      const captured = { id, vm, name, epoch, atMs, guest, spec, disks, ...deltas }
       const draft = { ...captured, ...order, ...(revision && { revision }), ...partsOf(taken, spec, started) }
       const variables = yield* waitFor<Variables>((done) => drivers.disks.variables(vm, done))
       return yield* this.#attach(draft, variables, { role: 'own', ...(keepMs !== undefined && { keepMs }) })
@@ -185,6 +203,16 @@ export class Capturer {
     return yield* readBytes(this.#ports, origin.variables)
   }
 
+  /** The scheduled point on which the next one may store deltas. A capture that computes the ids mends or records damage. */
+  #previousOfSeries({ epoch, vm }: Grant): Point | undefined {
+    const { drivers, isDamaged } = this.#ports
+    const { point } =
+      this.#holdings.of(vm).findLast((each) => each.role === 'own' && each.point.cause === 'schedule') ?? {}
+    if (point === undefined || compareEpochs(point.epoch, epoch) !== 0 || !hasRoomForStep(point))
+      return undefined
+    return [...imagesIn(point), ...drivers.disks.neededImages(vm)].some(isDamaged) ? undefined : point
+  }
+
   #reserveRoom(name: string): Routine<Reservation> {
     return waitFor((done) => this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, done))
   }
@@ -239,6 +267,16 @@ function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = sp
     ...(engine && { engine }),
     spec: writeSpec(asRunning(specOf({ spec }), specOf({ spec: started }))),
   }
+}
+
+function deltasOf(disks: readonly CapturedDisk[], before: Point): Pick<Point, 'chains' | 'step'> {
+  const deltas = disks.flatMap(({ delta, image }, slot) =>
+    delta ? [{ slot, image, bytes: delta.bytes }] : [],
+  )
+  if (deltas.length === 0) return {}
+  const step = { after: before.id, deltas }
+  const bases = disks.map(({ delta }) => delta?.base)
+  return { chains: chainsAfter(before, disks, step, bases), step }
 }
 
 const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))

@@ -31,6 +31,7 @@ export class HeldPoints {
   /** The points of kept copies. */
   readonly ofCopies = new Set<Holding>()
   readonly snapshots = new Set<Holding>()
+  readonly withChains = new Set<Holding>()
   /** The oldest first. A change makes a new array. */
   readonly #byVm = new Map<VmId, Holding[]>()
   /** How many points of each VM name have the image, without those of kept copies. Most images have one, and then only that name. */
@@ -79,6 +80,7 @@ export class HeldPoints {
     const holding = { ...added, role, point: sharing(added.point, last?.point) }
     if (holding.copy !== undefined) this.ofCopies.add(holding)
     if (holding.point.snapshot !== undefined) this.snapshots.add(holding)
+    if (holding.point.chains !== undefined) this.withChains.add(holding)
     this.#count(holding, 1)
     return holding
   }
@@ -88,6 +90,7 @@ export class HeldPoints {
     for (const holding of this.of(vm).filter((each) => ids.has(each.point.id))) {
       this.ofCopies.delete(holding)
       this.snapshots.delete(holding)
+      this.withChains.delete(holding)
       this.#count(holding, -1)
     }
     return this.of(vm).filter((each) => !ids.has(each.point.id))
@@ -123,6 +126,12 @@ function sharing(original: Point, like: Point | undefined): Point {
     const isEqual =
       value === other || (typeof value === 'object' && JSON.stringify(value) === JSON.stringify(other))
     if (value !== undefined) shared[field] = isEqual ? other : JSON.parse(JSON.stringify(value))
+  }
+  if (original.chains !== undefined && like?.chains !== undefined) {
+    const known = new Map(like.chains.flat().map((link) => [link.image, link]))
+    shared['chains'] = (shared as Point).chains?.map((chain) =>
+      chain.map((link) => known.get(link.image) ?? link),
+    )
   }
   return shared as Point
 }

@@ -27,6 +27,12 @@ const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
 type Last = Of<typeof pointPlace>
 const lastRecord = codec('last point', pointPlace)
 
+const putOf = (holding: Holding): Op => ({
+  kind: 'put',
+  key: key('point', holding.point.vm, holding.point.id),
+  value: holdingRecord.encode(holding),
+})
+
 type Ports = {
   readonly clock: Clock
   readonly store: Store
@@ -97,7 +103,7 @@ export class Holdings {
 
   /** Sets the lifetime of an automatic point to 0, because its work has ended (automatic-points.ts). If the write is lost, the point only stays longer. */
   spend({ id, vm }: Pick<Point, 'id' | 'vm'>): void {
-    const holding = this.of(vm).find(({ point }) => point.id === id)
+    const holding = this.find({ id, vm })
     // A point that is being deleted must not be written again.
     if (holding === undefined || this.#inProgress.has(holding.point)) return
     if (isAutomatic(holding)) this.add({ ...holding, keepMs: 0 }, () => {})
@@ -107,14 +113,33 @@ export class Holdings {
     return this.of(vm).some((each) => each.point.id === id)
   }
 
+  find({ id, vm }: Pick<Point, 'id' | 'vm'>): Holding | undefined {
+    return this.of(vm).findLast(({ point }) => point.id === id)
+  }
+
+  /** Gives the points of a VM another form of the same content, and deletes the images that they no longer need. Their ages stay. */
+  rewrite(vm: VmId, change: (point: Point) => Point, done: Done<void>): void {
+    const busy = new Set([...this.#inProgress].map(({ id }) => id))
+    // A point that is being deleted must not be written again.
+    const before = this.of(vm).filter(({ point }) => !busy.has(point.id) && change(point) !== point)
+    const after = before.map((holding) => ({ ...holding, point: change(holding.point) }))
+    const points = after.map(({ point }) => point)
+    this.#write(points, after.map(putOf), (outcome) => {
+      if (outcome.ok) {
+        for (const holding of after) this.#held.put(holding)
+        this.#ports.discard(before.flatMap(({ point }) => imagesIn(point)))
+      }
+      done(outcome)
+    })
+  }
+
   /** Replaces a holding of the same point, but a replica only by a replica. */
   add(terms: Omit<Holding, 'storedMs'>, done: Done<void>): void {
     const holding = { ...terms, storedMs: this.uptimeMs() }
     const { id, vm } = holding.point
     const isReplica = this.of(vm).some((each) => each.point.id === id && each.role === 'replica')
     if (isReplica && terms.role !== 'replica') return done(ok(undefined))
-    const op: Op = { kind: 'put', key: key('point', vm, id), value: holdingRecord.encode(holding) }
-    this.#write([holding.point], [op], (outcome) => {
+    this.#write([holding.point], [putOf(holding)], (outcome) => {
       if (outcome.ok) this.#held.put(holding)
       done(outcome)
     })
@@ -137,8 +162,10 @@ export class Holdings {
     }
     this.#write(points, ops, (outcome) => {
       if (outcome.ok) {
+        // A point may have been rewritten since the caller has read it.
+        const held = this.of(vm).flatMap(({ point }) => (ids.has(point.id) ? [point] : []))
         this.#held.delete(vm, ids)
-        this.#ports.discard(points.flatMap(imagesIn))
+        this.#ports.discard([...points, ...held].flatMap(imagesIn))
       }
       done(outcome)
     })
@@ -151,6 +178,10 @@ export class Holdings {
 
   snapshots(): Holding[] {
     return [...this.#held.snapshots]
+  }
+
+  vmsWithChains(): VmId[] {
+    return [...new Set([...this.#held.withChains].map(({ point }) => point.vm))]
   }
 
   /** The names of the VMs whose points have this image, without the points of kept copies. */

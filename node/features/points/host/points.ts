@@ -4,6 +4,7 @@
  *     holdings.ts   which points it holds          schedule.ts   when it makes one
  *     capturer.ts   how it makes one               expiry.ts     when it deletes one
  *     replica-sender.ts, replica-receiver.ts   how one gets to another peer
+ *     resolver.ts   how one with deltas gets the images of its disks
  *     kept-points.ts   of disks that were set aside   following.ts   where snapshots go after a move
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
@@ -28,6 +29,8 @@ import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { holdersFor, pointRuleOf } from '../../../state/replica-targets.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
+import { Resolver } from './resolver.ts'
+import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { Schedule } from './schedule.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
@@ -40,8 +43,8 @@ import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
 
-type Ports = Omit<CapturerPorts, 'forReplicas' | 'revisionOf' | 'vms'> &
-  ReceiverPorts &
+type Ports = Omit<CapturerPorts, 'forReplicas' | 'mayUseDeltas' | 'revisionOf' | 'vms'> &
+  Omit<ReceiverPorts, 'mayUseDeltas'> &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
     readonly runner: Runner
     readonly store: Store
@@ -77,6 +80,7 @@ export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
 export class Points {
   readonly holdings: Holdings
   readonly capturer: Capturer
+  readonly resolver: Resolver
   readonly schedule: Schedule
   readonly receiver: ReplicaReceiver
   readonly sender: ReplicaSender
@@ -91,12 +95,16 @@ export class Points {
       revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
     const forReplicas: CapturerPorts['forReplicas'] = (vm, userData, done) =>
       ports.hostSecrets.forHolders(userData, this.#holdersOf(vm), done)
-    this.capturer = new Capturer({ ...ports, forReplicas, revisionOf }, this.holdings)
+    const { mesh, site } = ports.agreement
+    const mayUseDeltas = (): boolean =>
+      Math.min(mesh.level, site.level) >= FAST_DISKS && ports.drivers.disks.deltas !== undefined
+    this.capturer = new Capturer({ ...ports, forReplicas, mayUseDeltas, revisionOf }, this.holdings)
+    this.resolver = new Resolver(ports, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
     const ruleOf = (grant: Grant): Protection => this.#pointRuleOf(grant)
     this.schedule = new Schedule({ ...ports, ruleOf }, this.holdings, this.capturer)
-    this.receiver = new ReplicaReceiver(ports, this.holdings)
-    this.sender = new ReplicaSender({ ...ports, ruleOf }, this.holdings, this.schedule)
+    this.receiver = new ReplicaReceiver({ ...ports, mayUseDeltas }, this.holdings, this.resolver)
+    this.sender = new ReplicaSender({ ...ports, ruleOf }, this.holdings, this.schedule, this.resolver)
     this.following = new Following(ports, this.holdings)
   }
 

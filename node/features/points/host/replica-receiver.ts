@@ -3,28 +3,38 @@
  *
  *   offer ─▶ check ─▶ download, as a move does ─▶ extend the life of the newest replica ─▶ sync the record ─▶ answer `stored`
  *
+ * An offer may have a step with deltas in place of images (delta-chains.ts). If that does not begin at a replica that is whole, the answer
+ * says which step this peer needs.
+ *
  * Invariant: the VM's site is not trusted with the past. No offer changes a stored point or shortens its life.
  */
+import { imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/epoch.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
-import { must, refuseIf } from '../../../../protocols/outcome.ts'
-import { contentOf, type Point } from '../../../../protocols/points.ts'
-import { type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
+import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
+import { type Point, type Step } from '../../../../protocols/points.ts'
+import { attempt, type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Pull } from '../../images/store/downloads.ts'
-import type { Params } from '../../../rpc/operations.ts'
+import { countMissingChunks } from '../../images/store/stored-chunks.ts'
+import type { Answer, Params } from '../../../rpc/operations.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { isWitness } from '../../../state/site.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import { lifetimeMs } from '../../../vm/protection.ts'
 import type { CapturerPorts } from './capturer.ts'
+import { chainsAfter, hasRoomForStep, imagesToFetch } from './delta-chains.ts'
+import type { Resolver } from './resolver.ts'
 import { extendedKeepMs, lastStored } from './expiry.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
-export type ReceiverPorts = Pick<CapturerPorts, 'use'> & {
+export type ReceiverPorts = Pick<
+  CapturerPorts,
+  'chunks' | 'drivers' | 'isDamaged' | 'manifests' | 'mayUseDeltas' | 'use'
+> & {
   readonly events: Events
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly pull: Pull
@@ -35,12 +45,18 @@ type Offer = Params<'replica.offer'>
 /** Runs between the download and the record. */
 type Check = () => Routine
 /** One that has failed stays until an offer has got its failure. */
-type Arrival = { readonly point: Point; readonly cancellation: AbortController; readonly work: Branch<void> }
+type Arrival = {
+  readonly point: Point
+  readonly cancellation: AbortController
+  readonly work: Branch<boolean>
+}
 
 /** Stands for "for ever" in a record. */
 const KEEP_MS_MAX = 2 ** 50
 /** Of one VM. Further images of unfinished downloads stay until `image prune`. */
 const ABANDONED_MAX = 64
+/** A download of a delta does not show that the disk has lost earlier chunks, so they are looked up this often. */
+const CHECK_MS = 15 * 60_000
 
 export class ReplicaReceiver {
   readonly #ports: ReceiverPorts
@@ -48,36 +64,62 @@ export class ReplicaReceiver {
   readonly #arrivals = new Map<VmId, Arrival>()
   /** Images of unfinished downloads. The next point has most of their chunks, so they stay until it is stored. */
   readonly #abandoned = new Map<VmId, ImageId[]>()
+  readonly #resolver: Resolver
+  /** By VM, when the chunks of its newest replica were last looked up, by `uptimeMs`. */
+  readonly #checkedMs = new Map<VmId, number>()
 
-  constructor(ports: ReceiverPorts, holdings: Holdings) {
+  constructor(ports: ReceiverPorts, holdings: Holdings, resolver: Resolver) {
+    this.#resolver = resolver
     this.#ports = ports
     this.#holdings = holdings
   }
 
   /** Returns whether the point is stored, after REPLICA_ANSWER_MS at the latest. The host repeats its offer until it is. */
-  *offer(offer: Offer, check: Check): Routine<boolean> {
-    const { point, vm } = offer
+  *offer(offer: Offer, check: Check): Routine<Answer<'replica.offer'>> {
+    const { point, step, vm } = offer
     const held = this.#holdings.of(vm).find((each) => each.point.id === point.id)
-    if (held?.role === 'replica') return true
+    if (held?.role === 'replica') return { isStored: true }
     refuseIf(held === undefined ? this.#refusal(offer) : invalid('a point of another peer'))
     const known = this.#arrivals.get(vm)
     if (known?.point.id !== point.id && known !== undefined && isRunning(known)) {
       // The next offer finds it ended, so two points of a VM are never stored at once.
       known.cancellation.abort()
-      return false
+      return { isStored: false }
+    }
+    if (known?.point.id !== point.id && step !== undefined) {
+      const from = this.#continuable(offer)?.id
+      // A download of joined deltas begins again after each break, and one of images does not.
+      if (from !== step.after)
+        return { isStored: false, needsStepFrom: this.#abandoned.has(vm) ? '' : (from ?? '') }
     }
     const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer, check)
     const outcome = yield* arrival.work.outcomeWithin(REPLICA_ANSWER_MS)
-    if (outcome === undefined) return false
+    if (outcome === undefined) return { isStored: false }
     if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
-    must(outcome)
-    return true
+    return must(outcome) ? { isStored: true } : { isStored: false, needsStepFrom: '' }
+  }
+
+  /** The newest replica, if the step of this offer could begin there. */
+  #continuable({ point, step, vm }: Offer): Point | undefined {
+    const { isDamaged, mayUseDeltas } = this.#ports
+    const before = this.#replicasOf(vm).at(-1)?.point
+    if (before === undefined || !mayUseDeltas() || compareEpochs(before.epoch, point.epoch) !== 0)
+      return undefined
+    const fits = step?.deltas.every(({ slot }) => before.disks[slot]?.bytes === point.disks[slot]?.bytes)
+    return fits && hasRoomForStep(before) && !imagesIn(before).some(isDamaged) ? before : undefined
   }
 
   /** A refusal for a log that is behind on this peer ends when it has caught up. */
-  #refusal({ point, vm }: Offer): Failure | undefined {
+  #refusal({ point, step, vm }: Offer): Failure | undefined {
     const { mesh, site } = this.#ports.agreement
     if (point.vm !== vm || point.snapshot !== undefined) return invalid('a scheduled point of that VM')
+    const isNamed = ({ image, slot }: Step['deltas'][number]): boolean => point.disks[slot]?.image === image
+    if (
+      (point.chains ?? point.step) !== undefined ||
+      step?.deltas.every(isNamed) === false ||
+      step?.deltas.length === 0
+    )
+      return invalid('a point without chains that names the deltas of its step')
     if (isWitness(site.state.hosts[peerOf(site.member)]))
       return {
         code: 'USAGE',
@@ -113,22 +155,58 @@ export class ReplicaReceiver {
     return arrival
   }
 
-  *#receive(offer: Offer, check: Check, { signal }: AbortController): Routine {
-    const { host, point, vm } = offer
+  /** @returns False if the offer has a step, and the replica before it has turned out to be incomplete. */
+  *#receive(offer: Offer, check: Check, { signal }: AbortController): Routine<boolean> {
+    const { host, point, step, vm } = offer
     const { discard, pull, use } = this.#ports
-    const earlier = this.#holdings.of(vm).at(-1)?.point.disks ?? []
-    const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier[at]?.image }))
-    const lane = earlier.length === 0 ? 'first-copy' : 'replica'
-    const wanted = { images: contentOf(disks, point), holders: [host], lane, purpose: 'replicas' } as const
+    const before = step && this.#continuable(offer)
+    using _use = use(...imagesIn(point), ...(before === undefined ? [] : imagesIn(before)))
+    if (step !== undefined && !(before?.id === step.after && (yield* this.#isWhole(before)))) return false
+    const lane = this.#holdings.of(vm).length === 0 ? 'first-copy' : 'replica'
+    const images = imagesToFetch({ ...point, ...(step && { step }) }, yield* this.#earlierPoint(offer))
     const abandoned = this.#abandoned.get(vm) ?? []
     this.#abandoned.set(vm, [...new Set([...abandoned, ...imagesIn(point)])].slice(-ABANDONED_MAX))
-    using _use = use(...imagesIn(point))
-    yield* cancellable(signal, (done) => pull(wanted, () => {}, done))
+    yield* cancellable(signal, (done) =>
+      pull({ images, holders: [host], lane, purpose: 'replicas' }, () => {}, done),
+    )
     yield* check()
-    yield* this.#store(offer)
+    yield* step === undefined ? this.#store(offer) : this.#storeStep(offer, step, before as Point)
     this.#arrivals.delete(vm)
     this.#abandoned.delete(vm)
     if (abandoned.length > 0) discard(abandoned)
+    return true
+  }
+
+  *#isWhole(point: Point): Routine<boolean> {
+    const nowMs = this.#holdings.uptimeMs()
+    for (const [vm, checkedMs] of this.#checkedMs)
+      if (nowMs - checkedMs > CHECK_MS) this.#checkedMs.delete(vm)
+    if (this.#checkedMs.has(point.vm)) return true
+    for (const image of imagesIn(point)) {
+      const missing = yield* attempt(countMissingChunks(this.#ports, image))
+      if (!missing.ok || missing.value > 0) return false
+    }
+    this.#checkedMs.set(point.vm, nowMs)
+    return true
+  }
+
+  /** The newest point here. It is resolved if the offer has an image where it has deltas, so that only the differences are downloaded. */
+  *#earlierPoint({ step, vm }: Offer): Routine<Point | undefined> {
+    const newest = this.#holdings.of(vm).at(-1)?.point
+    const hasDelta = (slot: number): boolean => step?.deltas.some((each) => each.slot === slot) === true
+    const needsImages = newest?.chains?.some(({ length }, slot) => length > 0 && !hasDelta(slot))
+    return needsImages ? yield* this.#resolver.resolveNewest(vm) : newest
+  }
+
+  *#storeStep(offer: Offer, step: Step, before: Point): Routine {
+    const { point } = offer
+    const deltas = this.#ports.drivers.disks.deltas ?? refuse(invalid('a point without deltas'))
+    for (const delta of step.deltas)
+      yield* waitFor((done) => deltas.accept(delta, point.disks[delta.slot]?.bytes ?? 0, done))
+    // The replica may have been resolved meanwhile.
+    const chains = chainsAfter(this.#holdings.find(before)?.point ?? before, point.disks, step)
+    using _use = this.#ports.use(...imagesOf(chains.flat()))
+    yield* this.#store({ ...offer, point: { ...point, chains } })
   }
 
   *#store({ everyMs, keep, point, vm }: Offer): Routine {

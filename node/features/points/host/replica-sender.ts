@@ -1,6 +1,7 @@
 /**
  * The host's half of replication: it offers the newest scheduled point of each VM to the holders that its rule names, and knows which
- * point is safe there. It needs no quorum. Points that were made during a transfer or a cut are skipped, so there is no backlog.
+ * point is safe there. It needs no quorum. Points that were made during a transfer or a cut are skipped, so there is no backlog. A point with a step
+ * is offered as that step first, and then in the form that the holder asks for (replica-forms.ts).
  *
  * Invariant: a point counts as safe only after its holder has answered that it is synced.
  */
@@ -11,6 +12,7 @@ import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import { type ImageId, type PeerId, peerId, ulid, type VmId, vmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import { type Point, withoutDeltas } from '../../../../protocols/points.ts'
 import { boolean, integer, type Of, record, text } from '../../../../protocols/shape.ts'
 import { shortened } from '../../../base/text.ts'
 import { key } from '../../../../storage/keyspace.ts'
@@ -30,10 +32,12 @@ import type { VmMarks } from '../../../vm/vm-marks.ts'
 import type { CapturerPorts } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { holdersFor, inOrderFor } from '../../../state/replica-targets.ts'
+import { asStep, formFrom } from './replica-forms.ts'
+import type { Resolver } from './resolver.ts'
 import type { Schedule } from './schedule.ts'
 import { isResting } from '../../../state/sleep.ts'
 
-export type SenderPorts = Pick<CapturerPorts, 'use'> & {
+export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
   readonly self: PeerId
   readonly site: string
   readonly clock: Clock
@@ -96,12 +100,19 @@ export class ReplicaSender {
   readonly #ports: SenderPorts
   readonly #holdings: Holdings
   readonly #schedule: Pick<Schedule, 'isUnchanged'>
+  readonly #resolver: Resolver
   readonly #runner: Runner
   readonly #streams = new Map<VmId, Stream[]>()
   /** Read at the start, until their streams exist. */
   #recovered: Receipt[]
 
-  constructor(ports: SenderPorts, holdings: Holdings, schedule: Pick<Schedule, 'isUnchanged'>) {
+  constructor(
+    ports: SenderPorts,
+    holdings: Holdings,
+    schedule: Pick<Schedule, 'isUnchanged'>,
+    resolver: Resolver,
+  ) {
+    this.#resolver = resolver
     this.#ports = ports
     this.#holdings = holdings
     this.#schedule = schedule
@@ -148,7 +159,9 @@ export class ReplicaSender {
     const ids = (this.#streams.get(vm) ?? []).flatMap(({ receipt }) =>
       receipt && isThere(receipt.holder) ? [receipt.point] : [],
     )
-    return this.#holdings.of(vm).findLast(({ point }) => ids.includes(point.id))?.point.disks
+    const point = this.#holdings.of(vm).findLast((each) => ids.includes(each.point.id))?.point
+    // No image of such a point is known yet. The move begins with a capture, whose chunks the holder finds once it has resolved the point.
+    return point?.chains === undefined ? point?.disks : []
   }
 
   /** Gives the VM one stream for each target. */
@@ -248,10 +261,24 @@ export class ReplicaSender {
     const { point } = holding
     const everyMs = historyMsOf(rule)
     const terms = { keep: rule.keep ?? DEFAULT_KEEP, ...(everyMs !== undefined && { everyMs }) }
-    const offer = { vm: stream.vm, host: this.#ports.self, point, ...terms }
+    const sources = { ...this.#ports, holdings: this.#holdings, resolver: this.#resolver }
+    using joined = new DisposableStack()
+    let form = asStep(point, point.step)
     for (;;) {
+      const offer = { vm: stream.vm, host: this.#ports.self, ...form, ...terms }
       const answer = yield* attempt(ask(this.#ports, holder, 'replica.offer', offer, { timeoutMs: OFFER_MS }))
       if (this.#streams.get(stream.vm)?.includes(stream) !== true) return
+      const isOfEarlierVersion = !answer.ok && answer.failure.code === 'UNSUPPORTED'
+      const from = isOfEarlierVersion ? '' : answer.ok && answer.value.needsStepFrom
+      if (form.step !== undefined && typeof from === 'string') {
+        // Deltas are joined only once for a point.
+        const next = yield* attempt(
+          formFrom(sources, point, form.step.after === point.step?.after ? from : '', joined),
+        )
+        if (!next.ok) return this.#fail(stream, next.failure)
+        form = next.value
+        continue
+      }
       if (!answer.ok) return this.#fail(stream, answer.failure)
       Object.assign(stream, { failures: 0, failure: undefined })
       if (answer.value.isStored) return this.#note(stream, holder, holding)
@@ -269,7 +296,7 @@ export class ReplicaSender {
     if (stream.receipt?.point === point.id && stream.receipt.holder === holder) return
     const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
     if (stream.receipt === undefined) stream.completeMs = undefined
-    stream.receipt = { vm, target, holder, ...made, images: imagesIn(point).join('') }
+    stream.receipt = { vm, target, holder, ...made, images: contentName(point) }
     // If it is lost, the replica only seems older than it is.
     const value = receiptRecord.encode(stream.receipt)
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
@@ -291,7 +318,7 @@ export class ReplicaSender {
     const { receipt, target, vm } = stream
     const nowMs = this.#holdings.uptimeMs()
     const newest = this.#schedule.isUnchanged(vm) ? this.#newest(grant) : undefined
-    if (newest !== undefined && imagesIn(newest.point).join('') === receipt?.images) stream.completeMs = nowMs
+    if (newest !== undefined && contentName(newest.point) === receipt?.images) stream.completeMs = nowMs
     // By both clocks: the wall clock may have been set back, and the other does not count while this peer is off.
     const ageMs = receipt ? Math.max(clock.wallMs() - receipt.atMs, nowMs - receipt.madeMs) : Infinity
     const isLate =
@@ -321,6 +348,8 @@ const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
   DISK_FULL: (holder) => `${holder} has no room: its disk is full`,
   QUOTA: (holder) => `${holder} has no room; see godwit image prune --dry-run there`,
 }
+
+const contentName = (point: Point): string => imagesIn(withoutDeltas(point)).join('')
 
 function whyLate({ failure, isSending, receipt, target }: Stream): string {
   if (failure !== undefined) return failure.why

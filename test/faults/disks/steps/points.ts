@@ -15,6 +15,7 @@ export type Point = {
   readonly at: string
   readonly cause: string
   readonly snapshot?: string | null
+  readonly hasDeltas?: true
   readonly holders: readonly string[]
 }
 

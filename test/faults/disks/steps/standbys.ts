@@ -6,7 +6,7 @@ import type { Expected } from '../history.ts'
 import type { Host } from '../host.ts'
 import { mergeUntil, perhapsInMerge } from '../merges.ts'
 import type { World } from '../world.ts'
-import { drawWrite } from '../writes.ts'
+import { drawWrite, sprinkled } from '../writes.ts'
 import { watchDrill } from './backups.ts'
 import { pointsOf } from './points.ts'
 import type { Steps } from './step.ts'
@@ -52,15 +52,25 @@ async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Ex
   await checkAll(world, 'after the lost host has returned')
 }
 
-/** Waits until a holder has all that the guest has written, past a merge. @returns The time that the replica is not older than. */
+/**
+ * Waits until a holder has all that the guest has written, past a merge. Most VMs then add some deltas to that replica.
+ *
+ * @returns The time that the replica is not older than.
+ */
 async function replicate(world: World, guest: Guest, holder: Host): Promise<number> {
   await unprotect(world, guest)
   await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`, guest.host)
   await mergeUntil(world, guest, 'merged')
-  const sinceMs = Date.now()
-  await busily(world, guest, () =>
-    guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs),
-  )
+  let sinceMs = Date.now()
+  const untilSafe = () => guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs)
+  await busily(world, guest, untilSafe)
+  for (let rounds = guest.isContainer ? 0 : world.dice.below(4); rounds > 0; rounds--) {
+    await guest.write(sprinkled(world.dice, guest.disks))
+    if (world.dice.chance(0.5)) await guest.write(drawWrite(world.dice, guest.disks, 0.25))
+    sinceMs = Date.now()
+    await untilSafe()
+  }
+  if ((await pointsOf(world, guest)).at(-1)?.hasDeltas) world.tally.replicasWithDeltas++
   return sinceMs
 }
 

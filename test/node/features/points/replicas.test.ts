@@ -6,7 +6,7 @@ import type { Holding } from '../../../../node/features/points/host/holdings.ts'
 import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
 import { captureMsOf, historyMsOf, lifetimeMs } from '../../../../node/vm/protection.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
-import type { Point } from '../../../../protocols/points.ts'
+import { type Point, withoutDeltas } from '../../../../protocols/points.ts'
 import { long } from '../../../tier.ts'
 import { PointMesh } from './support.ts'
 
@@ -83,7 +83,7 @@ test('replicas resume after a cut, and only their holder deletes them', (t) => {
   t.is(shown(mesh).unprotected, undefined)
 
   const before = held(mesh, id)
-  const point = before.at(-1)?.point as Point
+  const point = withoutDeltas(before.at(-1)?.point as Point)
   const { rpc, config } = mesh.context('aa-1')
   const offer = (change: Partial<Point>): Outcome<unknown> | undefined => {
     let answer: Outcome<unknown> | undefined

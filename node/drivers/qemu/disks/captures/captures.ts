@@ -1,9 +1,13 @@
 /** Stores the disks of a VM, of a kept copy or of a synchronous copy as images (./disk-captures.ts). */
 import { stat, statfs } from 'node:fs/promises'
-import type { DiskState } from '../../../../../protocols/disk-state.ts'
+import type { DiskImage, DiskState } from '../../../../../protocols/disk-state.ts'
 import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
-import type { CapturedDisk } from '../../../disks.ts'
+import { DeltaReader, type DeltaStores } from '../../../../../storage/files/deltas/delta-reader.ts'
+import { joinDeltas, resolveChain } from '../../../../../storage/files/deltas/deltas.ts'
+import { keepReserve, spareBytes } from '../../../common/host-files.ts'
+import { withDone } from '../../../common/waits.ts'
+import type { CapturedDisk, Deltas } from '../../../disks.ts'
 import type { Turn } from './capture-turns.ts'
 import { captureDisks } from './disk-captures.ts'
 import { variablesIn } from '../../firmware-files.ts'
@@ -16,6 +20,9 @@ const WHAT = { vms: 'disk', kept: 'kept copy', copies: 'synchronous copy' } as c
 
 /** An overlay that has more is read in place. */
 const LEAVING_BYTES = 2 * 1024 ** 2
+
+/** A point computes the ids at once if that hashes no more than this share of `store.mergeAfter`. That is 16 MiB by default. */
+const CHEAP_SHARE = 0.5
 
 /** A move, a backup or an export may be how a VM leaves a disk that fills. It may use half of the reserve, and a little of any rest. */
 async function reserveOfLeaving(path: string): Promise<number> {
@@ -31,7 +38,11 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   const path = here.stores.chunks.segmentFiles.home
   const isLeaving = kind === 'vms' && (turn === undefined || turn.moment.isLeaving === true)
   const reserve = { path, share: isLeaving ? await reserveOfLeaving(path) : DISK_RESERVE_SHARE }
-  const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve }
+  const mayStoreDeltas = turn?.moment.series?.after !== undefined
+  const deltas = mayStoreDeltas
+    ? { cheapBytes: here.held.sizes.afterBytes * CHEAP_SHARE, spareBytes: await spareBytes(path) }
+    : undefined
+  const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve, deltas }
   const read = async (heldBytes: readonly number[]): Promise<CapturedDisk[]> => {
     const guest = kind === 'vms' ? await here.runningGuest?.(vm) : undefined
     // The daemon of a copy may run, and nothing relies on that capture.
@@ -50,11 +61,30 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
     )
     return captured.map((disk, at) => ({ ...disk, newBytes: disk.newBytes + (heldBytes[at] ?? 0) }))
   }
-  return here.upkeep.capturing(set, turn?.signal, read).catch(async (error: unknown) => {
-    // What it has stored would keep guests from writing.
-    if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()
-    throw error
-  })
+  return here.upkeep
+    .capturing(set, { signal: turn?.signal, mayStoreDeltas }, read)
+    .catch(async (error: unknown) => {
+      // What it has stored would keep guests from writing.
+      if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()
+      throw error
+    })
+}
+
+export function deltasIn(stores: DeltaStores & Inventory['stores']): Deltas {
+  const { home } = stores.chunks.segmentFiles
+  // A VM may have to start from a point on a disk that is nearly full, so resolving may use half of the reserve.
+  const resolving = { checkRoom: () => keepReserve(home, DISK_RESERVE_SHARE / 2) }
+  const joining = { checkRoom: () => keepReserve(home) }
+  return {
+    accept: withDone(async (delta: DiskImage, diskBytes: number) => {
+      await DeltaReader.open([delta], diskBytes, stores)
+      await stores.chunks.beginDeltas()
+    }),
+    join: withDone((deltas: DiskState, diskBytes: number) => joinDeltas(deltas, diskBytes, stores, joining)),
+    resolve: withDone((chain: DiskState, diskBytes: number) =>
+      resolveChain(chain, diskBytes, stores, resolving),
+    ),
+  }
 }
 
 export async function captureKept(

@@ -1,6 +1,7 @@
 /**
  * Stores the content of a VM's disks as images. Only what has changed since an earlier image is read: since the last
- * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base.
+ * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base. A scheduled point may store a delta in
+ * place of an image (delta-choice.ts).
  *
  * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
  */
@@ -8,8 +9,14 @@ import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
+import { must } from '../../../../../protocols/outcome.ts'
 import { PARTIAL } from '../../../../../storage/files/system/durable.ts'
-import { type ImportOptions, ingestRanges, type Stores } from '../../../../../storage/files/import/ingest.ts'
+import { type ImportOptions, ingestRanges } from '../../../../../storage/files/import/ingest.ts'
+import type { DeltaStores } from '../../../../../storage/files/deltas/delta-reader.ts'
+import { storeDelta } from '../../../../../storage/files/deltas/deltas.ts'
+import type { ChangedExtents, Read } from '../../../../../storage/images/image-reader.ts'
+import type { Manifest } from '../../../../../storage/images/manifest.ts'
+import { chooseDelta, type DeltaTerms } from './delta-choice.ts'
 import { wrongState } from '../../../common/failures.ts'
 import { keepReserve, manifestOf } from '../../../common/host-files.ts'
 import { within } from '../../../common/waits.ts'
@@ -18,7 +25,7 @@ import { ALLOCATION, markZeros } from './zeros.ts'
 import { STAGES } from '../../../moment.ts'
 import type { Turn } from './capture-turns.ts'
 import { meet } from '../../hold.ts'
-import { checkRoom, saveMemory, storeMemory } from '../../saved-memory.ts'
+import { checkRoom as checkRoomForMemory, saveMemory, storeMemory } from '../../saved-memory.ts'
 import type { CapturedDisk } from '../../../disks.ts'
 import { contextOf } from './dirty-bitmaps.ts'
 import {
@@ -46,7 +53,9 @@ type Place = {
   readonly vm: VmId
   /** For temporary files. After a crash they are found by PARTIAL in their name. */
   readonly folder: string
-  readonly stores: Stores
+  readonly stores: DeltaStores
+  /** Without these terms no delta is made. */
+  readonly deltas?: DeltaTerms | undefined
   /** Of a recovery point. */
   readonly turn?: Turn | undefined
   /** The capture ends with DISK_FULL when no more than this share of the file system at `path` is free: guests may write there too. */
@@ -105,7 +114,7 @@ async function captureWithMemory(
   place: PointPlace,
 ): Promise<CapturedDisk[]> {
   const { folder, turn, vm } = place
-  await checkRoom(guest.qmp, folder)
+  await checkRoomForMemory(guest.qmp, folder)
   const unused = await captureRunning(guest, disks, place)
   const path = join(folder, `${vm}.memory${PARTIAL}`)
   await using file = await open(path, 'w+', 0o600)
@@ -131,13 +140,14 @@ async function captureRunning(
   const { vm, folder } = place
   const copies = join(folder, `${vm}.frozen${PARTIAL}`)
   const isBesideMove = place.turn?.moment.isBesideMove === true
-  const terms = { count: disks.length, folder: copies, isBesideMove, ...(around && { around }) }
+  const series = place.turn?.moment.series
+  const terms = { count: disks.length, folder: copies, isBesideMove, series, ...(around && { around }) }
   const frozen = await freezeDisks(guest, terms)
   try {
     const captured: CapturedDisk[] = []
     for (const [index, disk] of disks.entries())
       captured.push(await ingestDisk(disk, frozen.disks[index] as FrozenDisk, place))
-    await frozen.keep(captured.map(({ image }) => image))
+    await frozen.keep(captured.map(({ delta, image }) => (delta === undefined ? image : undefined)))
     return captured
   } finally {
     await frozen.close()
@@ -170,42 +180,79 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 }
 
 /** What is late cannot be cancelled, and does no harm: the caller closes the disk, so its next read fails. */
-function ingestDisk(
-  disk: DiskToCapture,
-  frozen: FrozenDisk,
-  { onProgress: report, reserve, stores, stallMs = STALL_MS, turn }: Place,
-): Promise<CapturedDisk> {
-  const what = `storing the next part of ${disk.path}`
-  const read: ReadAround = async (at, into) => {
-    if (reserve !== undefined) await keepReserve(reserve.path, reserve.share)
-    return readByBlocks((from, part) => frozen.content.read(from, part, true), at, into, isReadError)
-  }
-  return within(what, stallMs, (progressed) => {
+function ingestDisk(disk: DiskToCapture, frozen: FrozenDisk, place: Place): Promise<CapturedDisk> {
+  const { onProgress: report, reserve, stallMs = STALL_MS, stores, turn } = place
+  const checkRoom = async (): Promise<void> => reserve && keepReserve(reserve.path, reserve.share)
+  return within(`storing the next part of ${disk.path}`, stallMs, async (progressed) => {
     const onProgress: OnProgress = (...bytes) => {
       progressed()
       report?.(...bytes)
     }
-    return ingestChanges(disk, frozen, read, stores, { onProgress, ...(turn && { signal: turn.signal }) })
+    const options = { checkRoom, onProgress, ...(turn && { signal: turn.signal }) }
+    const changes = await changesSinceImage(disk, frozen, stores)
+    const stored =
+      (await storeAsDelta(disk, frozen, changes, place, options)) ??
+      (await storeAsImage(frozen, changes, stores, options))
+    return { ...stored, overlayBytes: await writtenBytes(disk.path) }
   })
 }
 
-/** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
-async function ingestChanges(
-  { image, overlays = 1, path }: DiskToCapture,
-  { content, changes, written }: FrozenDisk,
-  read: ReadAround,
-  stores: Stores,
-  options: Pick<ImportOptions, 'onProgress' | 'signal'>,
-): Promise<CapturedDisk> {
+type Changes = { readonly base: Manifest; readonly changed: ChangedExtents }
+type Stored = Omit<CapturedDisk, 'overlayBytes'>
+type Options = Pick<ImportOptions, 'onProgress' | 'signal'> & { readonly checkRoom: () => Promise<void> }
+
+/** Without the image of the last capture, which may have been deleted since, all that is in the overlay counts as changed. */
+async function changesSinceImage(
+  { image, overlays = 1 }: DiskToCapture,
+  { changes, content, written }: FrozenDisk,
+  stores: DeltaStores,
+): Promise<Changes> {
+  const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
+  if (changes !== undefined && last !== undefined)
+    return { base: last, changed: markZeros(content, changes.extents) }
+  return { base: await manifestOf(image, stores), changed: markZeros(content, written(overlays)) }
+}
+
+/** Returns undefined if the disk is to be stored as an image. That is also so after a bad sector, which only an image can record. */
+async function storeAsDelta(
+  { image, overlays = 1 }: DiskToCapture,
+  { content, sincePoint }: FrozenDisk,
+  { base, changed }: Changes,
+  { deltas, stores }: Place,
+  options: Options,
+): Promise<Stored | undefined> {
+  if (sincePoint === undefined || deltas === undefined) return undefined
+  const { bytes } = content
+  const changes = { sincePoint: markZeros(content, sincePoint.extents), sinceImage: changed }
+  const layout = await chooseDelta({ bytes, chunkBytes: base.chunkBytes }, changes, deltas)
+  if (layout === undefined) return undefined
+  let hasBadSector = false
+  const read: Read = (at, into) =>
+    content.read(at, into, true).catch((error: unknown) => {
+      hasBadSector ||= isReadError(error)
+      throw error
+    })
+  const delta = await storeDelta(layout, read, stores, options).catch((error: unknown) => {
+    if (!hasBadSector) throw error
+  })
+  if (delta === undefined) return undefined
+  // With a second overlay the image is still that of the merge before.
+  const merged = sincePoint.isMerged && overlays === 1 ? { image, bytes } : undefined
+  return { image: delta.image, bytes, newBytes: delta.bytes, delta: { bytes: delta.bytes, base: merged } }
+}
+
+async function storeAsImage(
+  { content }: FrozenDisk,
+  changes: Changes,
+  stores: DeltaStores,
+  { checkRoom, ...options }: Options,
+): Promise<Stored> {
   // A crash may have come between the growth of a disk and its record.
   const { bytes } = content
-  const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
-  const isKnown = changes !== undefined && last !== undefined
-  const part = isKnown
-    ? { base: last, changed: markZeros(content, changes.extents) }
-    : { base: await manifestOf(image, stores), changed: markZeros(content, written(overlays)) }
-  const ingested = await ingestRanges({ bytes, ...part }, read, stores, options)
-  if (!ingested.ok) throw new GodwitError(ingested.failure)
-  const { manifest, newBytes } = ingested.value
-  return { image: manifest.image, bytes, newBytes, overlayBytes: await writtenBytes(path) }
+  const read: ReadAround = async (at, into) => {
+    await checkRoom()
+    return readByBlocks((from, part) => content.read(from, part, true), at, into, isReadError)
+  }
+  const { manifest, newBytes } = must(await ingestRanges({ bytes, ...changes }, read, stores, options))
+  return { image: manifest.image, bytes, newBytes }
 }

@@ -30,14 +30,16 @@ import {
   bitmapAction,
   changedIn,
   contextOf,
+  type DiskNode,
   extentsOf,
   mergeAction,
   nodesOf,
   topOf,
 } from './dirty-bitmaps.ts'
 import type { Lending } from '../../confinement.ts'
-import type { Taken } from '../../../moment.ts'
+import type { Series, Taken } from '../../../moment.ts'
 import type { Preempt, Turn } from './capture-turns.ts'
+import { beginningPoint, copyingChanges, DELTA, type PointBitmap, previousBitmap } from './point-bitmaps.ts'
 import type { Engine } from '../../../../../protocols/move/messages.ts'
 import type { Qmp } from '../../qmp.ts'
 
@@ -74,14 +76,16 @@ export type FrozenDisk = {
   readonly content: NbdExport
   /** Blocks that have changed since an earlier image; undefined when there is none. */
   readonly changes: { readonly since: ImageId; readonly extents: Extents } | undefined
+  /** Blocks that have changed since the previous point of a series. `isMerged`: the overlay was frozen for a merge since then. */
+  readonly sincePoint?: { readonly extents: Extents; readonly isMerged: boolean } | undefined
   /** Blocks that are in so many of the disk's topmost files. */
   readonly written: (files: number) => Extents
 }
 
 export type FrozenDisks = {
   readonly disks: readonly FrozenDisk[]
-  /** The disks had the content of these images: the next `freeze` tells what has changed since. */
-  keep(images: readonly ImageId[]): Promise<void>
+  /** The disks had the content of these images: the next `freeze` tells what has changed since. A disk without one stays with its earlier image. */
+  keep(images: readonly (ImageId | undefined)[]): Promise<void>
   /** Ends the access to the disks. */
   close(): Promise<void>
 }
@@ -96,6 +100,7 @@ type Disk = {
   readonly since: ImageId | undefined
   /** Names of its bitmaps that begin with SENT. */
   readonly sent: readonly string[]
+  readonly top: DiskNode
 }
 
 type Terms = {
@@ -104,13 +109,14 @@ type Terms = {
   readonly folder: string
   /** `keep` also keeps the changes since the image that a move has sent. */
   readonly isBesideMove?: boolean
+  readonly series?: Series | undefined
   /** Calls `fix`, which sets the moment, once all else is prepared. */
   readonly around?: (fix: () => Promise<void>) => Promise<void>
 }
 
 export async function freezeDisks(
   { qmp, socket, use, lend }: RunningGuest,
-  { count, folder, isBesideMove = false, around = (fix) => fix() }: Terms,
+  { count, folder, isBesideMove = false, series, around = (fix) => fix() }: Terms,
 ): Promise<FrozenDisks> {
   const end = use('a capture of its disks')
   const disks = await releaseDisks(qmp)
@@ -119,6 +125,7 @@ export async function freezeDisks(
       end()
       throw error
     })
+  const previous = disks.map(({ top }, slot) => series && previousBitmap(top, slot, series))
   const opened: NbdExport[] = []
   let isKept = false
 
@@ -139,10 +146,11 @@ export async function freezeDisks(
     await mkdir(folder, { mode: 0o700 })
     for (const [index, disk] of disks.entries())
       await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
-    await around(async () => void (await qmp.execute('transaction', { actions: freezing(disks) })))
+    const actions = series === undefined ? freezing(disks) : freezingPoint(disks, previous, series)
+    await around(async () => void (await qmp.execute('transaction', { actions })))
     const open = await startNbdServer(qmp, socket)
-    for (const { name, since } of disks) {
-      const bitmaps = since === undefined ? [] : [SINCE + since]
+    for (const [slot, { name, since }] of disks.entries()) {
+      const bitmaps = [...(since === undefined ? [] : [SINCE + since]), ...(previous[slot] ? [DELTA] : [])]
       const contexts = [ALLOCATION, DEPTH, ...bitmaps.map(contextOf)]
       opened.push(await open(copyOf(name), name, contexts, { bitmaps, 'allocation-depth': true }))
     }
@@ -157,17 +165,21 @@ export async function freezeDisks(
       // 1 is the copy, 2 the overlay under it.
       const written = (files: number): Extents =>
         extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= 1 + files)
-      return { content, written, changes: since === undefined ? undefined : changesOf(content, since) }
+      const changes = since === undefined ? undefined : changesOf(content, since)
+      const point = previous[index]
+      const sincePoint = point && { extents: changedIn(content, DELTA), isMerged: point.isMerged }
+      return { content, written, changes, sincePoint }
     }),
     async keep(images) {
       for (const each of opened.splice(0)) await each.close()
       await releaseDisks(qmp)
-      const actions = disks.flatMap((disk, index) => [
-        ...keepingSent(disk, isBesideMove),
-        ...keeping(disk.node, disk.since, images[index] as ImageId),
-      ])
-      await qmp.execute('transaction', { actions })
-      isKept = true
+      const actions = disks.flatMap((disk, index) => {
+        const image = images[index]
+        if (image === undefined) return []
+        return [...keepingSent(disk, isBesideMove), ...keeping(disk.node, disk.since, image)]
+      })
+      if (actions.length > 0) await qmp.execute('transaction', { actions })
+      isKept = !images.includes(undefined)
     },
     close,
   }
@@ -206,6 +218,16 @@ const freezing = (disks: readonly Disk[]): Action[] => [
       'filter-node-name': filterOf(name),
     },
   })),
+]
+
+const freezingPoint = (
+  disks: readonly Disk[],
+  previous: readonly (PointBitmap | undefined)[],
+  series: Series,
+): Action[] => [
+  ...disks.flatMap(({ top }, slot) => beginningPoint(top, previous[slot], series)),
+  ...freezing(disks),
+  ...disks.flatMap(({ top }, slot) => (previous[slot] ? copyingChanges(top, previous[slot]) : [])),
 ]
 
 /** The first point after a round of a move copies `since`. The move's next round deletes the copy, and so does a point after the move. */
@@ -271,6 +293,7 @@ async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
       node,
       bytes,
       sent,
+      top: found,
       since: isKnown ? since.slice(SINCE.length) : undefined,
     })
   }

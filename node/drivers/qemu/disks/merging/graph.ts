@@ -10,6 +10,7 @@ import { randomBytes } from 'node:crypto'
 import { nextPath } from '../files/changed-overlays.ts'
 import { type Action, bitmapAction, type DiskNode, nodesOf, topOf } from '../captures/dirty-bitmaps.ts'
 import { NEXT, type RunningGuest, SENT, SINCE } from '../captures/frozen-disks.ts'
+import { FINE, nameAfterFreeze } from '../captures/point-bitmaps.ts'
 import { hasDirectIo } from '../../launch.ts'
 import { fileNode, overlayNode } from '../../layouts/parts.ts'
 import { IS_NOTED } from '../../pairing/noted-blocks.ts'
@@ -42,28 +43,37 @@ export async function freeze(
     )
   }
   const snapshot = { type: 'blockdev-snapshot', data: { node: old['node-name'], overlay: name } }
-  await qmp.execute('transaction', { actions: [...carrying(old, name), snapshot] })
+  const { added, merged } = carrying(old, name)
+  // The bitmaps are filled after the switch, because an I/O thread may complete a write to the old top between two actions.
+  await qmp.execute('transaction', { actions: [...added, snapshot, ...merged] })
 }
 
 /**
- * A standby needs its bitmaps, and a move the changes since the image that it has sent. The next capture needs none: the new overlay has
- * only what was written since the frozen one.
+ * A standby needs its bitmaps, a move the changes since the image that it has sent, and a delta those since the previous point. The next
+ * image needs none: the new overlay has only what was written since the frozen one.
  */
-function carrying({ 'node-name': node, 'dirty-bitmaps': all }: DiskNode, top: string): Action[] {
+function carrying(
+  { 'node-name': node, 'dirty-bitmaps': all }: DiskNode,
+  top: string,
+): Record<'added' | 'merged', Action[]> {
   const names = all.filter(({ inconsistent }) => !inconsistent).map(({ name }) => name)
   const sources = new Map<string, string[]>()
   for (const name of names) {
     if (IS_NOTED.test(name) || name.startsWith(SENT)) sources.set(name, [name])
     if (name.startsWith(SINCE))
       sources.set(SENT + name.slice(SINCE.length), [name, ...names.filter((each) => each === NEXT)])
+    const ofPoint = nameAfterFreeze(name)
+    if (ofPoint !== undefined) sources.set(ofPoint, [name])
   }
-  return [...sources].flatMap(([target, from]) => [
-    bitmapAction('add', top, target, { persistent: IS_NOTED.test(target) }),
-    {
+  const optionsOf = (target: string): object =>
+    nameAfterFreeze(target) ? FINE : { persistent: IS_NOTED.test(target) }
+  return {
+    added: [...sources.keys()].map((target) => bitmapAction('add', top, target, optionsOf(target))),
+    merged: [...sources].map(([target, from]) => ({
       type: 'block-dirty-bitmap-merge',
       data: { node: top, target, bitmaps: from.map((name) => ({ node, name })) },
-    },
-  ])
+    })),
+  }
 }
 
 /** Has QEMU open the files under the top overlay again, and close those that it had. @param frozen Undefined once it is merged. */

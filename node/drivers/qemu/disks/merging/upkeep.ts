@@ -88,19 +88,23 @@ export class DiskUpkeep {
   /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
   async capturing<T>(
     set: DiskSet,
-    signal: AbortSignal | undefined,
+    {
+      mayStoreDeltas,
+      signal,
+    }: { readonly mayStoreDeltas: boolean; readonly signal: AbortSignal | undefined },
     capture: (newBytes: readonly number[]) => Promise<T>,
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
       // If the seal fails, the capture stores frames, or says why it cannot.
-      const sealed = this.#sealForCapture(set, slot).catch(() => 0)
+      const sealed = this.#sealForCapture(set, slot, mayStoreDeltas).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
     return this.#reading(set.name, () => capture(newBytes))
   }
 
-  async #sealForCapture(set: DiskSet, slot: number): Promise<number> {
+  /** A delta costs the same however large the overlay is, so its capture leaves the overlay as much room as a busy guest gets. */
+  async #sealForCapture(set: DiskSet, slot: number, mayStoreDeltas: boolean): Promise<number> {
     const state = set.disks()[slot]?.layers?.state ?? 'merged'
     if (state === 'frozen') return this.#run(set, slot, (merge) => merge.seal())
     const idle = this.#merge(set, slot, AbortSignal.abort())
@@ -108,7 +112,7 @@ export class DiskUpkeep {
     // The store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
     const need = needOf(
-      { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: false },
+      { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: mayStoreDeltas },
       this.#ports.held.sizes,
     )
     const canMerge = state === 'merged' && (!facts.isShared || mayCopy(facts))

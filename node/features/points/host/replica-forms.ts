@@ -1,0 +1,70 @@
+/** The forms in which a host offers a point that has deltas: as its own step, as several steps joined into one, or with its images. */
+import type { DiskImage } from '../../../../protocols/disk-state.ts'
+import type { ImageId } from '../../../../protocols/ids.ts'
+import { DELTA_BYTES_MAX } from '../../../../protocols/limits.ts'
+import { type Point, type Step, withoutDeltas } from '../../../../protocols/points.ts'
+import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
+import type { CapturerPorts } from './capturer.ts'
+import { stepsBetween } from './delta-chains.ts'
+import { type Holdings, imagesIn } from './holdings.ts'
+import type { Resolver } from './resolver.ts'
+
+export type Form = { readonly point: Point; readonly step?: Step }
+
+type Sources = Pick<CapturerPorts, 'discard' | 'drivers' | 'use'> & {
+  readonly holdings: Holdings
+  readonly resolver: Resolver
+}
+
+/** The disks of the offered point name the deltas of the step, also if this host has resolved the point. */
+export function asStep(point: Point, step: Step | undefined): Form {
+  const disks = point.disks.map((disk, slot) => ({
+    ...disk,
+    image: step?.deltas.find((each) => each.slot === slot)?.image ?? disk.image,
+  }))
+  return { point: { ...withoutDeltas(point), disks }, ...(step && { step }) }
+}
+
+/**
+ * Returns the form for a holder that has an earlier point than the one before. A block that was written in several of the skipped points
+ * is sent only once.
+ *
+ * @param fromId The point that the holder has; empty if it needs the images.
+ * @param kept Keeps the images of the form until it is disposed of.
+ */
+export function* formFrom(
+  sources: Sources,
+  point: Point,
+  fromId: string,
+  kept: DisposableStack,
+): Routine<Form> {
+  const keep = (images: readonly ImageId[]): void => {
+    kept.defer(() => sources.discard(images))
+    kept.use(sources.use(...images))
+  }
+  const steps = stepsBetween(fromId, point, sources.holdings.of(point.vm)) ?? []
+  const joined = steps.length > 1 ? yield* attempt(join(sources, point, steps, keep)) : undefined
+  if (joined?.ok && joined.value.every(({ bytes }) => bytes <= DELTA_BYTES_MAX))
+    return asStep(point, { after: fromId, deltas: joined.value })
+  const resolved = yield* sources.resolver.resolve(point)
+  keep(imagesIn(resolved))
+  return { point: resolved }
+}
+
+function* join(
+  { drivers }: Sources,
+  point: Point,
+  steps: readonly Step[],
+  keep: (images: readonly ImageId[]) => void,
+): Routine<Step['deltas']> {
+  const all = steps.flatMap(({ deltas }) => deltas)
+  keep(all.map(({ image }) => image))
+  const joined: Step['deltas'][number][] = []
+  for (const [slot, deltas] of Map.groupBy(all, (each) => each.slot)) {
+    const diskBytes = point.disks[slot]?.bytes ?? 0
+    const delta = yield* waitFor<DiskImage>((done) => drivers.disks.deltas?.join(deltas, diskBytes, done))
+    keep([delta.image])
+    joined.push({ slot, ...delta })
+  }
+  return joined
+}
