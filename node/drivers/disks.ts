@@ -4,7 +4,7 @@
  */
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
-import type { Done } from '../../protocols/outcome.ts'
+import { type Done, refuse } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { DiskChange } from '../vm/disk-slots.ts'
@@ -209,6 +209,9 @@ export type KeptCopy = KeptCopyDetails & {
   /** As `neededImages` of a VM. */
   readonly neededImages: readonly ImageId[]
 }
+
+export const deltasOf = (disks: Pick<Disks, 'deltas'>): Deltas =>
+  disks.deltas ?? refuse({ code: 'UNSUPPORTED', what: 'deltas with this driver' })
 
 /** Whether a folder with disks is not mounted. What this host does not find may then be there. */
 export const hasUnmountedDisks = (disks: Pick<Disks, 'pools' | 'unknownFolder'>): boolean =>

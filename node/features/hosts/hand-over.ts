@@ -66,7 +66,9 @@ function* give(
     const [heir] = heirs
     if (heir === undefined)
       return own && mayFollowVm && (yield* sendAfterVm(context, own, goesOn)) ? undefined : fault
-    const answer = yield* attempt(ask(context, heir, 'sleep.inherit', { from: self, what }))
+    const answer = yield* attempt(
+      ask(context, heir, 'sleep.inherit', { from: self, what: asHeldNow(context, what) }),
+    )
     if (!answer.ok) {
       fault = `${nameOfPeer(context, heir)}: ${describeFailure(answer.failure)}`
       heirs.shift()
@@ -77,6 +79,15 @@ function* give(
     }
   }
   return 'the host no longer leaves'
+}
+
+type What = NonNullable<SoleCopy['what']>
+
+/** A point may have been resolved since it was listed, and its deltas may be gone. Only the VM's host has a use for its step. */
+function asHeldNow({ points }: Context, what: What): What {
+  if (!('point' in what)) return what
+  const { step: _step, ...point } = points.holdings.find(what.point)?.point ?? what.point
+  return { ...what, point }
 }
 
 /** Has the VM's host take a point as it takes snapshots (node/features/points/host/following.ts): it may be of another site, or of an older version. */

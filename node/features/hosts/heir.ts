@@ -8,6 +8,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
+import { deltasOf } from '../../drivers/disks.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
@@ -85,9 +86,12 @@ function* download(
   const { keepMs, point, role } = what
   using _use = retention.use(...imagesIn(point))
   yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
-  for (const [slot, chain] of point.chains?.entries() ?? [])
-    for (const delta of chain.slice(1).slice(-1))
-      yield* waitFor((done) => ports.drivers.disks.deltas?.accept(delta, point.disks[slot]?.bytes ?? 0, done))
+  for (const [slot, { bytes }] of point.disks.entries()) {
+    // The earlier deltas of a chain have come with earlier points, or are checked when the point is resolved.
+    const delta = point.chains?.[slot]?.at(-1)
+    if (delta !== undefined)
+      yield* waitFor((done) => deltasOf(ports.drivers.disks).accept(delta, bytes, done))
+  }
   if (holdings.has(point.vm, point.id)) return
   yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
 }

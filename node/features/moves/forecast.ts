@@ -13,7 +13,7 @@ import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
-import { attempt, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, suspend, waitFor, within } from '../../base/routine.ts'
 import type { CapturedDisk } from '../../drivers/disks.ts'
 import type { MemoryEstimate } from '../../drivers/guest-transfer.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -31,6 +31,8 @@ import type { Context, Handlers } from './context.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
+/** A replica that takes longer to resolve does not count, and the forecast is too high. */
+const RESOLVE_MS = COST_MS / 2
 
 /**
  * How long the disks that were captured for a forecast are kept, because the move needs them too. Operators usually start the move within
@@ -144,7 +146,7 @@ export const DESTINATION_FORECAST = {
     const { from } = params
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
-    yield* context.points.resolver.resolveNewest(params.vm)
+    yield* within(RESOLVE_MS, context.points.resolver.resolveNewest(params.vm))
     const standbyImages = yield* storeCopy(ports.drivers, params.vm)
     if (standbyImages.length > 0) discardLater(context, standbyImages)
     const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }

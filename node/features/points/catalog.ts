@@ -82,13 +82,15 @@ export const POINT_CATALOG = {
     return { points: wanted.slice(0, POINTS_PAGE).map(summaryOf), hasMore: wanted.length > POINTS_PAGE }
   },
 
-  *'point.read'({ points }, { params: { asStored, id, name } }) {
+  *'point.read'({ points }, { params: { asStored, evenDamaged, id, name } }) {
     const { point } =
       points.holdings.find({ id, vm: name }) ??
       refuse({ code: 'NOT_FOUND', what: 'recovery point', name: id })
     if (asStored) return point
     const resolved = yield* points.resolver.resolveWithin(point, RESOLVE_ANSWER_MS)
-    return resolved ?? refuse({ code: 'BUSY', vm: point.name, by: 'the hashing of that recovery point' })
+    if (resolved === undefined)
+      refuse({ code: 'BUSY', vm: point.name, by: 'the hashing of that recovery point' })
+    return resolved.isDamaged && !evenDamaged ? refuse(damagedPoint(point)) : resolved.point
   },
 } satisfies Handlers
 
@@ -198,6 +200,12 @@ export function* readPoint(context: Context, { holders, id, name, vm }: Found): 
   })
   return point ?? refuse(refusals[0] ?? { code: 'NO_POINT', vm: name, which: `named ${id}` })
 }
+
+export const damagedPoint = ({ id, name, snapshot }: Point): Failure => ({
+  code: 'DISK_DAMAGED',
+  what: `point ${snapshot ?? id} of ${name}`,
+  next: `godwit vm points ${name}, and choose another point`,
+})
 
 export const otherHolders = ({ config }: Context, { holders }: Found): PeerId[] =>
   holders.map(({ peer }) => peer).filter((peer) => peer !== config.identity.peer)

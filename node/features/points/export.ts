@@ -55,7 +55,7 @@ export const VM_EXPORT = {
     const { slot } = params
     const found = yield* findPoint(context, params.name, params)
     return yield* startJob(context, { kind: 'export', subject: found.name }, function* (job) {
-      const point = yield* resolvePoint(context, job, found)
+      const point = yield* resolvePoint(context, job, found, true)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
       usePoint(context, job, point)
       // Damage in another disk of the point must not keep this one from being written.

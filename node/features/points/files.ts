@@ -35,7 +35,7 @@ function admit(context: Context, params: Params<'vm.files'>, point: Point): Answ
     let reading: Reading | undefined
     let isCancelled = false
     function* resolveAndRead(): Routine {
-      const { disks } = yield* context.points.resolver.resolve(point)
+      const { disks } = (yield* context.points.resolver.resolve(point)).point
       if (isCancelled) refuse({ code: 'CANCELLED', what: `the reading of ${path}` })
       using _use = context.retention.use(...disks.map(({ image }) => image))
       yield* waitFor((done) => (reading = files?.({ name, disks, action, path, filesystem }, take, done)))

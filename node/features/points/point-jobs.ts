@@ -6,6 +6,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
@@ -15,7 +16,7 @@ import { isContainer } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import { showVm } from '../vms/list.ts'
-import { type Found, otherHolders, readPoint } from './catalog.ts'
+import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesIn } from './host/holdings.ts'
 import type { Context } from './context.ts'
@@ -80,20 +81,40 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
   return point
 }
 
-/** Returns a point with the images of its disks. Its holders are asked one after the other, this peer first, because each would hash them. */
-export function* resolvePoint(context: Context, job: Job, found: Found): Routine<Point> {
+/**
+ * Returns a point with the images of its disks. Its holders are asked one after the other, because each would hash them.
+ *
+ * @param evenDamaged If no holder has the point whole, the first one that can gives images with damaged blocks.
+ */
+export function* resolvePoint(context: Context, job: Job, found: Found, evenDamaged = false): Routine<Point> {
   if (!found.holders.some(({ hasChains }) => hasChains)) return yield* readPoint(context, found)
   job.phase('hashing')
-  let failure: Failure = { code: 'NO_POINT', vm: found.name, which: `named ${found.id}` }
-  for (const { peer } of found.holders)
-    for (;;) {
-      job.endIfCancelled('the hashing of the recovery point')
-      const read = yield* attempt(ask(context, peer, 'point.read', { name: found.vm, id: found.id }))
-      if (read.ok) return read.value
-      failure = read.failure
-      if (failure.code !== 'BUSY') break
-    }
-  return refuse(failure)
+  const { peer: self } = context.config.identity
+  const rank = ({ hasChains, peer }: Found['holders'][number]): number =>
+    Number(peer !== self && hasChains === true)
+  const holders = found.holders.toSorted((a, b) => rank(a) - rank(b))
+  const named = { name: found.vm, id: found.id }
+  const questions: Question[] = holders.map(({ peer }) => ({ peer, params: named }))
+  let failure: Failure | undefined
+  for (const { params, peer } of questions) {
+    const read = yield* attempt(askUntilResolved(context, job, { params, peer }))
+    if (read.ok) return read.value
+    if (failure?.code !== 'DISK_DAMAGED') failure = read.failure
+    if (evenDamaged && read.failure.code === 'DISK_DAMAGED' && params === named)
+      questions.push({ peer, params: { ...named, evenDamaged } })
+  }
+  job.endIfCancelled('the hashing of the recovery point')
+  return refuse(failure as Failure)
+}
+
+type Question = { readonly peer: PeerId; readonly params: Params<'point.read'> }
+
+function* askUntilResolved(context: Context, job: Job, { params, peer }: Question): Routine<Point> {
+  for (;;) {
+    job.endIfCancelled('the hashing of the recovery point')
+    const read = yield* attempt(ask(context, peer, 'point.read', params))
+    if (read.ok || read.failure.code !== 'BUSY') return must(read)
+  }
 }
 
 /** Downloads the images of a point. They stay until the job ends. */
@@ -103,10 +124,8 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
   const images = contentOf(point.disks, point)
   const pulled = yield* attempt(pullImages(context, job, images, holders))
   const failure = pulled.ok ? undefined : pulled.failure
-  if (failure?.code === 'NO_SOURCE' && context.retention.damage.images.has(failure.image)) {
-    const what = `point ${point.snapshot ?? point.id} of ${point.name}`
-    refuse({ code: 'DISK_DAMAGED', what, next: `godwit vm points ${point.name}, and choose another point` })
-  }
+  if (failure?.code === 'NO_SOURCE' && context.retention.damage.images.has(failure.image))
+    refuse(damagedPoint(point))
   must(pulled)
 }
 

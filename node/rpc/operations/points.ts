@@ -170,9 +170,17 @@ export const POINT_QUESTIONS = {
     answer: z.object({ points: z.array(summary).max(POINTS_PAGE), hasMore: z.boolean() }),
     askers: 'mesh',
   },
-  /** A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until that has ended, so the asker repeats. */
+  /**
+   * A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until that has ended, so the asker repeats. It is
+   * DISK_DAMAGED if this peer has lost blocks that it needs for that, unless `evenDamaged` is set.
+   */
   'point.read': {
-    params: z.strictObject({ name: vm, id: z.ulid(), asStored: z.literal(true).optional() }),
+    params: z.strictObject({
+      name: vm,
+      id: z.ulid(),
+      asStored: z.literal(true).optional(),
+      evenDamaged: z.literal(true).optional(),
+    }),
     answer: shaped(point),
     askers: 'mesh',
     secret: true,

@@ -53,8 +53,8 @@ export const REPLICA_QUESTIONS = {
     }),
     answer: z.object({
       isStored: z.boolean(),
-      /** The holder cannot take this step. It could take one from the point with this id, or needs the images if this is empty. */
-      needsStepFrom: z.string().max(26).optional(),
+      /** The holder cannot take this step. It could take one that begins at the point `from`; without that it needs the images. */
+      refusesStep: z.object({ from: z.ulid().optional() }).optional(),
     }),
     askers: 'home',
   },

@@ -53,7 +53,7 @@ export type FileChunkStore = ChunkStore & {
   mayLink(): boolean
   /** Synced. From then on earlier versions refuse the data folder. */
   beginLinks(): Promise<void>
-  /** The same before the first delta. Earlier versions would take it for a disk, and delete the image that it lies on. */
+  /** Synced. From then on versions without deltas refuse the data folder. They would take a delta for a disk, and delete the image under it. */
   beginDeltas(): Promise<void>
   /** How many chunks that were held in place have turned out damaged since the store was opened. */
   readonly damagedInPlace: number

@@ -2,6 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { DELTA_EXTENTS_MAX } from '../../../protocols/limits.ts'
 import { toPromise } from '../../images/answer-promise.ts'
 import {
   DELTA_HEADER_BYTES,
@@ -23,6 +24,9 @@ export type DeltaStores = Stores & { readonly chunks: Pick<FileChunkStore, 'begi
 
 /** The reads go through the disk in order, so they need the same one or two chunks of a delta again and again. */
 const KEPT_CHUNKS = 2
+
+/** The longest chain that a host makes has three quarters of these pieces. They take 64 MiB of memory. */
+const PIECES_MAX = 4 * DELTA_EXTENTS_MAX
 
 export class DeltaReader {
   /** What the deltas have together, ascending. Each block is that of the newest delta that has it. */
@@ -51,6 +55,7 @@ export class DeltaReader {
       if (own.bytes !== manifest.bytes || own.bytes !== bytes)
         throw invalidDelta('its size is not that of its table')
       pieces = overlaid(pieces, own.pieces)
+      if (pieces.length > PIECES_MAX) throw invalidDelta(`its chain has more than ${PIECES_MAX} extents`)
       await setImmediate()
     }
     return new DeltaReader(pieces, contents, base && new ImageContent(base, stores))

@@ -128,7 +128,7 @@ export class Capturer {
         vms.capture(vm, done, { ...terms, taken: note }),
       )
       // The previous point may have been resolved meanwhile.
-      const deltas = after && deltasOf(disks, this.#holdings.find(after)?.point ?? after)
+      const deltas = after && chainsAndStep(disks, this.#holdings.find(after)?.point ?? after)
       using _deltas = this.#ports.use(...imagesOf(contentOf([], deltas)))
       const captured = { id, vm, name, epoch, atMs, guest, spec, disks, ...deltas }
       const draft = { ...captured, ...order, ...(revision && { revision }), ...partsOf(taken, spec, started) }
@@ -203,7 +203,7 @@ export class Capturer {
     return yield* readBytes(this.#ports, origin.variables)
   }
 
-  /** The scheduled point on which the next one may store deltas. A capture that computes the ids mends or records damage. */
+  /** The scheduled point on which the next one may store deltas. There is none after damage, which only a capture with ids mends or records. */
   #previousOfSeries({ epoch, vm }: Grant): Point | undefined {
     const { drivers, isDamaged } = this.#ports
     const { point } =
@@ -269,7 +269,7 @@ function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = sp
   }
 }
 
-function deltasOf(disks: readonly CapturedDisk[], before: Point): Pick<Point, 'chains' | 'step'> {
+function chainsAndStep(disks: readonly CapturedDisk[], before: Point): Pick<Point, 'chains' | 'step'> {
   const deltas = disks.flatMap(({ delta, image }, slot) =>
     delta ? [{ slot, image, bytes: delta.bytes }] : [],
   )

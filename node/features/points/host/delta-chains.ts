@@ -7,7 +7,7 @@
 import type { DiskImage, DiskState } from '../../../../protocols/disk-state.ts'
 import { CHUNK_BYTES, DELTA_BYTES_MAX, DELTAS_MAX } from '../../../../protocols/limits.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
-import { contentOf, type Point, type Step } from '../../../../protocols/points.ts'
+import { contentOf, type Point, type Step, withoutDeltas } from '../../../../protocols/points.ts'
 import { BLANK } from '../../../../storage/images/blank.ts'
 import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
 import type { Holding } from './held-points.ts'
@@ -20,6 +20,8 @@ const DELTAS_SOON = DELTAS_MAX / 2
 const TAKEOVER_BYTES = 4 * 1024 ** 3
 /** The newest point is resolved when its successor is late, but not sooner than this. Its host may be lost. */
 const LATE_MS = 60_000
+/** Most points that lie between two longer-lived ones are gone after this time, and their steps with them. */
+const STEP_KEEP_MS = 3_600_000
 
 /** The image of a disk, followed by the deltas on it, if it has any. */
 export function chainOf({ chains, disks }: Disks, slot: number): DiskState {
@@ -66,7 +68,7 @@ export function imagesToFetch(
   const held = new Set(earlier?.chains?.flat().map(({ image }) => image))
   const deltas = new Set([...deltasIn(point), ...(point.step?.deltas ?? [])].map(({ image }) => image))
   const likeOf = (image: ImageId): ImageId | undefined => {
-    // A delta resembles nothing, and is a part of a later point all the same.
+    // A delta resembles no other image. It names the blank one, because only an image without `like` is announced in the DHT.
     if (deltas.has(image)) return BLANK.image
     const slot = point.disks.findIndex((_, at) => chainOf(point, at)[0]?.image === image)
     return earlier && slot >= 0 ? chainOf(earlier, slot)[0]?.image : undefined
@@ -81,19 +83,26 @@ export function imagesToFetch(
  * Puts the images of a resolved point in the place of its chains, in that point or in a later one. Returns the same object if no chain of
  * `point` begins with one of them.
  */
-export function shortened(point: Point, resolved: Disks, images: DiskState): Point {
+export function rebased(point: Point, resolved: Point, images: DiskState): Point {
   const { chains = [], ...rest } = point
+  // Its chains may have been shortened while it was resolved.
+  if (point.id === resolved.id) return { ...rest, disks: [...images] }
   const shorter = chains.map((chain, slot) => {
     const start = resolved.chains?.[slot] ?? []
-    const isContinued = start.length > 0 && start.every(({ image }, at) => chain[at]?.image === image)
+    const isContinued =
+      start.length > 0 &&
+      chain.length > start.length &&
+      start.every(({ image }, at) => chain[at]?.image === image)
     return isContinued ? [images[slot] as DiskImage, ...chain.slice(start.length)] : chain
   })
   if (shorter.every((chain, slot) => chain === chains[slot])) return point
-  const disks = point.disks.map((disk, slot) =>
-    shorter[slot]?.length === 1 ? (images[slot] as DiskImage) : disk,
-  )
-  const left = shorter.map((chain) => (chain.length > 1 ? chain : []))
-  return { ...rest, disks, ...(left.some(({ length }) => length > 0) && { chains: left }) }
+  return { ...point, chains: shorter }
+}
+
+/** A point keeps its step for the holders of replicas, but not for days: the step has its changes a second time. */
+export function withoutOldStep(point: Point, ageMs: number): Point {
+  const isUnused = point.step !== undefined && point.chains === undefined && ageMs > STEP_KEEP_MS
+  return isUnused ? withoutDeltas(point) : point
 }
 
 /**
@@ -124,19 +133,21 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
   const due = scheduled.filter((holding, at) => {
     const { keepMs = Infinity, point, role, storedMs } = holding
     if (point.chains === undefined) return false
-    const deltas = deltasIn(point)
     const before = scheduled[at - 1]
-    const isLong = deltas.length >= DELTAS_SOON || bytesOf(deltas) >= DELTA_BYTES_MAX
     // Such a point would keep the deltas of earlier points, with all that was overwritten since, for days.
-    const isLasting = keepMs > (before?.keepMs ?? Infinity)
+    if (keepMs > (before?.keepMs ?? Infinity)) return true
+    // The next point and a takeover go on from the newest point, so the chains of the others may stay long.
+    if (at < scheduled.length - 1) return false
+    const deltas = deltasIn(point)
+    const isLong = deltas.length >= DELTAS_SOON || bytesOf(deltas) >= DELTA_BYTES_MAX
     const gapMs = storedMs - (before?.storedMs ?? storedMs)
-    const isLast = at === scheduled.length - 1 && uptimeMs - storedMs > Math.max(LATE_MS, 2 * gapMs)
-    return isLong || isLasting || isLast || (role === 'replica' && bytesToHash(point) >= TAKEOVER_BYTES)
+    const isLate = uptimeMs - storedMs > Math.max(LATE_MS, 2 * gapMs)
+    return isLong || isLate || (role === 'replica' && bytesToHash(point) >= TAKEOVER_BYTES)
   })
   return due.map(({ point }) => point)
 }
 
-/** At most, because each block of a delta may lie in another chunk. */
+/** Estimates what resolving a point hashes, by taking each block with data to lie in another chunk. */
 function bytesToHash(point: Disks): number {
   const ofDisks = point.disks.map(({ bytes }, slot) =>
     Math.min(bytes, (bytesOf(chainOf(point, slot).slice(1)) / BLOCK_BYTES) * CHUNK_BYTES),

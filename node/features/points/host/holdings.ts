@@ -118,11 +118,16 @@ export class Holdings {
   }
 
   /** Gives the points of a VM another form of the same content, and deletes the images that they no longer need. Their ages stay. */
-  rewrite(vm: VmId, change: (point: Point) => Point, done: Done<void>): void {
+  rewrite(vm: VmId, change: (point: Point, ageMs: number) => Point, done: Done<void>): void {
     const busy = new Set([...this.#inProgress].map(({ id }) => id))
     // A point that is being deleted must not be written again.
-    const before = this.of(vm).filter(({ point }) => !busy.has(point.id) && change(point) !== point)
-    const after = before.map((holding) => ({ ...holding, point: change(holding.point) }))
+    const free = this.of(vm).filter(({ point }) => !busy.has(point.id))
+    const changed = free.map(({ point, storedMs }) => change(point, this.uptimeMs() - storedMs))
+    const before = free.filter(({ point }, at) => changed[at] !== point)
+    const after = free.flatMap((holding, at) =>
+      changed[at] === holding.point ? [] : { ...holding, point: changed[at] as Point },
+    )
+    if (after.length === 0) return done(ok(undefined))
     const points = after.map(({ point }) => point)
     this.#write(points, after.map(putOf), (outcome) => {
       if (outcome.ok) {

@@ -22,6 +22,7 @@ import type { Protection } from '../../../vm/spec-protection.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { isAutomatic, isOverdue, isSpare } from './automatic-points.ts'
+import { withoutOldStep } from './delta-chains.ts'
 import { expired } from './expiry.ts'
 import type { HeldPoints } from './held-points.ts'
 import { type Holding, Holdings, imagesIn } from './holdings.ts'
@@ -160,6 +161,7 @@ export class Points {
       ? own
       : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
     if (points.length > 0) yield* waitFor((done) => holdings.remove(vm, points, done))
+    yield* waitFor((done) => holdings.rewrite(vm, withoutOldStep, done))
   }
 
   /** Deletes the automatic points that only take room. @param force Also those that may be in use, or be the last copy of their data. */

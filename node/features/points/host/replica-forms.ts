@@ -1,9 +1,11 @@
 /** The forms in which a host offers a point that has deltas: as its own step, as several steps joined into one, or with its images. */
+import assert from 'node:assert/strict'
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { DELTA_BYTES_MAX } from '../../../../protocols/limits.ts'
 import { type Point, type Step, withoutDeltas } from '../../../../protocols/points.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
+import { deltasOf } from '../../../drivers/disks.ts'
 import type { CapturerPorts } from './capturer.ts'
 import { stepsBetween } from './delta-chains.ts'
 import { type Holdings, imagesIn } from './holdings.ts'
@@ -18,6 +20,7 @@ type Sources = Pick<CapturerPorts, 'discard' | 'drivers' | 'use'> & {
 
 /** The disks of the offered point name the deltas of the step, also if this host has resolved the point. */
 export function asStep(point: Point, step: Step | undefined): Form {
+  assert(step !== undefined || point.chains === undefined, 'a point with chains has a step')
   const disks = point.disks.map((disk, slot) => ({
     ...disk,
     image: step?.deltas.find((each) => each.slot === slot)?.image ?? disk.image,
@@ -29,24 +32,24 @@ export function asStep(point: Point, step: Step | undefined): Form {
  * Returns the form for a holder that has an earlier point than the one before. A block that was written in several of the skipped points
  * is sent only once.
  *
- * @param fromId The point that the holder has; empty if it needs the images.
+ * @param fromId The point that the holder has; undefined if it needs the images.
  * @param kept Keeps the images of the form until it is disposed of.
  */
 export function* formFrom(
   sources: Sources,
   point: Point,
-  fromId: string,
+  fromId: string | undefined,
   kept: DisposableStack,
 ): Routine<Form> {
   const keep = (images: readonly ImageId[]): void => {
     kept.defer(() => sources.discard(images))
     kept.use(sources.use(...images))
   }
-  const steps = stepsBetween(fromId, point, sources.holdings.of(point.vm)) ?? []
+  const steps = (fromId && stepsBetween(fromId, point, sources.holdings.of(point.vm))) || []
   const joined = steps.length > 1 ? yield* attempt(join(sources, point, steps, keep)) : undefined
-  if (joined?.ok && joined.value.every(({ bytes }) => bytes <= DELTA_BYTES_MAX))
+  if (fromId !== undefined && joined?.ok && joined.value.every(({ bytes }) => bytes <= DELTA_BYTES_MAX))
     return asStep(point, { after: fromId, deltas: joined.value })
-  const resolved = yield* sources.resolver.resolve(point)
+  const { point: resolved } = yield* sources.resolver.resolve(point)
   keep(imagesIn(resolved))
   return { point: resolved }
 }
@@ -62,7 +65,7 @@ function* join(
   const joined: Step['deltas'][number][] = []
   for (const [slot, deltas] of Map.groupBy(all, (each) => each.slot)) {
     const diskBytes = point.disks[slot]?.bytes ?? 0
-    const delta = yield* waitFor<DiskImage>((done) => drivers.disks.deltas?.join(deltas, diskBytes, done))
+    const delta = yield* waitFor<DiskImage>((done) => deltasOf(drivers.disks).join(deltas, diskBytes, done))
     keep([delta.image])
     joined.push({ slot, ...delta })
   }

@@ -13,11 +13,12 @@ import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/e
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
-import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
+import { must, refuseIf } from '../../../../protocols/outcome.ts'
 import { type Point, type Step } from '../../../../protocols/points.ts'
 import { attempt, type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
+import { deltasOf } from '../../../drivers/disks.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import { countMissingChunks } from '../../images/store/stored-chunks.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
@@ -88,15 +89,15 @@ export class ReplicaReceiver {
     }
     if (known?.point.id !== point.id && step !== undefined) {
       const from = this.#continuable(offer)?.id
-      // A download of joined deltas begins again after each break, and one of images does not.
-      if (from !== step.after)
-        return { isStored: false, needsStepFrom: this.#abandoned.has(vm) ? '' : (from ?? '') }
+      // After a download that has broken off this peer asks for images. Their download resumes, and that of joined deltas would begin again.
+      const mayJoin = from !== undefined && !this.#abandoned.has(vm)
+      if (from !== step.after) return { isStored: false, refusesStep: mayJoin ? { from } : {} }
     }
     const arrival = known?.point.id === point.id ? known : yield* this.#begin(offer, check)
     const outcome = yield* arrival.work.outcomeWithin(REPLICA_ANSWER_MS)
     if (outcome === undefined) return { isStored: false }
     if (this.#arrivals.get(vm) === arrival) this.#arrivals.delete(vm)
-    return must(outcome) ? { isStored: true } : { isStored: false, needsStepFrom: '' }
+    return must(outcome) ? { isStored: true } : { isStored: false, refusesStep: {} }
   }
 
   /** The newest replica, if the step of this offer could begin there. */
@@ -200,7 +201,7 @@ export class ReplicaReceiver {
 
   *#storeStep(offer: Offer, step: Step, before: Point): Routine {
     const { point } = offer
-    const deltas = this.#ports.drivers.disks.deltas ?? refuse(invalid('a point without deltas'))
+    const deltas = deltasOf(this.#ports.drivers.disks)
     for (const delta of step.deltas)
       yield* waitFor((done) => deltas.accept(delta, point.disks[delta.slot]?.bytes ?? 0, done))
     // The replica may have been resolved meanwhile.

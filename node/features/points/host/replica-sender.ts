@@ -74,6 +74,8 @@ type Stream = {
   receipt: Receipt | undefined
   holder: PeerId | undefined
   isSending: boolean
+  /** The point that was resolved for the holder, until the holder has stored one. */
+  resolved?: { readonly id: string; readonly atMs: number } | undefined
   notBeforeMs: number
   /** When the holder last said that it has the point of the receipt. */
   confirmedMs: number
@@ -93,6 +95,8 @@ const AGAIN_MS = 100
 const CONFIRM_MS = 60_000
 /** After this another peer of the site takes over. It may need all data again, so a reboot of the holder is waited for. */
 const CHANGE_HOLDER_MS = 10 * 60_000
+/** After a longer break the newest point is worth hashing. */
+const UNFINISHED_MS = 5 * 60_000
 /** The offer and its answer may queue behind the data on a slow link. */
 const OFFER_MS = REPLICA_ANSWER_MS + 10_000
 
@@ -160,7 +164,7 @@ export class ReplicaSender {
       receipt && isThere(receipt.holder) ? [receipt.point] : [],
     )
     const point = this.#holdings.of(vm).findLast((each) => ids.includes(each.point.id))?.point
-    // No image of such a point is known yet. The move begins with a capture, whose chunks the holder finds once it has resolved the point.
+    // The images of a point with chains are not known yet. The move begins with a capture, whose chunks the holder finds once it has resolved the point.
     return point?.chains === undefined ? point?.disks : []
   }
 
@@ -205,7 +209,7 @@ export class ReplicaSender {
     const { agreement, self, site } = this.#ports
     const nowMs = this.#holdings.uptimeMs()
     if (stream.isSending || nowMs < stream.notBeforeMs) return
-    const newest = this.#newest(grant)
+    const newest = this.#unfinished(stream, grant) ?? this.#newest(grant)
     if (newest === undefined) return
     const isConfirmed = newest.point.id === stream.receipt?.point && nowMs < stream.confirmedMs + CONFIRM_MS
     if (isConfirmed && !this.#isResting(stream.holder ?? '')) return
@@ -227,6 +231,14 @@ export class ReplicaSender {
       use.release()
       if (!this.#holdings.has(stream.vm, newest.point.id)) this.#ports.discard(images)
     })
+  }
+
+  /** A point that was resolved for the holder is offered again after a break. A link that flaps would otherwise be up only while the next one is hashed. */
+  #unfinished({ resolved, vm }: Stream, { epoch }: Grant): Holding | undefined {
+    if (resolved === undefined) return undefined
+    const holding = this.#holdings.find({ id: resolved.id, vm })
+    const isFresh = this.#holdings.uptimeMs() - resolved.atMs < UNFINISHED_MS
+    return isFresh && holding && compareEpochs(holding.point.epoch, epoch) === 0 ? holding : undefined
   }
 
   #isResting(peer: PeerId): boolean {
@@ -269,14 +281,14 @@ export class ReplicaSender {
       const answer = yield* attempt(ask(this.#ports, holder, 'replica.offer', offer, { timeoutMs: OFFER_MS }))
       if (this.#streams.get(stream.vm)?.includes(stream) !== true) return
       const isOfEarlierVersion = !answer.ok && answer.failure.code === 'UNSUPPORTED'
-      const from = isOfEarlierVersion ? '' : answer.ok && answer.value.needsStepFrom
-      if (form.step !== undefined && typeof from === 'string') {
-        // Deltas are joined only once for a point.
-        const next = yield* attempt(
-          formFrom(sources, point, form.step.after === point.step?.after ? from : '', joined),
-        )
+      const refusal = answer.ok ? answer.value.refusesStep : undefined
+      if (form.step !== undefined && (isOfEarlierVersion || refusal !== undefined)) {
+        // A holder that also refuses the joined step gets the images.
+        const from = form.step.after === point.step?.after ? refusal?.from : undefined
+        const next = yield* attempt(formFrom(sources, point, from, joined))
         if (!next.ok) return this.#fail(stream, next.failure)
         form = next.value
+        if (form.step === undefined) stream.resolved = { id: point.id, atMs: this.#holdings.uptimeMs() }
         continue
       }
       if (!answer.ok) return this.#fail(stream, answer.failure)
@@ -293,6 +305,7 @@ export class ReplicaSender {
   #note(stream: Stream, holder: PeerId, { point, storedMs }: Holding): void {
     const { target, vm } = stream
     stream.confirmedMs = this.#holdings.uptimeMs()
+    stream.resolved = undefined
     if (stream.receipt?.point === point.id && stream.receipt.holder === holder) return
     const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
     if (stream.receipt === undefined) stream.completeMs = undefined

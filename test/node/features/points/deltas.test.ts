@@ -5,6 +5,9 @@ import { type Holding, imagesIn } from '../../../../node/features/points/host/ho
 import { DELTAS_MAX } from '../../../../protocols/limits.ts'
 import { must, type Outcome } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
+import { Runner } from '../../../../node/base/routine.ts'
+import { COUNTER_CHUNK } from '../../../../simulator/guest.ts'
+import { chunkAt, type Manifest, nextContent } from '../../../../storage/images/manifest.ts'
 import { noise } from '../../../noise.ts'
 import { PointMesh } from './support.ts'
 
@@ -129,6 +132,46 @@ test('a fork starts from a replica of deltas while the host is lost', (t) => {
   t.true(mesh.count(id) >= count)
 })
 
+test('a restore passes over a holder that has lost a block, and only an export takes its damaged images', (t) => {
+  const mesh = new DeltaMesh()
+  const { chunks, manifests } = mesh.host('aa-1')
+  const point = mesh.untilReplicated()
+  const base = manifests.peek(point.chains?.[0]?.[0]?.image ?? '') as Manifest
+  chunks.damage(chunkAt(base, nextContent(base, COUNTER_CHUNK + 1)) ?? '')
+  // The twin of a resolve reads no chunk of the base, so this read finds the damage.
+  chunks.read(chunkAt(base, nextContent(base, COUNTER_CHUNK + 1)) ?? '', () => {})
+  const named = { name: mesh.id, id: point.id }
+  t.like(mesh.askPeer('aa-1', 'point.read', named), { failure: { code: 'DISK_DAMAGED' } })
+  t.true(mesh.askPeer('aa-1', 'point.read', { ...named, evenDamaged: true }).ok)
+  t.not(mesh.context('aa-1').points.holdings.find(point)?.point.chains, undefined)
+  t.like(mesh.ended('aa-1', 'vm.restore', { name: 'web', point: point.id }), { state: 'done' })
+})
+
+test('two points that are resolved at once are both recorded', (t) => {
+  const mesh = new DeltaMesh()
+  const points = [mesh.untilReplicated(), mesh.untilReplicated()]
+  const { holdings, resolver } = mesh.context('bb-1').points
+  const runner = new Runner(mesh.world.clock())
+  runner.run(resolver.resolve(points[0] as Point), () => {})
+  mesh.run(2)
+  runner.run(resolver.resolve(points[1] as Point), () => {})
+  mesh.run(1_000)
+  t.deepEqual(
+    points.map((point) => holdings.find(point)?.point.chains),
+    [undefined, undefined],
+  )
+})
+
+test('a move to the holder does not send what its deltas have', (t) => {
+  const mesh = new DeltaMesh()
+  for (let index = 3; index < 15; index++) mesh.write(index, index)
+  mesh.untilReplicated()
+  mesh.untilReplicated()
+  const job = mesh.ended('aa-1', 'vm.move', { name: 'web', to: 'bb-1', mode: 'cold' })
+  t.like(job, { state: 'done' })
+  t.true(job.dedupBytes <= 4 * 4_096, `${job.dedupBytes} bytes`)
+})
+
 test('a holder takes no delta for a disk, and no chains from another peer', (t) => {
   const mesh = new DeltaMesh()
   const last = mesh.untilReplicated()
@@ -145,7 +188,7 @@ test('a holder takes no delta for a disk, and no chains from another peer', (t) 
   t.like(offer({ ...plain, chains: chains ?? [] }), { failure: { code: 'FRAME_INVALID' } })
   const deltas = [{ slot: 0, ...chains?.[0]?.at(-1) }]
   t.like(offer(plain, { after: '6'.repeat(26), deltas }), {
-    value: { isStored: false, needsStepFrom: last.id },
+    value: { isStored: false, refusesStep: { from: last.id } },
   })
   t.like(offer(plain, { after: last.id, deltas: [{ ...deltas[0], slot: 1 }] }), {
     failure: { code: 'FRAME_INVALID' },
