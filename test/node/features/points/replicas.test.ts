@@ -120,7 +120,7 @@ long('a flood of points with a short rule and false times ends no earlier replic
   protect(mesh, { replicas: null, rpo: null, every: null })
   mesh.run(10_000)
   const before = held(mesh, id).map(({ point }) => point)
-  const last = before.at(-1) as Point
+  const last = withoutDeltas(before.at(-1) as Point)
   const { rpc, config } = mesh.context('aa-1')
   for (let n = 1; n <= 100; n++) {
     const point = {
