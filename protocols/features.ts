@@ -349,7 +349,7 @@ export const FEATURES: readonly Feature[] = [
   {
     level: FAST_DISKS,
     name: 'fast disks, and machine layout 5',
-    gates: 'fields `chains` and `step` of recovery points; `machine: 5` in a spec',
+    gates: 'fields `chains` and `step` of recovery points; `machine: 5` and `pluggedCpus` in a spec',
     until: 'each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
   },
 ]

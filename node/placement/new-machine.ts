@@ -38,5 +38,5 @@ function layoutNeededBy(spec: NewSpec): Layout {
 function commonLayout(all: readonly (Abilities | undefined)[], latest: Layout): Layout {
   if (!all.some((has) => has?.v2 === true)) return 1
   const isCommon = (layout: Layout): boolean => all.every((has) => has?.machines.includes(layout))
-  return ([4, 3, 2] as const).find((layout) => layout <= latest && isCommon(layout)) ?? 1
+  return ([5, 4, 3, 2] as const).find((layout) => layout <= latest && isCommon(layout)) ?? 1
 }

@@ -17,7 +17,15 @@ type Applied = Record<string, string>
 type Differing = { readonly key: Key; readonly kind: 'change' | 'drift' | 'conflict' }
 
 const KEYS = unplaced
-  .omit({ applied: true, cloudInit: true, name: true, pluggedMiB: true, removedDisks: true, version: true })
+  .omit({
+    applied: true,
+    cloudInit: true,
+    name: true,
+    pluggedCpus: true,
+    pluggedMiB: true,
+    removedDisks: true,
+    version: true,
+  })
   .keyof().options
 const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
 /** The site chooses them for a file that does not. */

@@ -55,6 +55,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   if (layout < LEVELS_SINCE_LAYOUT && spec.cpuModel === DEFAULT_LEVEL) before['cpuModel'] = BASE_MODEL
   if (['machine', 'memory', 'memoryMiB'].some((key) => Object.hasOwn(changes, key)))
     delete before['pluggedMiB']
+  if (['machine', 'cpus'].some((key) => Object.hasOwn(changes, key))) delete before['pluggedCpus']
   // Both names of a size in one spec would be refused.
   for (const [alias, key] of Object.entries(SPEC_ALIASES))
     if (Object.hasOwn(changes, alias)) delete before[key]
@@ -93,6 +94,7 @@ export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; 
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
   keys.delete('removedDisks')
   keys.delete('pluggedMiB')
+  keys.delete('pluggedCpus')
   const changed = [...keys].filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
   const isAtOnce = (key: string): boolean =>
     AT_ONCE.has(key) || (key === 'nics' && areSameCards(before.nics, after.nics))

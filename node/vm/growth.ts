@@ -6,7 +6,7 @@
 import type { VmSpec } from './spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
 
-type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedMiB' | 'runtime'>
+type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'>
 
 /** A guest's kernel keeps memory for each socket, so there are steps. */
 const CPU_SOCKETS = [16, 64]
@@ -22,6 +22,9 @@ const hasSockets = ({ arch, machine = 1, runtime }: Spec): boolean =>
 
 export const cpusMax = (spec: Spec): number | undefined =>
   hasSockets(spec) ? CPU_SOCKETS.find((most) => spec.cpus <= most) : undefined
+
+/** Known only from layout 5 on. */
+export const bootCpus = ({ cpus, pluggedCpus = 0 }: Spec): number => Math.max(1, cpus - pluggedCpus)
 
 export const bootMemoryMiB = ({ memoryMiB, pluggedMiB = [] }: Spec): number =>
   pluggedMiB.reduce((rest, each) => rest - each, memoryMiB)

@@ -26,6 +26,7 @@ const SPEC: Table<VmSpec> = {
   cpuModel: 'kept',
   memoryMiB: 'kept',
   pluggedMiB: 'kept',
+  pluggedCpus: 'kept',
   firmware: 'kept',
   runtime: 'kept',
   isolation: 'kept',

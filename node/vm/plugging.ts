@@ -4,7 +4,7 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import { areSameCards, changedKeys } from './changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
-import { whyNoGrowth } from './growth.ts'
+import { bootCpus, whyNoGrowth } from './growth.ts'
 import { busOf, modelOf } from './hardware.ts'
 import { isContainer } from './runtimes.ts'
 
@@ -60,7 +60,11 @@ function grown(started: VmSpec, next: VmSpec, keys: readonly string[]): VmSpec |
   if (cpus === started.cpus && moreMiB === 0) return started
   const why = whyNoGrowth(started, { cpus, memoryMiB })
   const plugged = moreMiB > 0 && { pluggedMiB: [...(started.pluggedMiB ?? []), moreMiB] }
-  return why === undefined ? { ...started, cpus, memoryMiB, ...plugged } : { why }
+  // From layout 5 on the queues of cards follow the CPUs of the boot. Older peers do not know the key.
+  const pluggedCpus = (started.machine ?? 1) >= 5 ? cpus - bootCpus(started) : 0
+  return why === undefined
+    ? { ...started, cpus, memoryMiB, ...plugged, ...(pluggedCpus > 0 && { pluggedCpus }) }
+    : { why }
 }
 
 function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs, 'cards' | 'keys'> | Refused {

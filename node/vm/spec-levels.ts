@@ -2,6 +2,7 @@
 import {
   BARRED_VMS,
   DISKS_HELD_ONCE,
+  FAST_DISKS,
   FLEETS,
   NETWORKS,
   PAIRS,
@@ -43,6 +44,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [STACKS, ({ machine = 1, nics }) => machine >= 4 || nics.some(({ trunks }) => trunks !== undefined)],
   [STACKS, (spec) => isStack(spec) || spec.health?.checks.some(hasPrefix) === true],
   [BARRED_VMS, ({ barred }) => barred !== undefined],
+  [FAST_DISKS, ({ machine = 1, pluggedCpus }) => machine >= 5 || pluggedCpus !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

@@ -75,7 +75,7 @@ export const storedSpec = z.strictObject({
   version: z.literal(1).default(1).describe('version of this schema'),
   name: vmName.describe('unique in its site'),
   machine: z
-    .literal([1, 2, 3, 4])
+    .literal([1, 2, 3, 4, 5])
     .optional()
     .describe(
       'layout of the virtual machine: which devices at which addresses; a new VM gets the newest that all hosts of the site have',
@@ -98,6 +98,14 @@ export const storedSpec = z.strictObject({
     .optional()
     .describe(
       'written by `vm set --now`, for saved memory: the parts of `memoryMiB` that were plugged in while the guest ran',
+    ),
+  pluggedCpus: z
+    .int()
+    .min(1)
+    .max(255)
+    .optional()
+    .describe(
+      'written by `vm set --now` from layout 5 on, for saved memory: how many of `cpus` were plugged in while the guest ran',
     ),
   firmware: z
     .enum(['bios', 'uefi'])

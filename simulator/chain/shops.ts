@@ -123,7 +123,7 @@ export class Shops {
     const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
     host.abilities = {
       arch: 'x86_64',
-      machines: [1, 2, 3, 4],
+      machines: [1, 2, 3, 4, 5],
       uefi: true,
       v2: true,
       cpuLevels: [...CPU_LEVELS.keys()],

@@ -69,6 +69,12 @@ asRoot('a guest on bridges inherits its devices, and QEMU has no rights', async 
   )
 })
 
+asRoot('a guest of layout 5 inherits a queue of its device for each CPU', async (t) => {
+  const { facts } = await launch(t, { spec: { machine: 5, cpus: 3, nics: [bridged, bridged] } })
+  t.like(facts, { error: undefined, CapEff: NONE, taps: ['tap0', 'tap1'] })
+  t.is(String(facts['files']).match(/\/dev\/net\/tun/g)?.length, 6)
+})
+
 asRoot('a bridge that bridge.conf denies fails the start, which says so', async (t) => {
   const { facts } = await launch(t, { spec: { nics: [{ ...bridged, bridge: 'br1' }] } })
   t.regex(facts['error'] ?? '', /may not join bridge br1: \/etc\/qemu\/bridge.conf denies it/)
@@ -88,7 +94,9 @@ asRoot('a peer without root runs QEMU as itself, in the sandbox also on a bridge
     cp -a /dev/net/tun own && chmod 666 own/tun && mount --bind own/tun /dev/net/tun
     cp /usr/lib/qemu/qemu-bridge-helper own && chmod u+s own/qemu-bridge-helper
     mount --bind own/qemu-bridge-helper /usr/lib/qemu/qemu-bridge-helper`
-  const { facts } = await launch(t, { spec: { nics: [bridged] }, setUp, user: NOBODY })
+  const spec = { machine: 5, cpus: 2, nics: [bridged] }
+  const { facts } = await launch(t, { spec, setUp, user: NOBODY })
+  t.notRegex(facts['line'] ?? '', /mq=on/, 'the helper makes a device with one queue')
   t.like(facts, { error: undefined, Uid: NOBODY, taps: ['tap0'] })
   t.regex(facts['line'] ?? '', SANDBOX)
 })

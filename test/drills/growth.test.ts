@@ -1,4 +1,4 @@
-/** A real Linux guest of layout 4 gets CPUs and memory while it runs, and still moves live. It needs root. */
+/** A real Linux guest of the newest layout gets CPUs and memory while it runs, and still moves live. It needs root. */
 import test from 'ava'
 import { must, until } from '../e2e/support.ts'
 import { openSites } from '../lab/sites.ts'

@@ -9,7 +9,8 @@ import { Mesh, must, until } from '../e2e/support.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
 import { smallImage } from '../guest/server-image.ts'
 
-useQemu10()
+// With GODWIT_INSTALLED_QEMU=1 it tests the QEMU of this host instead.
+if (process.env['GODWIT_INSTALLED_QEMU'] !== '1') useQemu10()
 
 const PAUSES = 600
 const WRITE = 'dd if=/dev/zero bs=4k count=2000 oflag=direct conv=notrunc'
@@ -25,7 +26,7 @@ test('a guest that writes goes on after each of many pauses', async (t) => {
     must(await mesh.godwit(crane, words, { limitMs: 300_000 })).out
   const inGuest = (script: string) => typed('vm', 'exec', 'db', '--timeout', '2m', '--', 'sh', '-c', script)
   await typed('image', 'import', 'linux', await smallImage('database'))
-  await typed('vm', 'create', 'db', '--image', 'linux', '--memory', '192MiB')
+  await typed('vm', 'create', 'db', '--image', 'linux', '--memory', '192MiB', '--machine', 'latest')
   await until(
     'the boot',
     async () => (await typed('vm', 'logs', 'db')).includes('small-linux: ready'),

@@ -65,10 +65,11 @@ test('the package is installed, and two peers find KVM', async (t) => {
 
 test('a guest with a bridged card starts, and moves live', async (t) => {
   await host.godwit(
-    'vm create web --image counter --memory 32MiB --host quay --nic bridge=br0,vlan=20,trunks=30-31',
+    'vm create web --image counter --memory 32MiB --cpus 2 --host quay --nic bridge=br0,vlan=20,trunks=30-31',
   )
   t.is((await host.guests()).length, 1)
-  t.regex(await host.do('tr "\\0" " " </proc/$(pidof qemu-system-x86_64)/cmdline'), /vhost=on/)
+  const line = await host.do('tr "\\0" " " </proc/$(pidof qemu-system-x86_64)/cmdline')
+  for (const part of [/\+kvm-pv-unhalt/, /fds=\d+:\d+,vhost=on/, /"aio":"io_uring"/]) t.regex(line, part)
   await countsOn(t, () => host.godwit('vm move web --to gate --mode live'))
   t.regex(await host.do('ip netns exec gate bridge vlan show'), /\b20 PVID Egress Untagged\s+30\s+31\b/)
 })

@@ -97,9 +97,9 @@ export async function machineOf(session: Session): Promise<number | undefined> {
   const text = session.text('machine')
   if (text === undefined) return undefined
   if (text !== 'latest')
-    return /^[1-4]$/.test(text)
+    return /^[1-5]$/.test(text)
       ? Number(text)
-      : usage(`--machine ${text}: write latest, or a number from 1 to 4`)
+      : usage(`--machine ${text}: write latest, or a number from 1 to 5`)
   return (await session.get('host.abilities')).latest ?? LATEST_OF_OLDER
 }
 

@@ -22,5 +22,12 @@ export type Taps = {
 
 /** Under which a guest's process has the tap of a card: above those that the keeper and its shell use. */
 export const tapDescriptor = (card: number): number => 20 + card
+/** Each queue of a card costs the host a thread and six descriptors, and the guest the buffers of its entries. */
+export const CARD_QUEUES_MAX = 16
+/** One for each queue of a tap. The first is that of `tapDescriptor`. */
+export const queueDescriptors = (card: number, queues: number): number[] =>
+  Array.from({ length: queues }, (_, queue) =>
+    queue === 0 ? tapDescriptor(card) : 100 + card * CARD_QUEUES_MAX + queue,
+  )
 /** It keeps the router's namespace open too, which is found there when all else in it has been killed. */
 export const namespaceDescriptor = (card: number): number => 30 + card

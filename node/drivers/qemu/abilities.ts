@@ -32,7 +32,7 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
   const cpuLevels =
     features === undefined ? (levels ??= levelsOfHost()) : levelsWith((each) => features.includes(each))
   return {
-    machines: [1, 2, 3, 4],
+    machines: [1, 2, 3, 4, 5],
     uefi: installedFirmware() !== undefined,
     v2: cpuLevels.length > 0,
     cpuLevels,

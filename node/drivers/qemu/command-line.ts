@@ -7,6 +7,7 @@
  * compares with recorded command lines.
  */
 import { uuidOf } from '../../vm/uuid.ts'
+import { layoutFive } from './layouts/five.ts'
 import { layoutFour, memoryOf, processorsOf } from './layouts/four.ts'
 import { layoutOne } from './layouts/one.ts'
 import { escaped, INPUT_USB } from './layouts/parts.ts'
@@ -21,7 +22,7 @@ import { type Arch, archOf } from '../../vm/hardware.ts'
 /** The oldest QEMU that has the machine types. */
 export const QEMU_MIN = '7.2'
 
-const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree, 4: layoutFour }
+const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree, 4: layoutFour, 5: layoutFive }
 
 /**
  * At an address that no layout uses. QEMU only stops the guest, and stays in its state `watchdog`: so a peer that was away still learns of
@@ -82,7 +83,9 @@ export const arm64Cpu = (accelerator: Accelerator): string => (accelerator === '
 function cpuOf(spec: QemuMachine['spec'], accelerator: Accelerator): string {
   const { arch, cpuModel, machine = 1, os } = spec
   if (arch === 'arm64') return [BASE_MODEL, 'host'].includes(cpuModel) ? arm64Cpu(accelerator) : cpuModel
-  return LAYOUTS[machine].cpu(spec) + (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
+  return (
+    LAYOUTS[machine].cpu(spec, accelerator) + (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
+  )
 }
 
 const directBoot = ({ linux }: MachinePaths): string[] =>

@@ -67,8 +67,8 @@ type StartOptions = {
 
 export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
   const { folder, host, onChange, onLack, arrival: m } = options
-  // A guest that boots gets all its memory in one piece.
-  const { pluggedMiB: _, ...whole } = config.spec
+  // A guest that boots gets all its memory in one piece, and has all its CPUs from the start.
+  const { pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
   const machine = m === undefined ? { ...config, spec: whole } : config
   const { vm, name, epoch } = machine
   await checkStart(machine.spec, host, options.devices)

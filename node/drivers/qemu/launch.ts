@@ -11,9 +11,11 @@
 import { constants } from 'node:fs'
 import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
+import { queuesOn } from './card-queues.ts'
+import { queuesOf } from './layouts/buses.ts'
 import { commandLine } from './command-line.ts'
 import { type Attempt, confine, tryConfinement } from './confinement.ts'
-import { tapDescriptor, type Taps } from '../network/taps.ts'
+import { queueDescriptors, type Taps } from '../network/taps.ts'
 import { networkJoiner } from './network-cards.ts'
 import type { MachineFolder, MachineRecord } from '../common/machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
@@ -54,11 +56,15 @@ export async function launchOf(
 ): Promise<Launch> {
   const { spec } = config
   const { program } = SYSTEMS[archOf(spec)]
+  const isRoot = process.getuid?.() === 0
+  const queues = queuesOn(config, isRoot && joinerOf([]) !== undefined, host.isArriving === true)
+  const { hasQueues } = queues
   const cards: string[] = []
   for (const [index, nic] of spec.nics.entries()) {
     if (nic.bridge === undefined) continue
     const { bridge, vlans } = (await import('../network/linux/bridge-ports.ts')).portOf(nic)
-    cards.push(String(tapDescriptor(index)), bridge, vlans.join(':'))
+    const descriptors = queueDescriptors(index, hasQueues ? queuesOf(spec, nic) : 1)
+    cards.push(descriptors.join(':'), bridge, vlans.join(':'))
   }
   const joiner = cards.length === 0 ? [] : joinerOf(cards)
   const networks = await networkJoiner(config, host.taps)
@@ -73,7 +79,7 @@ export async function launchOf(
   )
   const start = {
     machine: { ...config, disks },
-    paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost } }) },
+    paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost, hasQueues } }) },
   }
 
   const devices = [
@@ -81,7 +87,6 @@ export async function launchOf(
     ...(hasVhost ? [VHOST] : []),
     ...(passed?.nodes ?? []),
   ]
-  const isRoot = process.getuid?.() === 0
   const { confined, whyRoot }: Attempt = !isRoot
     ? {}
     : joiner === undefined
@@ -101,7 +106,13 @@ export async function launchOf(
   const served = servedAmong(confined?.disks ?? disks)
   return {
     command,
-    recorded: { confinement: confined?.confinement, served, whyRoot, cards: features, tpm: host.paths.tpm },
+    recorded: {
+      confinement: confined?.confinement,
+      served,
+      whyRoot,
+      cards: [...features, ...queues.cards],
+      tpm: host.paths.tpm,
+    },
   }
 }
 

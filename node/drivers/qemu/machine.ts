@@ -36,6 +36,6 @@ export type MachinePaths = {
   readonly firmware?: { readonly code: string; readonly variables: string }
   /** The folder with the state of its TPM, when the spec asks for one. */
   readonly tpm?: string
-  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. */
-  readonly taps?: { readonly hasVhost: boolean }
+  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. `hasQueues`: see card-queues.ts. */
+  readonly taps?: { readonly hasVhost: boolean; readonly hasQueues?: boolean }
 }

@@ -1,5 +1,5 @@
 /** What guests can have on the hosts of this site. Hosts publish it with their samples; one that was just started is asked. */
-import { MACHINE_LAYOUT_THREE, STACKS } from '../../../protocols/features.ts'
+import { FAST_DISKS, MACHINE_LAYOUT_THREE, STACKS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
@@ -38,8 +38,10 @@ export function* learnHosts(context: Context, rules: Rules | undefined): Routine
 }
 
 /** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
-export function latestLayout({ agreement: { mesh, site } }: Context): 2 | 3 | 4 {
-  if (Math.min(mesh.level, site.level) >= STACKS) return 4
+export function latestLayout({ agreement: { mesh, site } }: Context): 2 | 3 | 4 | 5 {
+  const level = Math.min(mesh.level, site.level)
+  if (level >= FAST_DISKS) return 5
+  if (level >= STACKS) return 4
   return mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
 }
 

@@ -1,7 +1,8 @@
 /** What a running guest can get. */
 import test from 'ava'
 import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
-import { plugsFor } from '../../../node/vm/plugging.ts'
+import { type Plugs, plugsFor } from '../../../node/vm/plugging.ts'
+import type { VmSpec } from '../../../node/vm/spec.ts'
 import { vmSpec } from '../../../node/vm/spec-checks.ts'
 
 const [system, disc, other] = ['a', 'b', 'c'].map((digit) => ({ image: digit.repeat(64), bytes: MIB }))
@@ -51,4 +52,15 @@ test('all else is refused with its reason', (t) => {
     [{ nics: [{}, { kind: 'network', network: 'shop' }] }, /networks only when it starts/],
   ]
   for (const [changes, why] of cases) t.regex((plugs(changes) as { why: string }).why, why)
+})
+
+test('from layout 5 on the spec of a running guest counts the CPUs that were plugged in', (t) => {
+  const grown = (started: object, cpus: number): VmSpec => {
+    const next = vmSpec.parse({ ...started, pluggedCpus: undefined, cpus })
+    return (plugsFor(vmSpec.parse(started), next, [], []) as Plugs).spec
+  }
+  const once = grown({ ...running, machine: 5, cpus: 2 }, 3)
+  t.like(once, { cpus: 3, pluggedCpus: 1 })
+  t.like(grown(once, 6), { cpus: 6, pluggedCpus: 4 })
+  t.false('pluggedCpus' in grown({ ...running, machine: 4 }, 3), 'older peers do not know the key')
 })

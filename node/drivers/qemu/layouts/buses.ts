@@ -9,7 +9,9 @@
 import { DISKS_MAX } from '../../../../protocols/limits.ts'
 import { type SlottedDisk, slotted } from '../../../vm/disk-slots.ts'
 import { busOf, modelOf } from '../../../vm/hardware.ts'
+import { bootCpus } from '../../../vm/growth.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
+import { CARD_QUEUES_MAX } from '../../network/taps.ts'
 import type { MachinePaths } from '../machine.ts'
 import { cardOptions, ON_ERROR } from './parts.ts'
 
@@ -43,8 +45,10 @@ export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[]
 /**
  * A disk has the same id on every bus, by which pairing/link-nodes.ts finds it.
  *
- * No disk gets an I/O thread. QEMU 10.0 can lose the interrupt of a request that such a thread completes while the guest is being paused,
- * and the guest then waits for its disk for ever (test/drills/pauses.test.ts). QEMU 7.2 aborts when an NBD client leaves such a disk.
+ * No disk gets an I/O thread, on any bus. Such a thread counts a request as done before it signals the request's interrupt, which it puts
+ * off to the end of a batch (`defer_call`). A pause waits only for the requests, and then closes the descriptor of the interrupt, under KVM
+ * as under TCG. The guest then waits for its disk for ever (test/drills/pauses.test.ts). QEMU 10.0 does that, and the code of 11.1 is the
+ * same. QEMU 7.2 signals in time, but aborts when an NBD client leaves such a disk.
  */
 export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string): string[] {
   const { slot } = disk
@@ -68,6 +72,15 @@ export const seedDevice = (spec: VmSpec): string =>
   hasSataSeed(spec)
     ? `ide-cd,id=sata-cidata,${sataPort(DISKS_MAX)},drive=cidata`
     : 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata'
+
+/**
+ * The pairs of queues that the layout gives a card. CPUs that are plugged in add none, because a live move must build the same card. User
+ * networking has only one queue. So has a card on a network, whose tap keeps the packets of a move's pause (../network-taps.pl).
+ */
+export function queuesOf(spec: VmSpec, nic: VmSpec['nics'][number]): number {
+  const hasQueues = (spec.machine ?? 1) >= 5 && nic.kind === 'bridge' && modelOf(spec, nic) === 'virtio'
+  return hasQueues ? Math.min(bootCpus(spec), CARD_QUEUES_MAX) : 1
+}
 
 export function cardDevice(spec: VmSpec, nic: VmSpec['nics'][number], index: number, mac: string): string {
   const rest = `netdev=net${index},mac=${mac},romfile=`

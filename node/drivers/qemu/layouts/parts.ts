@@ -1,7 +1,7 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
 import { join } from 'node:path'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
-import { tapDescriptor } from '../../network/taps.ts'
+import { queueDescriptors } from '../../network/taps.ts'
 import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 
@@ -95,12 +95,12 @@ export function netdev(
   index: number,
   { taps }: Pick<MachinePaths, 'taps'> = {},
   layout = 1,
+  queues = 1,
 ): string[] {
-  if (kind === 'network' || (kind === 'bridge' && taps !== undefined))
-    return [
-      '-netdev',
-      `tap,id=net${index},fd=${tapDescriptor(index)}${taps?.hasVhost === true ? ',vhost=on' : ''}`,
-    ]
+  if (kind === 'network' || (kind === 'bridge' && taps !== undefined)) {
+    const descriptors = `${queues > 1 ? 'fds' : 'fd'}=${queueDescriptors(index, queues).join(':')}`
+    return ['-netdev', `tap,id=net${index},${descriptors}${taps?.hasVhost === true ? ',vhost=on' : ''}`]
+  }
   const ports = forwardsOf([{ forwards }]).map(
     ({ protocol, address, port, guestPort }) => `,hostfwd=${protocol}:${address}:${port}-:${guestPort}`,
   )

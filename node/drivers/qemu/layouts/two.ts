@@ -19,7 +19,7 @@ import { cidataBlock, diskBlock, escaped, firmwareBlocks, INPUT_USB, netdev } fr
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import { PORTS_MIN } from '../../../vm/plugging.ts'
-import { cardDevice, controllers, discDevice, diskDevice, seedDevice } from './buses.ts'
+import { cardDevice, controllers, discDevice, diskDevice, queuesOf, seedDevice } from './buses.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
@@ -50,8 +50,9 @@ export const layoutTwo = {
       return [...diskBlock(disk, index), ...device]
     })
     const cards = spec.nics.flatMap((nic, index) => {
-      const device = cardDevice(spec, nic, index, nic.mac ?? macOf(vm, index))
-      return [...netdev(nic, index, paths, spec.machine), '-device', device]
+      const queues = paths.taps?.hasQueues === true ? queuesOf(spec, nic) : 1
+      const device = cardDevice(spec, nic, index, nic.mac ?? macOf(vm, index)) + (queues > 1 ? ',mq=on' : '')
+      return [...netdev(nic, index, paths, spec.machine, queues), '-device', device]
     })
     return [
       ...ports(machine, paths),

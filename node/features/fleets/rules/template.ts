@@ -85,7 +85,7 @@ const templateDisk = withSizeAlias(
 )
 
 const vm = unplaced
-  .omit({ applied: true, name: true, pluggedMiB: true, project: true, removedDisks: true })
+  .omit({ applied: true, name: true, pluggedCpus: true, pluggedMiB: true, project: true, removedDisks: true })
   .extend({
     disks: z
       .array(templateDisk)

@@ -17,8 +17,9 @@ export function runningSpec(
   if (started === undefined || started === spec) return undefined
   const present = specOf({ spec })
   const running = asRunning(present, specOf({ spec: withBridges({ spec: started }, bridges) }))
-  const hasSameModules = String(present.pluggedMiB) === String(running.pluggedMiB)
-  return hasSameModules && changedKeys(present, running).atNextStart.length === 0
+  const hasGrownAlike =
+    String(present.pluggedMiB) === String(running.pluggedMiB) && present.pluggedCpus === running.pluggedCpus
+  return hasGrownAlike && changedKeys(present, running).atNextStart.length === 0
     ? undefined
     : writeSpec(running)
 }

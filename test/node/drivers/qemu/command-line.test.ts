@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
+import { queuesOn } from '../../../../node/drivers/qemu/card-queues.ts'
 import { commandLine } from '../../../../node/drivers/qemu/command-line.ts'
 import type { MachinePaths, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import { macOf } from '../../../../node/vm/mac.ts'
@@ -51,11 +52,19 @@ const layoutTwo = machineConfig({
   },
 })
 
+const later = (machine: 4 | 5): QemuMachine => ({
+  ...layoutTwo,
+  spec: { ...layoutTwo.spec, machine, cpus: 2 },
+})
+const withTaps: MachinePaths = { ...all, taps: { hasVhost: true, hasQueues: true } }
+
 // A change of these files changes the hardware of existing VMs, and breaks their moves.
 const golden: [name: string, machine: QemuMachine, paths: MachinePaths, driver: 'kvm' | 'tcg'][] = [
   ['least', machineConfig(), paths, 'tcg'],
   ['everything', everything, all, 'kvm'],
   ['layout-2', layoutTwo, all, 'kvm'],
+  ['layout-4', later(4), withTaps, 'kvm'],
+  ['layout-5', later(5), withTaps, 'kvm'],
 ]
 
 for (const [name, machine, its, driver] of golden) {
@@ -121,8 +130,48 @@ test('layout 3 has no S3', (t) => {
 })
 
 test('no disk gets an I/O thread, in which QEMU can lose an interrupt', (t) => {
-  for (const machine of [1, 2, 3, 4])
+  for (const machine of [1, 2, 3, 4, 5])
     t.notRegex(commandLine(machineConfig({ spec: { machine } }), paths, 'kvm').join(' '), /iothread/)
+})
+
+const BRIDGED = { kind: 'bridge', bridge: 'br0' }
+
+function fifth(spec: object, accelerator: 'kvm' | 'tcg' = 'kvm', hasQueues = true): string {
+  const config = machineConfig({ spec: { machine: 5, ...spec } })
+  return commandLine(config, { ...paths, taps: { hasVhost: true, hasQueues } }, accelerator).join(' ')
+}
+
+test('layout 5 has the paravirtual features of KVM only under KVM, and 1,024 entries to receive', (t) => {
+  t.regex(fifth({}), /-cpu \S+,enforce,\S+,\+kvm-pv-unhalt,/)
+  t.notRegex(fifth({}, 'tcg'), /kvm-pv/)
+  t.notRegex(fifth({ arch: 'arm64', firmware: 'uefi' }), /kvm-pv/)
+  t.regex(fifth({}), /-global virtio-net-device.rx_queue_size=1024 /)
+  t.notRegex(fifth({ machine: 4, cpus: 4, nics: [BRIDGED] }), /kvm-pv|rx_queue_size|mq=|fds=/)
+})
+
+test('a virtio card of layout 5 on a bridge has a queue for each CPU of the boot', (t) => {
+  const nics = [{}, BRIDGED, { ...BRIDGED, model: 'e1000e' }, { kind: 'network', network: 'shop' }]
+  const line = fifth({ cpus: 3, nics })
+  t.deepEqual(line.match(/tap,\S+/g), [
+    'tap,id=net1,fds=21:117:118,vhost=on',
+    'tap,id=net2,fd=22,vhost=on',
+    'tap,id=net3,fd=23,vhost=on',
+  ])
+  t.deepEqual(line.match(/id=nic\d(?=\S+mq=on)/g), ['id=nic1'])
+  t.regex(fifth({ cpus: 8, pluggedCpus: 5, nics }), /fds=21:117:118,/)
+  t.regex(fifth({ cpus: 64, nics }), /fds=21(:\d+){15},/)
+  for (const single of [fifth({ nics }), fifth({ cpus: 3, nics }, 'kvm', false)])
+    t.notRegex(single, /mq=|fds=/)
+})
+
+test('a guest keeps the queues of its boot through a live move, or is refused', (t) => {
+  const config = machineConfig({ spec: { machine: 5, cpus: 2, nics: [BRIDGED] } })
+  const [withRoot, without] = [queuesOn(config, true, false), queuesOn(config, false, false)]
+  t.deepEqual([withRoot.hasQueues, without.hasQueues], [true, false])
+  t.deepEqual(queuesOn({ ...config, cards: without.cards }, true, true), without)
+  t.deepEqual(queuesOn({ ...config, cards: withRoot.cards }, true, true), withRoot)
+  t.throws(() => queuesOn({ ...config, cards: withRoot.cards }, false, true), { message: /runs as root/ })
+  t.deepEqual(queuesOn(config, false, true), without, 'saved memory goes on where it was saved')
 })
 
 test('QEMU starts no program for a bridge whose device it inherits', (t) => {

@@ -7,6 +7,8 @@ import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../../../node/placement/filters.ts'
 import { withMachine } from '../../../../node/placement/new-machine.ts'
 import { newSpec } from '../../../../node/vm/spec-checks.ts'
+import { levelOfSpec } from '../../../../node/vm/spec-levels.ts'
+import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { specOf } from '../../../../node/vm/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
@@ -69,6 +71,15 @@ test('while another site has an older peer, a new VM gets the layout with which 
   t.like(withMachine(spec, [host], 2), { machine: 2, cpuModel: 'qemu64' })
   const witness = { capacity: { driver: 'none' }, published: { abilities: ALL } } as Host
   t.like(withMachine(spec, [host, witness], 3), { machine: 3, cpuModel: 'x86-64-v2-aes' })
+})
+
+test('a new VM gets layout 5 once all hosts have it, and no older peer is given its spec', (t) => {
+  const mesh = new Mesh()
+  publish(mesh, { 'aa-1': { machines: [1, 2, 3, 4, 5] }, 'aa-2': { machines: [1, 2, 3, 4] } })
+  t.is(layoutOf(mesh, create(mesh)), 4)
+  publish(mesh, { 'aa-2': { machines: [1, 2, 3, 4, 5] } })
+  t.is(layoutOf(mesh, create(mesh, { name: 'db' })), 5)
+  t.is(levelOfSpec(newSpec.parse({ name: 'web', machine: 5, disks: [{ image: 'debian' }] })), FAST_DISKS)
 })
 
 test('a VM that names layout 2, or needs a drive, is placed where that is', (t) => {
