@@ -34,7 +34,7 @@ import {
 import { poll } from '../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../common/work.ts'
 import { LOCK_SECONDS } from '../qemu/guest-start.ts'
-import { hasDirectIo } from '../qemu/launch.ts'
+import { withAccess } from '../qemu/disks/files/file-access.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
 import { servedAmong } from '../qemu/disks/files/served-disks.ts'
 import { type Card, networkCard, userCard } from './cards.ts'
@@ -95,9 +95,7 @@ export async function startContainer(
     members.push({ ...member, command, emptying: emptyingOf(machine, member.slot) })
   }
   const cards = isIdle ? [] : await cardsOf(machine, host.taps)
-  const disks = await Promise.all(
-    machine.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
-  )
+  const disks = await Promise.all(machine.disks.map((disk) => withAccess(disk, 'qemu-storage-daemon')))
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
   const groups = groupsNamed(groupName)

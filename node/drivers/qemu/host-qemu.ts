@@ -7,6 +7,7 @@
 import type { Platform } from '../../../protocols/move/messages.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import { PROBING } from '../guests.ts'
+import { hasIoUring } from './disks/files/file-access.ts'
 import { platformOf } from './engine.ts'
 import type { Accelerator } from './machine.ts'
 import { probe, type Probed } from './probe.ts'
@@ -149,6 +150,8 @@ function beginReading(accelerator: Accelerator, arch: Arch, of: string): Reading
     // A start has the same failure, and reports it.
     () => void (begun.result = 'failed'),
   )
+  // The first start may be that of a failover, which should not wait for this probe.
+  void done.then(() => hasIoUring(SYSTEMS[arch].program))
   const begun: Reading = { of, atMs: performance.now(), done }
   return begun
 }

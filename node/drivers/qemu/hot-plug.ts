@@ -24,8 +24,8 @@ import type { RunningGuest } from './disks/captures/frozen-disks.ts'
 import type { Guest } from './guest.ts'
 import { hasAgent } from './hold.ts'
 import { bringOnline, grow } from './hot-growth.ts'
-import { hasDirectIo } from './launch.ts'
-import { diskNode, netdev } from './layouts/parts.ts'
+import { accessToRead, accessToWrite, tryingRing } from './disks/files/file-access.ts'
+import { backingNode, diskNode, fileNode, netdev } from './layouts/parts.ts'
 import type { Qmp } from './qmp.ts'
 
 const names = z.array(z.object({ name: z.string() }))
@@ -92,12 +92,13 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
       const seen = confinement === undefined ? base : join(confinement.lent, basename(base))
       if (confinement !== undefined)
         await lendBase(confinement, { index: slot, base, socket: `${base}.none` })
-      const cache = { direct: await hasDirectIo(path) }
-      const backing = { driver: 'raw', 'read-only': true, file: { driver: 'file', filename: seen } }
-      await lend(path, (filename) => {
-        const file = { driver: 'file', 'node-name': `disk${slot}-file`, filename, discard: 'unmap', cache }
-        return qmp.execute('blockdev-add', { ...diskNode('qcow2', slot, file), backing })
-      })
+      await lend(path, (lent) =>
+        tryingRing(async (hasRing) => {
+          const file = fileNode(`disk${slot}`, { path: lent, ...(await accessToWrite(path, hasRing)) })
+          const backing = backingNode([{ path: seen, ...(await accessToRead(base, hasRing)) }])
+          await qmp.execute('blockdev-add', { ...diskNode('qcow2', slot, file, backing) })
+        }),
+      )
     },
   }
 }

@@ -6,10 +6,8 @@
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
  *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on (vhost.ts)
- *   disks bypass the host's cache           where the file system has direct I/O. Bases do not, because guests share them
+ *   direct I/O and io_uring for disks       where the kernel and the file system have them (disks/files/file-access.ts)
  */
-import { constants } from 'node:fs'
-import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { queuesOn } from './card-queues.ts'
 import { queuesOf } from './layouts/buses.ts'
@@ -19,6 +17,7 @@ import { queueDescriptors, type Taps } from '../network/taps.ts'
 import { networkJoiner } from './network-cards.ts'
 import type { MachineFolder, MachineRecord } from '../common/machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
+import { withAccess } from './disks/files/file-access.ts'
 import { servedAmong } from './disks/files/served-disks.ts'
 import { programsOf } from '../common/tools.ts'
 import { mainProgram, SYSTEMS } from './architectures.ts'
@@ -29,11 +28,6 @@ import type { Passed } from './devices/terms.ts'
 
 /** The number of the system call, by Node's name of the architecture. */
 const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
-/**
- * File systems that take direct I/O, and are worse with it. Btrfs and ZFS keep checksums, which go wrong when a guest changes a page while
- * it is written; tmpfs is memory.
- */
-const CACHED = new Set([0x9123_683e, 0x2fc1_2fc1, 0x0102_1994])
 
 export type Launch = {
   readonly command: readonly string[]
@@ -74,9 +68,7 @@ export async function launchOf(
     hasTaps && accelerator === 'kvm',
     host.isArriving === true,
   )
-  const disks = await Promise.all(
-    config.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
-  )
+  const disks = await Promise.all(config.disks.map((disk) => withAccess(disk, program)))
   const start = {
     machine: { ...config, disks },
     paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost, hasQueues } }) },
@@ -137,15 +129,4 @@ function joinerOf(cards: readonly string[]): string[] | undefined {
   if (perl === undefined || recvmsg === undefined) return undefined
   const beside = (name: string): string => join(import.meta.dirname, name)
   return [perl, beside('taps.pl'), String(recvmsg), beside('bridge-vlan.sh'), ...cards, '--']
-}
-
-export async function hasDirectIo(path: string): Promise<boolean> {
-  return (
-    (await opens(path, constants.O_RDONLY | constants.O_DIRECT)) && !CACHED.has((await statfs(path)).type)
-  )
-}
-
-async function opens(path: string, flags: number): Promise<boolean> {
-  await using file = await open(path, flags).catch(() => undefined)
-  return file !== undefined
 }

@@ -3,14 +3,24 @@ import type { MachineConfig } from '../guests.ts'
 
 export type QemuMachine = MachineConfig<DiskFile>
 
-/** QEMU's handle of a prepared disk. */
-export type DiskFile = {
+/** How QEMU opens a file (disks/files/file-access.ts). */
+export type FileAccess = {
+  /** The file is read and written past the host's cache. */
+  readonly isDirect?: boolean
+  /** Its requests go through io_uring, and not through QEMU's threads. */
+  readonly hasRing?: boolean
+}
+
+export type OpenedFile = FileAccess & { readonly path: string }
+
+/** QEMU's handle of a prepared disk. `under` and the keys of FileAccess are set at the start. */
+export type DiskFile = FileAccess & {
   readonly path: string
   readonly format: 'raw' | 'qcow2'
   /** The file `base` under the disk is still being written. Until it exists, its content is read from a socket. */
   readonly served?: { readonly socket: string; readonly base: string }
-  /** Set at the start: the file is read and written past the host's cache. */
-  readonly isDirect?: boolean
+  /** The files under it, the base last. Without them QEMU follows the headers, and opens those files with its defaults. */
+  readonly under?: readonly OpenedFile[]
 }
 
 /** A disk with `served`, and its place among those of its VM. */

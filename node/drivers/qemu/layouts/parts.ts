@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
 import { queueDescriptors } from '../../network/taps.ts'
 import { forwardsOf } from '../../../vm/forwards.ts'
-import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
+import type { DiskFile, FileAccess, MachinePaths, OpenedFile, QemuMachine } from '../machine.ts'
 
 /**
  * How long reads wait for the process that serves a base (../disks/files/base-files.ts): when it ends, the peer starts another one, and the
@@ -26,9 +26,10 @@ export function firmwareBlocks({ firmware }: MachinePaths): string[] {
   return ['-blockdev', JSON.stringify(code), '-blockdev', JSON.stringify(variables)]
 }
 
-export function diskBlock({ path, format, served, isDirect }: DiskFile, index: number): string[] {
-  const file = fileNode(`disk${index}`, path, isDirect === true)
-  const own = ['-blockdev', JSON.stringify(diskNode(format, index, file, served && `disk${index}-served`))]
+export function diskBlock(disk: DiskFile, index: number): string[] {
+  const { format, served, under = [] } = disk
+  const backing = served === undefined ? backingNode(under) : `disk${index}-served`
+  const own = ['-blockdev', JSON.stringify(diskNode(format, index, fileNode(`disk${index}`, disk), backing))]
   if (served === undefined) return own
   const server = { type: 'unix', path: served.socket }
   const base = { driver: 'nbd', 'node-name': `disk${index}-served`, 'read-only': true, server }
@@ -36,13 +37,30 @@ export function diskBlock({ path, format, served, isDirect }: DiskFile, index: n
 }
 
 /** The file under the node of this name. */
-export const fileNode = (name: string, filename: string, isDirect: boolean): object => ({
+export const fileNode = (name: string, file: OpenedFile): object => ({
   driver: 'file',
   'node-name': `${name}-file`,
-  filename,
+  filename: file.path,
   discard: 'unmap',
-  ...(isDirect && { cache: { direct: true } }),
+  ...accessOptions(file),
 })
+
+const accessOptions = ({ hasRing, isDirect }: FileAccess): object => ({
+  ...(isDirect === true && { cache: { direct: true } }),
+  ...(hasRing === true && { aio: 'io_uring' }),
+})
+
+/** The nodes under an overlay, which QEMU only reads. @param files Frozen overlays, and the raw base last. */
+export function backingNode([file, ...below]: readonly OpenedFile[]): object | undefined {
+  if (file === undefined) return undefined
+  const backing = backingNode(below)
+  return {
+    driver: file.path.endsWith('.qcow2') ? 'qcow2' : 'raw',
+    'read-only': true,
+    file: { driver: 'file', filename: file.path, ...accessOptions(file) },
+    ...(backing && { backing }),
+  }
+}
 
 /**
  * The cache has room for the tables of 2 TiB. QEMU takes only what a disk needs; by default it stops at 256 GiB, and then reads a table for
@@ -68,7 +86,7 @@ export const diskNode = (
   format: DiskFile['format'],
   index: number,
   file: string | object,
-  backing?: string,
+  backing?: string | object,
 ): object => ({
   ...overlayNode(`disk${index}`, file, format),
   ...(backing !== undefined && { backing }),

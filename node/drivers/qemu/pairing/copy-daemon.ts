@@ -16,9 +16,9 @@ import { makeGroup, removeGroup } from '../../common/control-group.ts'
 import { qemuFailure } from '../../common/failures.ts'
 import { LOCK_SECONDS, READY_MS } from '../guest-start.ts'
 import { startFailure, startKeeper } from '../../common/keeper.ts'
-import { hasDirectIo } from '../launch.ts'
+import { withAccess } from '../disks/files/file-access.ts'
 import type { Writer } from '../disks/merging/graph.ts'
-import { diskNode, fileNode } from '../layouts/parts.ts'
+import { backingNode, diskNode, fileNode } from '../layouts/parts.ts'
 import { type MachineFolder, readProcesses, revokePermit } from '../../common/machine-folder.ts'
 import { chainUnder } from '../disks/files/overlay-header.ts'
 import { connectQmp, type Qmp } from '../qmp.ts'
@@ -86,14 +86,15 @@ async function commandLine(home: string, { disks, session }: Terms): Promise<str
     ...option('nbd-server', { addr: { type: 'fd', str: '20' }, 'tls-creds': 'tls' }),
   ]
   for (const { slot, path } of disks) {
-    const file = fileNode(`disk${slot}`, path, await hasDirectIo(path))
+    const disk = await withAccess({ path, format: 'qcow2' }, PROGRAM)
+    const node = diskNode('qcow2', slot, fileNode(`disk${slot}`, disk), backingNode(disk.under ?? []))
     const served = {
       type: 'nbd',
       id: `export${slot}`,
       'node-name': `disk${slot}`,
       name: exportName(session, slot),
     }
-    line.push(...option('blockdev', { ...diskNode('qcow2', slot, file), ...NO_HOLES }))
+    line.push(...option('blockdev', { ...node, ...NO_HOLES }))
     line.push(...option('export', { ...served, writable: true }))
   }
   return [...line, '--chardev', 'socket,id=qmp,fd=21,server=on,wait=off', '--monitor', 'chardev=qmp']

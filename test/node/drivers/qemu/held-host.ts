@@ -11,6 +11,7 @@ import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/d
 import type { RunningGuest } from '../../../../node/drivers/qemu/disks/captures/frozen-disks.ts'
 import type { MergeSizes } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
+import { withAccess } from '../../../../node/drivers/qemu/disks/files/file-access.ts'
 import { diskBlock } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
 import { connectQmp, type Qmp } from '../../../../node/drivers/qemu/qmp.ts'
@@ -159,7 +160,7 @@ export class HeldHost {
         ' ',
       ),
       ...[own, orders].flatMap((each) => ['-qmp', `unix:${each},server=on,wait=off`]),
-      ...diskBlock({ path, format: 'qcow2', isDirect: true }, 0),
+      ...diskBlock(await withAccess({ path, format: 'qcow2' }, 'qemu-system-x86_64'), 0),
       '-device',
       'virtio-blk-pci,id=disk,drive=disk0,share-rw=on',
     ]

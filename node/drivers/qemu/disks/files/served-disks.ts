@@ -10,7 +10,8 @@ import { exists } from '../../../../../storage/files/system/durable.ts'
 import { serveBase } from './base-server.ts'
 import { lendBase } from '../../confinement.ts'
 import { nodesOf } from '../captures/dirty-bitmaps.ts'
-import { diskNode } from '../../layouts/parts.ts'
+import { accessToRead, tryingRing } from './file-access.ts'
+import { backingNode, diskNode } from '../../layouts/parts.ts'
 import { baseSocket, type MachineRecord } from '../../../common/machine-folder.ts'
 import type { QemuMachine, ServedDisk } from '../../machine.ts'
 import type { Qmp } from '../../qmp.ts'
@@ -72,10 +73,11 @@ async function switchToFile(qmp: Qmp, { index, base }: ServedDisk): Promise<void
   const [served, written] = [`disk${index}-served`, `disk${index}-base`]
   // An earlier peer may have done a part of it.
   if (!has(served)) return
-  if (!has(written)) {
-    const file = { driver: 'file', filename: base }
-    await qmp.execute('blockdev-add', { driver: 'raw', 'node-name': written, 'read-only': true, file })
-  }
+  if (!has(written))
+    await tryingRing(async (hasRing) => {
+      const node = backingNode([{ path: base, ...(await accessToRead(base, hasRing)) }])
+      await qmp.execute('blockdev-add', { ...node, 'node-name': written })
+    })
   await qmp.execute('blockdev-reopen', { options: [diskNode('qcow2', index, `disk${index}-file`, written)] })
   await qmp.execute('blockdev-del', { 'node-name': served })
 }

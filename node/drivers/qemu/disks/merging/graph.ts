@@ -11,8 +11,8 @@ import { nextPath } from '../files/changed-overlays.ts'
 import { type Action, bitmapAction, type DiskNode, nodesOf, topOf } from '../captures/dirty-bitmaps.ts'
 import { NEXT, type RunningGuest, SENT, SINCE } from '../captures/frozen-disks.ts'
 import { FINE, nameAfterFreeze } from '../captures/point-bitmaps.ts'
-import { hasDirectIo } from '../../launch.ts'
-import { fileNode, overlayNode } from '../../layouts/parts.ts'
+import { accessToRead, accessToWrite, tryingRing } from '../files/file-access.ts'
+import { backingNode, fileNode, overlayNode } from '../../layouts/parts.ts'
 import { IS_NOTED } from '../../pairing/noted-blocks.ts'
 
 /** A guest, a container or the daemon of a copy. `options`: of its top nodes, beyond the usual ones. */
@@ -30,17 +30,12 @@ export async function freeze(
   if (old.image['backing-filename'] === frozen) return
   const name = `disk${slot}-top${/\.(\d+)\./.exec(frozen)?.[1]}`
   if (!nodes.some((node) => node['node-name'] === name)) {
-    const isDirect = await hasDirectIo(path)
-    await lend(
-      path,
-      (filename) =>
-        qmp.execute('blockdev-add', {
-          ...overlayNode(name, fileNode(name, filename, isDirect)),
-          ...options,
-          backing: null,
-        }),
-      'to keep',
-    )
+    const add = (lent: string): Promise<void> =>
+      tryingRing(async (hasRing) => {
+        const file = fileNode(name, { path: lent, ...(await accessToWrite(path, hasRing)) })
+        await qmp.execute('blockdev-add', { ...overlayNode(name, file), ...options, backing: null })
+      })
+    await lend(path, add, 'to keep')
   }
   const snapshot = { type: 'blockdev-snapshot', data: { node: old['node-name'], overlay: name } }
   const { added, merged } = carrying(old, name)
@@ -84,14 +79,23 @@ export async function relink(
   base: string,
 ): Promise<void> {
   const under = `disk${slot}-under${randomBytes(4).toString('hex')}`
-  const add = (node: object): Promise<unknown> =>
-    qmp.execute('blockdev-add', { ...node, 'node-name': under, 'read-only': true })
-  const open = (baseFile: string): Promise<unknown> => {
-    const backing = { driver: 'raw', file: { driver: 'file', filename: baseFile } }
-    if (frozen === undefined) return add(backing)
+  const add = (files: readonly { path: string; lent: string }[], more: object = {}): Promise<void> =>
+    tryingRing(async (hasRing) => {
+      const opened = files.map(async ({ lent, path }) => ({
+        path: lent,
+        ...(await accessToRead(path, hasRing)),
+      }))
+      await qmp.execute('blockdev-add', {
+        ...backingNode(await Promise.all(opened)),
+        ...more,
+        'node-name': under,
+      })
+    })
+  const open = (lentBase: string): Promise<unknown> => {
+    const last = { path: base, lent: lentBase }
+    if (frozen === undefined) return add([last])
     // On a full disk the earlier top cannot store its bitmaps, and keeps its lock for writing until it is closed below.
-    const shared = { driver: 'qcow2', 'force-share': true, backing }
-    return lend(frozen, (filename) => add({ ...shared, file: { driver: 'file', filename } }), 'to read')
+    return lend(frozen, (lent) => add([{ path: frozen, lent }, last], { 'force-share': true }), 'to read')
   }
   await lend(base, open, 'to read')
   const nodes = await nodesOf(qmp)
