@@ -11,7 +11,7 @@ import type { Extent } from '../images/image-reader.ts'
 import { ParserInput } from './parser-input.ts'
 import { type AgreedTerms, negotiate, type ExportTerms } from './negotiation.ts'
 import { addRequest, replies, type Request, type Run, type Transmission } from './replies.ts'
-import { COMMAND, DONT_FRAGMENT, nbdFault, type Parser, requestFrame } from './wire.ts'
+import { COMMAND, DONT_FRAGMENT, nbdFault, ONE_RUN, type Parser, requestFrame } from './wire.ts'
 
 export type NbdExport = {
   readonly bytes: number
@@ -35,6 +35,16 @@ export type NbdExport = {
   close(): Promise<void>
 }
 
+/** One request for a status covers at most `bytes` of the disk. With `isContinued` it asks only how far the last run goes on. */
+export type StatusQuestion = { readonly bytes: number; readonly isContinued: boolean }
+export type StatusAnswer = { readonly question: StatusQuestion; readonly runs: readonly Run[] }
+
+type Wanted = ExportTerms & {
+  readonly socketPath: string
+  /** Chooses each request of `runs`, given the answer to the previous one. */
+  readonly nextStatus?: (context: string, last: StatusAnswer | undefined) => StatusQuestion
+}
+
 /** A running server answers the handshake at once; but qemu-nbd first opens a large qcow2. */
 const OPEN_MS = 15_000
 /** Limit for one read, even of a failing disk. */
@@ -44,7 +54,8 @@ const CLOSE_MS = 1_000
 /** Requested and not answered: eight jobs of an import, which keep a disk busy while workers hash. */
 const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
 /** A status makes the server walk through tables: 1 GiB at a time ends well within ANSWER_MS. */
-const STATUS_SPAN_BYTES = 1024 ** 3
+export const WHOLE_SPAN: StatusQuestion = { bytes: 1024 ** 3, isContinued: false }
+const OVERLAP_BYTES = 4_096
 /** Size of one read from the socket. */
 const SOCKET_READ_BYTES = 256 * 1024
 
@@ -54,17 +65,20 @@ const SOCKET_READ_BYTES = 256 * 1024
  * @throws GodwitError TIMEOUT, or IO when the server refuses or breaks the protocol; the error of connect(2), with its
  * code, when no server listens.
  */
-export async function connectNbd(wanted: ExportTerms & { readonly socketPath: string }): Promise<NbdExport> {
+export async function connectNbd(wanted: Wanted): Promise<NbdExport> {
   const connection = new Connection(wanted)
   try {
-    return { ...(await connection.opened), ...operations(connection, wanted.at) }
+    return { ...(await connection.opened), ...operations(connection, wanted) }
   } catch (error) {
     await connection.close()
     throw error
   }
 }
 
-function operations(connection: Connection, at: string): Omit<NbdExport, 'bytes'> {
+function operations(
+  connection: Connection,
+  { at, nextStatus = () => WHOLE_SPAN }: Wanted,
+): Omit<NbdExport, 'bytes'> {
   const has = (context: string): boolean => [...connection.agreed.contexts.values()].includes(context)
   /** A server takes only so much in one request. */
   const inParts = async (
@@ -98,14 +112,23 @@ function operations(connection: Connection, at: string): Omit<NbdExport, 'bytes'
     async runs(context, each, { start, length: bytes } = { start: 0, length: connection.agreed.bytes }) {
       if (!has(context)) throw nbdFault(at, `it does not provide ${context}`)
       const end = start + bytes
+      let last: StatusAnswer | undefined
       for (let position = start; position < end;) {
-        const length = Math.min(STATUS_SPAN_BYTES, end - position)
-        const runs = await toPromise<ReadonlyMap<string, readonly Run[]>>((done) =>
-          connection.request({ kind: 'status', position, length, done }),
+        const question = nextStatus(context, last)
+        const isOneRun = question.isContinued
+        // The request begins inside the last run, so that the server does not begin another one.
+        const from = isOneRun ? Math.max(start, position - OVERLAP_BYTES) : position
+        const length = Math.min(question.bytes, end - from)
+        const answer = await toPromise<ReadonlyMap<string, readonly Run[]>>((done) =>
+          connection.request({ kind: 'status', position: from, length, isOneRun, done }),
         )
-        for (const run of runs.get(context) ?? []) {
-          each({ start: position, ...run })
-          position += run.length
+        last = { question, runs: answer.get(context) ?? [] }
+        let runEnd = from
+        for (const { flags, length: runBytes } of last.runs) {
+          runEnd += runBytes
+          if (runEnd <= position) continue
+          each({ start: position, length: runEnd - position, flags })
+          position = runEnd
         }
       }
     },
@@ -223,8 +246,9 @@ class Connection {
       if (this.#failure === undefined) this.#pump()
     }
     addRequest(this.#pending, cookie, callFirst(request, answered))
-    const flags =
-      request.kind === 'read' && request.isUnfragmented && this.agreed.structured ? DONT_FRAGMENT : 0
+    const isUnfragmented = request.kind === 'read' && request.isUnfragmented && this.agreed.structured
+    const isOneRun = request.kind === 'status' && request.isOneRun
+    const flags = (isUnfragmented ? DONT_FRAGMENT : 0) | (isOneRun ? ONE_RUN : 0)
     this.#socket.write(requestFrame(COMMANDS[request.kind], cookie, position, length, flags))
     if (request.kind === 'write') this.#socket.write(request.content)
   }

@@ -25,6 +25,7 @@ type StatusRequest = {
   readonly kind: 'status'
   readonly position: number
   readonly length: number
+  readonly isOneRun?: boolean
   /** For each context, from `position` on: at least one run, and possibly less than was requested. */
   readonly done: Done<ReadonlyMap<string, readonly Run[]>>
 }

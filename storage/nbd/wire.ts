@@ -90,6 +90,8 @@ export const CHUNK = {
 
 /** This flag of a READ asks for an answer in one chunk. */
 export const DONT_FRAGMENT = 4
+/** This flag of a BLOCK_STATUS asks for the first run only. */
+export const ONE_RUN = 8
 /** Flag of `base:allocation`: the range reads as zeros. */
 export const STATE_ZERO = 2
 
