@@ -51,6 +51,12 @@ export type Segments = {
 /** Size of one write: later frames wait for it. */
 const WRITE_BYTES_MAX = 8 * 1024 * 1024
 
+/**
+ * A sync starts in the background once this much is unsynced. A guest's flush on the same disk waits for all that a sync has sent before
+ * it, so one sync of a whole recovery point would stall the guest for as long as the disk needs to write that point.
+ */
+const SYNC_AHEAD_BYTES = 2 * 1024 * 1024
+
 /** Segments whose headers are read at once when a store is opened: a terabyte has thousands. */
 const PARALLEL_READS = 64
 
@@ -186,6 +192,7 @@ class SegmentFiles implements Segments {
   #lossReason: unknown
   /** One sync at a time: with two, the kernel would report a failure to only one of them. */
   #syncing: Promise<unknown> = Promise.resolve()
+  #isSyncingAhead = false
   /** Highest segment number that was ever used or intended. */
   #highest: number
   #writer: FileHandle | undefined
@@ -367,6 +374,14 @@ class SegmentFiles implements Segments {
     this.#sizes.set(segment, offset)
     this.#keyed.set(segment, this.#keys.writing?.id ?? 0)
     for (const [i, { resolve }] of group.entries()) resolve(places[i] as Place)
+    if (!this.#isSyncingAhead && offset - this.#synced >= SYNC_AHEAD_BYTES) void this.#syncAhead()
+  }
+
+  /** A failure is reported to `lost`, like that of any other sync. */
+  async #syncAhead(): Promise<void> {
+    this.#isSyncingAhead = true
+    await this.#syncLast().catch(() => {})
+    this.#isSyncingAhead = false
   }
 
   /** Opens the last segment, or the next one if it is full. Earlier segments are synced by then. */

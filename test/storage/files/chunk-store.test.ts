@@ -7,6 +7,9 @@ import type { ChunkId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { openChunkStore, type FileChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
 import { openManifestStore } from '../../../storage/files/manifests/manifest-store.ts'
+import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
+import { rawFrame } from '../../../storage/images/raw-frame.ts'
+import { noise } from '../../noise.ts'
 import { contract, type Opened } from '../../contracts/chunk-store.ts'
 import { chunk } from '../../contracts/chunk.ts'
 import { outcomeOf, realUntil } from '../../contracts/until.ts'
@@ -188,4 +191,18 @@ test('reads segments of version 1', async (t) => {
     const outcome = await outcomeOf<Uint8Array>(realUntil, (done) => store.read(chunk(n).id, done))
     t.true(outcome.ok)
   }
+})
+
+test('frames are synced in small parts as they arrive, so that no large sync holds up the flushes of guests', async (t) => {
+  let syncs = 0
+  const datasync = async (): Promise<void> => void syncs++
+  const store = valueOf(await openChunkStore(await folderOf(t), { datasync }))
+  t.teardown(() => store.close())
+  const chunkBytes = 256 * 1024
+  for (let n = 0; n < 40; n++) {
+    const content = noise(chunkBytes, n)
+    const packed = { id: chunkIdOf(content), frame: rawFrame(content), chunkBytes }
+    valueOf(await new Promise<Outcome<void>>((done) => store.put([packed], done)))
+  }
+  t.true(syncs >= 4 && syncs <= 5, `${syncs} syncs for 10 MiB`)
 })
