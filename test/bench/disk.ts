@@ -6,8 +6,8 @@
  *
  *   two points ─▶ fill the overlay at full speed ─▶ wait for the fill's replica ─▶ commit until the merge ends ─▶ fill again …
  *
- * The commits during a fill and the wait after it are not judged. All CPU time counts, and the peer is also charged for the time that the
- * fills have skipped, at its rate during the first two points. So the figure is an upper bound.
+ * A fill and the wait after it are not judged. They stand for the time in which the guest would have written as many random blocks, and
+ * the peer is charged for that time at its rate during the first two points. So the CPU figure is an estimate, which `--full` checks.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,7 +20,6 @@ import { Scene } from './disk/scene.ts'
 const MIB = 1024 ** 2
 const BLOCK_BYTES = 4_096
 const COMMIT_MS = 10
-const MERGES = 2
 const LIMIT_MS = 3_600_000
 const FLUSHED_WRITES = 2_000
 /** The overlay's share of the data while the disk is read. With a little more, a disk at rest is merged. */
@@ -28,9 +27,14 @@ const READ_OVERLAY_SHARE = 0.045
 const READ_ROUNDS = 3
 const FILL: Pattern = { hasLog: false, randomBlocks: 64, isFlushed: false, everyMs: 0 }
 
-type Sizes = { readonly mib: number; readonly pointSeconds: number; readonly plainSeconds: number }
-const SIZES: Sizes = { mib: 2_048, pointSeconds: 30, plainSeconds: 30 }
-const QUICK_SIZES: Sizes = { mib: 256, pointSeconds: 5, plainSeconds: 2 }
+type Sizes = {
+  readonly mib: number
+  readonly pointSeconds: number
+  readonly plainSeconds: number
+  readonly merges: number
+}
+const SIZES: Sizes = { mib: 2_048, pointSeconds: 30, plainSeconds: 30, merges: 2 }
+const QUICK_SIZES: Sizes = { mib: 256, pointSeconds: 5, plainSeconds: 2, merges: 1 }
 
 type Terms = Pick<Row, 'aim' | 'must'>
 type Case = {
@@ -56,6 +60,9 @@ const CASES: readonly Case[] = [
 
 /** Each part is a time of commits without a break. */
 type Measured = { readonly parts: Commit[][]; readonly cpuPerMib: number; readonly holderCpuPerMib: number }
+
+/** What a fill and the wait after it have written and cost, and the commits and the CPU time for which they stand. */
+type Fill = Readonly<Record<'writtenBytes' | 'cpuSeconds' | 'commits' | 'chargedSeconds', number>>
 
 export const disk: Bench = async (options) => {
   if (process.getuid?.() !== 0 || !existsSync('/dev/fuse'))
@@ -84,7 +91,7 @@ export const disk: Bench = async (options) => {
   }
   const filled = full
     ? ''
-    : ' At 300 IOPS the overlay is filled close to the merge threshold beforehand, and the CPU figure is an upper bound.'
+    : ' At 300 IOPS the overlay is filled close to the merge threshold beforehand, and the CPU time of the skipped commits is estimated.'
   const note =
     `${sizes.mib} MiB on ext4 on a loop device, through QEMU's FUSE export; a replica every ${sizes.pointSeconds} s to a peer with ` +
     `its data in memory.${filled}`
@@ -135,59 +142,76 @@ async function measureCase(
   { full, print }: Options,
 ): Promise<Measured> {
   const { device, ours, timeline } = scene
-  const pattern = patternOf(each)
-  const bytesPerSecond = (each.blocks * BLOCK_BYTES * 1_000) / COMMIT_MS
   const began = { atMs: Date.now(), cpu: scene.cpuSeconds(), deviceBytes: await device.writtenBytes() }
-  const parts: Commit[][] = []
-  const unjudged: Commit[][] = []
-  const mergeEnds = (count: number): Promise<void> =>
-    until('a merge', () => timeline.merges >= count, LIMIT_MS)
   // A merge that an earlier case has begun does not count.
-  const lastMerge = timeline.merges + MERGES + Number(timeline.state !== 'merged')
-  let filledBytes = 0
-  let skippedCpuSeconds = 0
-
-  if (full || !each.mayFill) parts.push(await ours.write(pattern, () => mergeEnds(lastMerge)))
-  else {
-    const steadySeconds = 2 * sizes.pointSeconds
-    parts.push(await ours.write(pattern, () => sleep(1_000 * steadySeconds)))
-    const cpuShare = (scene.cpuSeconds().host - began.cpu.host) / steadySeconds
-    print(`${each.name}: the host's peer takes ${cpuShare.toFixed(3)} of a core during the first two points`)
-    while (timeline.merges < lastMerge) {
-      const next = timeline.merges + 1
-      if (timeline.state === 'merged') {
-        const fillBeganMs = Date.now()
-        // The last two points before the merge have their usual size.
-        const bytes = await fill(
-          scene,
-          sizes,
-          (steadySeconds * bytesPerSecond * pattern.randomBlocks) / each.blocks,
-        )
-        filledBytes += bytes
-        skippedCpuSeconds +=
-          cpuShare * Math.max(0, bytes / bytesPerSecond - (Date.now() - fillBeganMs) / 1_000)
-        unjudged.push(await ours.write(pattern, () => settle(scene)))
-        timeline.note('commits are judged again')
-      }
-      parts.push(await ours.write(pattern, () => mergeEnds(next)))
-    }
-  }
+  const lastMerge = timeline.merges + sizes.merges + Number(timeline.state !== 'merged')
+  const { parts, fills } =
+    each.mayFill && !full
+      ? await commitWithFills(scene, each, sizes, lastMerge)
+      : { parts: [await ours.write(patternOf(each), () => mergeEnds(scene, lastMerge))], fills: [] }
 
   const cpu = scene.cpuSeconds()
-  const mib = (filledBytes + [...parts, ...unjudged].flat().length * each.blocks * BLOCK_BYTES) / MIB
-  const perMib = (whose: keyof typeof cpu): number => (cpu[whose] - began.cpu[whose]) / mib
-  const deviceRatio = ((await device.writtenBytes()) - began.deviceBytes) / MIB / mib
+  const sum = (key: keyof Fill): number => fills.reduce((total, fill) => total + fill[key], 0)
+  const mibOf = (commits: number): number => (commits * each.blocks * BLOCK_BYTES) / MIB
+  const writtenMib = mibOf(parts.flat().length) + sum('writtenBytes') / MIB
+  const perMib = (whose: keyof typeof cpu): number => (cpu[whose] - began.cpu[whose]) / writtenMib
+  const deviceRatio = ((await device.writtenBytes()) - began.deviceBytes) / MIB / writtenMib
   for (const line of timeline.lines(began.atMs, parts.flat())) print(line)
   print(
-    `${each.name}: ${mib.toFixed(0)} MiB written, ${deviceRatio.toFixed(1)} times that to the device; CPU s per MiB: ` +
-      `host ${perMib('host').toFixed(3)} and ${(skippedCpuSeconds / mib).toFixed(3)} for skipped time, ` +
-      `holder ${perMib('holder').toFixed(3)}, QEMU ${perMib('qemu').toFixed(3)}`,
+    `${each.name}: ${writtenMib.toFixed(0)} MiB written, ${deviceRatio.toFixed(1)} times that to the device; CPU s per MiB as measured: ` +
+      `host ${perMib('host').toFixed(3)}, holder ${perMib('holder').toFixed(3)}, QEMU ${perMib('qemu').toFixed(3)}`,
   )
-  return { parts, cpuPerMib: perMib('host') + skippedCpuSeconds / mib, holderCpuPerMib: perMib('holder') }
+  const hostSeconds = cpu.host - began.cpu.host - sum('cpuSeconds') + sum('chargedSeconds')
+  return {
+    parts,
+    cpuPerMib: hostSeconds / mibOf(parts.flat().length + sum('commits')),
+    holderCpuPerMib: perMib('holder'),
+  }
+}
+
+const mergeEnds = ({ timeline }: Scene, count: number): Promise<void> =>
+  until('a merge', () => timeline.merges >= count, LIMIT_MS)
+
+async function commitWithFills(
+  scene: Scene,
+  each: Case,
+  sizes: Sizes,
+  lastMerge: number,
+): Promise<{ parts: Commit[][]; fills: Fill[] }> {
+  const { ours, timeline } = scene
+  const pattern = patternOf(each)
+  const hostCpu = (): number => scene.cpuSeconds().host
+  const cpuAtFirst = hostCpu()
+  const steady = await ours.write(pattern, () => sleep(2_000 * sizes.pointSeconds))
+  const cpuPerCommit = (hostCpu() - cpuAtFirst) / steady.length
+  timeline.note(`the first two points took ${(1_000 * cpuPerCommit).toFixed(2)} ms of CPU for each commit`)
+  const randomBytesPerCommit = pattern.randomBlocks * BLOCK_BYTES
+  const parts = [steady]
+  const fills: Fill[] = []
+  while (timeline.merges < lastMerge) {
+    const next = timeline.merges + 1
+    if (timeline.state === 'merged') {
+      const cpuBefore = hostCpu()
+      // The last two points before the merge have their usual size.
+      const filledBytes = await fillOverlay(scene, sizes, steady.length * randomBytesPerCommit)
+      const { length: settling } = await ours.write(pattern, () => settle(scene))
+      timeline.note('commits are judged again')
+      const commits = settling + filledBytes / randomBytesPerCommit
+      const writtenBytes = filledBytes + settling * each.blocks * BLOCK_BYTES
+      fills.push({
+        writtenBytes,
+        cpuSeconds: hostCpu() - cpuBefore,
+        commits,
+        chargedSeconds: commits * cpuPerCommit,
+      })
+    }
+    parts.push(await ours.write(pattern, () => mergeEnds(scene, next)))
+  }
+  return { parts, fills }
 }
 
 /** Fills the overlay until a busy guest has `leftBytes` to write before a merge is due. @returns The bytes that were written. */
-async function fill({ ours, timeline }: Scene, { mib }: Sizes, leftBytes: number): Promise<number> {
+async function fillOverlay({ ours, timeline }: Scene, { mib }: Sizes, leftBytes: number): Promise<number> {
   const facts = { baseBytes: mib * MIB, isShared: false, spareBytes: Infinity, isBusy: true }
   const isFull = (): boolean =>
     timeline.state !== 'merged' ||
