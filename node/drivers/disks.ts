@@ -42,6 +42,8 @@ export type Disks<Handle = unknown> = {
    * `bytesMax`: a disk that needs more than that is completed while its guest runs.
    */
   stage(vm: VmId, disks: DiskState, done: Done<void>, bytesMax?: number): void
+  /** These images are being fetched, and `stage` or `unstage` will follow. The driver may begin with the chunks that are here. */
+  readonly foresee?: (vm: VmId, disks: DiskState) => void
   /** Deletes what `stage` has made, and ends a call in progress. */
   unstage(vm: VmId, done: Done<void>): void
   /**

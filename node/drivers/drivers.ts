@@ -219,6 +219,7 @@ function routedDisks(drivers: Drivers): Disks {
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
+    foresee: (vm, state) => of(vm).foresee?.(vm, state),
     change: (vm, ...rest) => of(vm).change(vm, ...rest),
     keepChanges: (vm, terms, done) =>
       (of(vm).keepChanges ?? ((_vm, _terms, no) => no(ok(false))))(vm, terms, done),

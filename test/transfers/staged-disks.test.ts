@@ -14,7 +14,9 @@ import { importImage } from '../../storage/files/import/ingest.ts'
 import { openManifestStore } from '../../storage/files/manifests/manifest-store.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { differenceOf } from '../../storage/files/export/image-difference.ts'
+import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
+import { until } from '../e2e/support.ts'
 import { vmNumber } from '../node/drivers/qemu/machines.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { folderOf } from '../storage/folder.ts'
@@ -27,6 +29,7 @@ const run = promisify(execFile)
 type Host = {
   readonly folder: string
   readonly disks: QemuDisks
+  readonly manifests: ManifestStore
   readonly image: (...writes: readonly string[]) => Promise<Manifest>
   readonly isSame: (handle: DiskFile | undefined, manifest: Manifest) => Promise<unknown>
 }
@@ -43,6 +46,7 @@ async function hostIn(t: ExecutionContext, bytes: number): Promise<Host> {
   await file.close()
   return {
     folder,
+    manifests,
     disks: await openDisks({ folder: join(folder, 'disks'), ...stores }),
     /** The image of one disk, after further writes to it. */
     async image(...writes) {
@@ -85,6 +89,47 @@ test.serial('VMs that come from one image share its base, and each has what it w
   t.true(oneBytes < MIB && twoBytes < 2 * MIB, `${oneBytes} and ${twoBytes} bytes`)
   t.deepEqual(disks.madeFrom(vmNumber(1)), [last.image])
   t.deepEqual(disks.neededImages(vmNumber(1)), [base.image])
+})
+
+const [OLD, NEW] = [['write -q -P 1 0 40M'], ['write -q -P 2 1M 4k', 'write -q -P 3 44M 1M']]
+
+/** A host that has an older image of a disk, and the manifest of a newer one whose base it has begun to write. */
+async function hostThatForesees(t: ExecutionContext) {
+  const [source, host] = [await hostIn(t, 48 * MIB), await hostIn(t, 48 * MIB)]
+  const wanted = await source.image(...OLD, ...NEW)
+  await host.image(...OLD)
+  await toPromise<void>((done) => host.manifests.put(wanted, done))
+  const bases = join(host.folder, 'disks', 'bases')
+  const files = async (): Promise<string[]> =>
+    (await readdir(bases)).filter((name) => !name.includes('.sock'))
+  host.disks.foresee?.(vmNumber(1), sourceOf(wanted))
+  await until('the chunks that are here to be written', async () => {
+    const [partial] = await files()
+    return partial !== undefined && (await stat(join(bases, partial))).blocks * 512 >= 39.75 * MIB
+  })
+  const inodes = async (): Promise<number[]> =>
+    Promise.all((await files()).map(async (name) => (await stat(join(bases, name))).ino))
+  return { ...host, wanted, files, inodes }
+}
+
+test.serial('a base is begun while its image is fetched, and finished when that is here', async (t) => {
+  const { disks, files, image, inodes, isSame, wanted } = await hostThatForesees(t)
+  const begun = await inodes()
+  t.deepEqual(disks.neededImages(vmNumber(1)), [])
+  await image(...NEW)
+  await stage(disks, 1, wanted)
+  const [handle] = await prepare(disks, 1, wanted)
+  await until('the base', async () => (await files()).includes(`${wanted.image}.raw`))
+  t.deepEqual(await inodes(), begun)
+  await t.notThrowsAsync(isSame(handle, wanted))
+  await toPromise<void>((done) => disks.remove(vmNumber(1), done))
+})
+
+test.serial('a base that was begun is deleted with its move, and never passes for a whole one', async (t) => {
+  const { disks, files, wanted } = await hostThatForesees(t)
+  await t.throwsAsync(stage(disks, 2, wanted), { message: /chunk/ })
+  await toPromise<void>((done) => disks.unstage(vmNumber(1), done))
+  t.deepEqual(await files(), [])
 })
 
 test.serial('the size of a disk hardly changes how long its last step takes', async (t) => {

@@ -1,20 +1,21 @@
 /**
  * A process that writes the base file of an image and serves the disk to guests meanwhile (base-writer.ts), over NBD on a
  * unix socket. Standard input has an `Order`, one line of JSON, and then the records of ../chunks/frame-places.ts. With the last of
- * them the process needs the peer no more. It ends
+ * them the process needs the peer no more. With `isAhead`, descriptor 3 has the records of the chunks that may be written before that.
+ * The process ends
  *
  *   - when the file was deleted: no disk needs it
  *   - when the file is written, and no guest has been connected for LINGER_MS
  *   - with a message, when the peer ends before that, or a frame is damaged; then the peer starts another process
  */
 import { open, rename } from 'node:fs/promises'
-import { createServer, type Socket } from 'node:net'
+import { createServer, Socket } from 'node:net'
 import { failureOf } from '../../../protocols/errors.ts'
 import { exit } from '../../../protocols/exit.ts'
 import { answerReads } from './base-connection.ts'
 import { type BaseOrder, BaseWriter } from './base-writer.ts'
 
-export type Order = BaseOrder & { readonly socket: string }
+export type Order = BaseOrder & { readonly socket: string; readonly isAhead?: boolean }
 
 const CHECK_MS = 1_000
 /** Longer than a guest takes from its preparation to its first read. */
@@ -81,7 +82,7 @@ async function main(): Promise<void> {
     }, fail)
   }, CHECK_MS)
   writer.learn(startingWith(rest, records)).catch(fail)
-  await writer.write()
+  await writer.write(order.isAhead === true ? new Socket({ fd: 3, writable: false }) : undefined)
 }
 
 main().catch(fail)

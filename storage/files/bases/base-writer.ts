@@ -5,6 +5,9 @@
  * It depends on nobody once it knows where the frames are (../chunks/frame-places.ts): it keeps the segments open, so a collection of
  * garbage may delete them. Only a chunk in a held file can go away meanwhile; it then ends, and is started again. On a full disk reads go on, and the file is finished when there is room.
  *
+ * While an image is still being fetched, the chunks that are here already can be written ahead. The file is served and finished only by
+ * the places of the whole image, which follow when it is complete.
+ *
  * Invariant: `path` is complete and on disk, or does not exist. No other process writes `partial`.
  */
 import { open, rename, statfs, type FileHandle } from 'node:fs/promises'
@@ -69,15 +72,21 @@ export class BaseWriter {
     this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
   }
 
-  /** Opens the segments that hold frames, because they may be deleted later. */
+  /** Takes the places of the whole image. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
-    let learned = 0
     for (const folder of this.#order.held) await this.#held.attach(folder)
+    await this.#learn(this.#places, records)
+    if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
+  }
+
+  /** Opens the segments that hold frames, because they may be deleted later. */
+  async #learn(places: FramePlaces, records: AsyncIterable<Buffer>): Promise<void> {
+    let learned = 0
     for await (const data of records) {
-      this.#places.add(data)
+      places.add(data)
       // In the same turn of the event loop, so that whoever finds a place finds its segment.
-      for (; learned < this.#places.count; learned++) {
-        const place = this.#places.at(learned)
+      for (; learned < places.count; learned++) {
+        const place = places.at(learned)
         for (const { segment } of [place, ...place.chain])
           if (segment !== IN_FILE && !this.#segments.has(segment))
             this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
@@ -85,12 +94,24 @@ export class BaseWriter {
       await Promise.all(this.#segments.values())
       for (const resume of this.#waiting.splice(0)) resume()
     }
-    if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
   }
 
-  /** Writes the whole file. */
-  async write(): Promise<void> {
+  /** Writes these chunks until the places of the whole image begin to arrive. */
+  async #writeAhead(records: AsyncIterable<Buffer>): Promise<void> {
+    const places = new FramePlaces(this.#order.content)
+    await this.#learn(places, records)
+    for (let at = 0; at < places.count && this.#places.count === 0; at++) {
+      if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
+      await this.#writeOnce(places.at(at))
+    }
+    // Little is then left for the last sync, which the file's readers wait for.
+    if (this.#places.count === 0) await this.#file.datasync()
+  }
+
+  /** Writes the whole file. @param ahead The places of the chunks that are here before the whole image is. */
+  async write(ahead?: AsyncIterable<Buffer>): Promise<void> {
     await this.#file.truncate(this.#order.bytes)
+    if (ahead !== undefined) await this.#writeAhead(ahead)
     let next = 0
     const work = async (): Promise<void> => {
       while (next < this.#order.content) {
@@ -139,7 +160,11 @@ export class BaseWriter {
     if (this.#isWritten(index)) return undefined
     let place = this.#places.find(index)
     for (; place === 'unknown'; place = this.#places.find(index)) await this.#moreKnown()
-    if (place === undefined) return undefined
+    return place && this.#writeOnce(place)
+  }
+
+  async #writeOnce(place: FramePlace): Promise<Uint8Array> {
+    const { index } = place
     const running = this.#writing.get(index)
     if (running !== undefined) return running
     const writing = this.#writeChunk(place)

@@ -37,19 +37,11 @@ export type FramePlace = Omit<Place, 'chunkBytes' | 'link'> & {
   readonly chain: readonly FramePlace[]
 }
 
+type Wanted = { readonly index: number; readonly id: ChunkId }
+
 /** @throws GodwitError CHUNK_MISSING */
 export async function* placesOf(manifest: Manifest, chunks: FileChunkStore): AsyncGenerator<Buffer> {
-  const count = chunkCount(manifest)
-  let wanted: { readonly index: number; readonly id: ChunkId }[] = []
-  let pause = pauseAfter(0)
-  for (let index = nextContent(manifest, 0); index < count;) {
-    if (index >= pause) {
-      await setImmediate()
-      pause = pauseAfter(index)
-    }
-    wanted.push({ index, id: chunkAt(manifest, index) as ChunkId })
-    index = nextContent(manifest, index + 1)
-    if (wanted.length < LOOKUP_IDS && index < count) continue
+  for await (const wanted of chunksOf(manifest)) {
     const places = await chunks.places(wanted.map(({ id }) => id))
     const chains = await Promise.all(
       wanted.map(async ({ id }, at) =>
@@ -66,7 +58,34 @@ export async function* placesOf(manifest: Manifest, chunks: FileChunkStore): Asy
         .toReversed(),
     )
     yield Buffer.concat(records)
-    wanted = []
+  }
+}
+
+/** For an image that is still being fetched: only the records of the chunks that the segments have whole. */
+export async function* presentPlacesOf(manifest: Manifest, chunks: FileChunkStore): AsyncGenerator<Buffer> {
+  for await (const wanted of chunksOf(manifest)) {
+    const places = await chunks.places(wanted.map(({ id }) => id))
+    const records = wanted.flatMap(({ id, index }, at) => {
+      const place = places[at]
+      return place === undefined || place.link !== undefined ? [] : [record(index, id, place)]
+    })
+    yield Buffer.concat(records)
+  }
+}
+
+/** The chunks with content, LOOKUP_IDS at a time. */
+async function* chunksOf(manifest: Manifest): AsyncGenerator<Wanted[]> {
+  const count = chunkCount(manifest)
+  const wanted: Wanted[] = []
+  let pause = pauseAfter(0)
+  for (let index = nextContent(manifest, 0); index < count;) {
+    if (index >= pause) {
+      await setImmediate()
+      pause = pauseAfter(index)
+    }
+    wanted.push({ index, id: chunkAt(manifest, index) as ChunkId })
+    index = nextContent(manifest, index + 1)
+    if (wanted.length === LOOKUP_IDS || index >= count) yield wanted.splice(0)
   }
 }
 

@@ -177,6 +177,12 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
         folders.on(folders.wished(vm), (here) => here.stage(vm, state, bytesMax)),
         done,
       ),
+    foresee(vm, state) {
+      const foresee = async (): Promise<void> =>
+        folders.on(folders.wished(vm), (here) => here.foresee(vm, state))
+      // It only saves time, and `stage` reports what is wrong.
+      foresee().catch(() => {})
+    },
     unstage: withDone(async (vm: VmId) => {
       // Those in a pool that is away go once it answers.
       const dropped = folders.all.map(async ({ pool = ALWAYS_THERE, staged }) => {

@@ -279,7 +279,12 @@ export class Inbound {
         purpose: 'moves',
       },
       (cost) => {
-        if (cost.dedupBytes > checkedBytes) this.#checkRoom(images, (checkedBytes = cost.dedupBytes))
+        // The manifest of another image has arrived.
+        if (cost.dedupBytes > checkedBytes) {
+          if (this.destination.phase !== 'dropped')
+            this.#deps.drivers.disks.foresee?.(this.destination.vm, images)
+          this.#checkRoom(images, (checkedBytes = cost.dedupBytes))
+        }
         this.feed({ kind: 'pulling', cost })
       },
       (outcome) => {

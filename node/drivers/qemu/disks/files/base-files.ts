@@ -7,6 +7,9 @@
  *                        │          ▲
  *         the process ends ─CHECK_MS─▶ started again
  *
+ * For an image that is still being fetched, `writeAhead` starts the process early, with the chunks that are here. No disk uses that file
+ * before `open`. Without this peer the process ends, and the next start of the peer deletes its file.
+ *
  * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them, their
  * reads wait. If the process ends after the file is complete, this peer serves those that have not switched (base-server.ts).
  *
@@ -18,34 +21,24 @@
  * - Each process writes a file of its own, so that none ever reads what another one has not written yet. A process whose file
  *   was deleted ends, and its guests connect to the next one.
  */
-import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { link, mkdir, readdir, rm } from 'node:fs/promises'
-import type { Socket } from 'node:net'
-import { dirname, extname, join, resolve } from 'node:path'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
+import { link, readdir, rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Failure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../../protocols/ids.ts'
-import { compiledCode } from '../../../../../storage/files/workers/compiled-code.ts'
-import type { Order } from '../../../../../storage/files/bases/base-process.ts'
 import { exists, syncFolder } from '../../../../../storage/files/system/durable.ts'
 import { isSameFile } from '../../../../../storage/files/system/same-file.ts'
 import { materialise } from '../../../../../storage/files/export/export.ts'
-import { placesOf } from '../../../../../storage/files/chunks/frame-places.ts'
 import { dataBytesOf, type Manifest } from '../../../../../storage/images/manifest.ts'
 import { allocatedBytes, manifestOf, spareBytes } from '../../../common/host-files.ts'
 import { baseSocket } from '../../../common/machine-folder.ts'
 import { isListening } from '../../../common/sockets.ts'
-import { idle, poll } from '../../../common/waits.ts'
+import { idle } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
+import { type BaseProcess, launchBase } from './base-launch.ts'
 
-/** A busy small host may take seconds to start a process. */
-const START_MS = 15_000
-/** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
-const PLACES_MS = 500
 /** How often it is checked whether a process still serves its image. */
 const CHECK_MS = 1_000
 const RETRY_MS_MAX = 60_000
@@ -57,10 +50,6 @@ const STALL_MS = 600_000
 const BESIDE_SHARE = 0.25
 
 const PARTIAL = '.writing'
-const PROGRAM = join(
-  import.meta.dirname,
-  `../../../../../storage/files/bases/base-process${extname(import.meta.filename)}`,
-)
 
 export class BaseFiles {
   readonly #folder: string
@@ -70,6 +59,8 @@ export class BaseFiles {
   readonly #opening = new Map<ImageId, Promise<string | undefined>>()
   /** Images that are written by processes. */
   readonly #watched = new Set<ImageId>()
+  /** Processes that write ahead, and wait for the rest of their image. Undefined where none was started after all. */
+  readonly #ahead = new Map<ImageId, Promise<BaseProcess | undefined>>()
 
   constructor(folder: string, held: HeldBases, isUsed: (image: ImageId) => boolean) {
     this.#folder = folder
@@ -108,7 +99,36 @@ export class BaseFiles {
     return opening
   }
 
+  /** Begins the file of an image that is not complete yet, if there is plenty of room. Call `open` or `delete` later. It never fails. */
+  writeAhead(manifest: Manifest): void {
+    const { image } = manifest
+    if (this.#opening.has(image) || this.#ahead.has(image)) return
+    const start = async (): Promise<BaseProcess | undefined> => {
+      const bytes = dataBytesOf(manifest)
+      const isBegun = (await this.#partials(image)).length > 0 || (await exists(this.path(image)))
+      if (isBegun || bytes <= this.#held.sizes.smallBaseBytes) return undefined
+      // The chunks that are still to come may need as much room as the file.
+      if ((await spareBytes(this.#folder)) < (2 + BESIDE_SHARE) * bytes) return undefined
+      const writer = await this.#launch(manifest, true)
+      await writer.started()
+      return writer
+    }
+    this.#ahead.set(
+      image,
+      start().catch(() => undefined),
+    )
+  }
+
+  #takeAhead(image: ImageId): Promise<BaseProcess | undefined> {
+    const ahead = this.#ahead.get(image)
+    this.#ahead.delete(image)
+    return ahead ?? Promise.resolve(undefined)
+  }
+
   async #open(image: ImageId, needsRoom: boolean, onProgress: OnProgress): Promise<string | undefined> {
+    const ahead = await this.#takeAhead(image)
+    // A process that fails is ended. The one that is started in its place below finds out whether the image is to blame.
+    await ahead?.serve().catch(() => this.#deletePartials(image))
     if (await exists(this.path(image))) return undefined
     if (!(await this.#isServed(image))) {
       // Its process may just have finished it.
@@ -119,14 +139,14 @@ export class BaseFiles {
         if (!written.ok) throw new GodwitError(written.failure)
         return undefined
       }
-      for (const partial of await this.#partials(image)) await rm(partial, { force: true })
+      await this.#deletePartials(image)
       const spare = needsRoom ? (await spareBytes(this.#folder)) / dataBytesOf(manifest) : Infinity
       if (spare < 1 + BESIDE_SHARE && this.#held.isInPlace) {
         await this.#held.convert(manifest, this.#newPartial(image), this.path(image), onProgress)
         return undefined
       }
       if (spare < 1) throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
-      await this.#start(manifest)
+      await (await this.#launch(manifest)).serve()
     }
     this.#watch(image)
     return this.#socket(image)
@@ -174,6 +194,8 @@ export class BaseFiles {
   }
 
   async delete(image: ImageId): Promise<void> {
+    const ahead = await this.#takeAhead(image)
+    ahead?.kill()
     // A process that writes the file ends when the file is gone. It may have renamed it meanwhile.
     for (const path of [...(await this.#partials(image)), this.path(image), this.#socket(image)])
       await rm(path, { force: true })
@@ -192,6 +214,10 @@ export class BaseFiles {
     return names
       .filter((name) => name.startsWith(`${image}.`) && name.endsWith(PARTIAL))
       .map((name) => join(this.#folder, name))
+  }
+
+  async #deletePartials(image: ImageId): Promise<void> {
+    for (const partial of await this.#partials(image)) await rm(partial, { force: true })
   }
 
   #newPartial(image: ImageId): string {
@@ -230,64 +256,14 @@ export class BaseFiles {
     return isListening(this.#socket(image))
   }
 
-  async #start(manifest: Manifest): Promise<void> {
-    const { image, bytes, chunkBytes, hashes } = manifest
-    const { chunks } = this.#stores
-    const { folder: segments, keys } = chunks.segmentFiles
-    const order: Order = {
-      bytes,
-      chunkBytes,
-      content: hashes.runs.content,
-      segments,
-      keys: [...keys.byId.values()].map(({ id, key }) => ({ id, key: Buffer.from(key).toString('hex') })),
-      held: chunks.files.folders(),
+  #launch(manifest: Manifest, isAhead = false): Promise<BaseProcess> {
+    const { image } = manifest
+    return launchBase(manifest, this.#stores.chunks, {
       partial: this.#newPartial(image),
       path: this.path(image),
       socket: this.#socket(image),
-    }
-    await mkdir(dirname(order.socket), { recursive: true, mode: 0o700 })
-    const child = spawn(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
-      detached: true,
-      stdio: ['pipe', 'ignore', 'pipe'],
-      cwd: '/',
-      env: { ...process.env, ...compiledCode() },
+      isAhead,
+      isServed: () => this.#isServed(image),
     })
-    child.unref()
-    for (const pipe of [child.stdin, child.stderr]) (pipe as Socket).unref()
-    let failure: Failure | undefined
-    let message = ''
-    child.on('error', (error) => (failure = failureOf(error)))
-    child.stderr.on('data', (data: Buffer) => (message = `${message}${data.toString()}`.slice(-2_000)))
-    child.on('close', (code) => {
-      if (code === 0) return
-      failure ??= failureIn(message)
-      // The store finds the damage too, and fetches the chunk again when it is needed.
-      if (failure.code === 'CHUNK_CORRUPT') chunks.read(failure.chunk, () => {})
-    })
-    const input = async function* (): AsyncGenerator<Buffer> {
-      yield Buffer.from(`${JSON.stringify(order)}\n`)
-      yield* placesOf(manifest, chunks)
-    }
-    const told = pipeline(Readable.from(input()), child.stdin).catch((error: unknown) => {
-      // If the process has ended, it says why.
-      if (error instanceof GodwitError) failure ??= error.failure
-    })
-    const isOver = async (): Promise<boolean> =>
-      failure !== undefined || (await this.#isServed(image)) || exists(order.path)
-    if (!(await poll(START_MS, isOver)))
-      failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
-    await Promise.race([told, idle(PLACES_MS)])
-    if (failure === undefined) return
-    child.kill('SIGKILL')
-    throw new GodwitError(failure)
-  }
-}
-
-/** The last line of a process that has failed. */
-function failureIn(message: string): Failure {
-  try {
-    return JSON.parse(message.trim().split('\n').at(-1) ?? '') as Failure
-  } catch {
-    return { code: 'INTERNAL', why: `a process ended: ${message.slice(0, 300)}` }
   }
 }

@@ -1,4 +1,5 @@
 /** Writes chunks of an image into a disk that no guest uses, through a qemu-nbd process. */
+import { noteBulk } from '../../../../../protocols/engine-flags.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import { free } from '../../../../../protocols/buffers.ts'
 import { contentOf } from '../../../../../storage/files/export/export.ts'
@@ -58,6 +59,7 @@ async function writeChunk(
   // The disk may be longer than the image; there it has zeros.
   const length = Math.min(manifest.chunkBytes, disk.bytes - position)
   const [before, after] = [Buffer.alloc(length), Buffer.alloc(length)]
+  noteBulk(length)
   const id = chunkAt(manifest, index)
   const read = disk.read(position, before)
   read.catch(() => {})

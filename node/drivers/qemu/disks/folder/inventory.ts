@@ -113,6 +113,7 @@ export class Inventory {
       work: this.work,
       bases: () => this.usedBases(),
       openBase: (image, vm) => this.openBase(vm, image),
+      writeAhead: (manifest) => this.bases.writeAhead(manifest),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
       inTurn: this.inTurn,
     })
@@ -206,6 +207,12 @@ export class Inventory {
   async stage(...terms: Parameters<StagedDisks['stage']>): Promise<void> {
     this.id.refuseUnknown()
     await this.staged.stage(...terms)
+  }
+
+  /** Begins at once, like `stage`. */
+  async foresee(...terms: Parameters<StagedDisks['foresee']>): Promise<void> {
+    this.id.refuseUnknown()
+    await this.staged.foresee(...terms)
   }
 
   openBase(subject: string, image: ImageId): Promise<string | undefined> {

@@ -7,7 +7,8 @@
  *                           │ └─stage(B): the chunks in which B differs from A
  *                           └──prepare(B): renamed, these are the disks of the VM (../disks.ts)
  *
- * The base is one that other disks here use already, if the image differs from it in little; else that of the image itself.
+ * The base is one that other disks here use already, if the image differs from it in little; else that of the image itself. That file
+ * is begun while the image is fetched (`foresee`), from the chunks that this host has.
  *
  * Invariant: these files are deleted at the next start. So it is only in memory which parts of them are written.
  */
@@ -65,6 +66,8 @@ type Difference = { readonly base: ImageId; readonly changed: readonly number[] 
 
 type Staged = {
   readonly disks: StagedDisk[]
+  /** Images whose bases are written ahead. They are incomplete, so they do not count as bases in use. */
+  readonly foreseen: Set<ImageId>
   readonly ended: AbortController
   /** One call after the other. */
   readonly inTurn: Ports['inTurn']
@@ -79,6 +82,7 @@ type Ports = {
   readonly bases: () => readonly ImageId[]
   /** Resolves when the base can be read, with the socket that serves it until its file is complete. */
   readonly openBase: (image: ImageId, vm: VmId) => Promise<string | undefined>
+  readonly writeAhead: (manifest: Manifest) => void
   readonly deleteUnusedBase: (image: ImageId) => Promise<void>
   /** No base is deleted meanwhile. */
   readonly inTurn: <T>(change: () => Promise<T>) => Promise<T>
@@ -125,14 +129,46 @@ export class StagedDisks {
   /** @throws GodwitError DISK_FULL before anything is written, when there is no room for it. */
   async stage(vm: VmId, sources: DiskState, bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
     if (this.#vms.get(vm)?.ended.signal.aborted === true) await this.drop(vm)
-    const staged = this.#vms.get(vm) ?? { disks: [], ended: new AbortController(), inTurn: turns() }
-    this.#vms.set(vm, staged)
+    const staged = this.#stagedOf(vm)
     try {
       await staged.inTurn(() => this.#stage(vm, staged, sources, bytesMax))
     } catch (error) {
       await this.drop(vm)
       throw error
     }
+  }
+
+  /** These images are being fetched, and `stage` or `drop` follows. Images without a manifest here are left to a later call. */
+  async foresee(vm: VmId, sources: DiskState): Promise<void> {
+    const staged = this.#stagedOf(vm)
+    await staged.inTurn(async () => {
+      for (const [index, { image }] of sources.entries()) {
+        const isKnown = staged.disks[index] !== undefined || staged.foreseen.has(image)
+        if (isKnown || !this.#ports.stores.manifests.has(image)) continue
+        const manifest = await manifestOf(image, this.#ports.stores)
+        const near = await this.#nearest(manifest, DIFFERENCE_BYTES_MAX)
+        if (near !== undefined || staged.ended.signal.aborted) continue
+        staged.foreseen.add(image)
+        this.#ports.writeAhead(manifest)
+      }
+    })
+  }
+
+  #stagedOf(vm: VmId): Staged {
+    const staged = this.#vms.get(vm) ?? {
+      disks: [],
+      foreseen: new Set(),
+      ended: new AbortController(),
+      inTurn: turns(),
+    }
+    this.#vms.set(vm, staged)
+    return staged
+  }
+
+  /** Deletes what was written ahead, unless a disk uses it. Call it in the turn of the folder. */
+  async #forgetForeseen({ foreseen }: Staged): Promise<void> {
+    for (const image of foreseen) await this.#ports.deleteUnusedBase(image)
+    foreseen.clear()
   }
 
   async drop(vm: VmId): Promise<void> {
@@ -146,6 +182,7 @@ export class StagedDisks {
       await rm(this.folder(vm), { recursive: true, force: true })
       this.#vms.delete(vm)
       for (const { base } of staged.disks) await this.#ports.deleteUnusedBase(base)
+      await this.#forgetForeseen(staged)
     })
   }
 
@@ -179,6 +216,7 @@ export class StagedDisks {
         this.#write(vm, staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal }),
       )
     }
+    if (staged.foreseen.size > 0) await this.#ports.inTurn(() => this.#forgetForeseen(staged))
   }
 
   /** The base in use from which the image differs least. */

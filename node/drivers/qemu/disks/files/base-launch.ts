@@ -1,0 +1,114 @@
+/** Starts the process that writes a base file (storage/files/bases/base-process.ts), and tells it where the image's chunks are. */
+import { spawn } from 'node:child_process'
+import { mkdir } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import { dirname, extname, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { type Failure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import type { Order } from '../../../../../storage/files/bases/base-process.ts'
+import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
+import { placesOf, presentPlacesOf } from '../../../../../storage/files/chunks/frame-places.ts'
+import { exists } from '../../../../../storage/files/system/durable.ts'
+import { compiledCode } from '../../../../../storage/files/workers/compiled-code.ts'
+import type { Manifest } from '../../../../../storage/images/manifest.ts'
+import { idle, poll } from '../../../common/waits.ts'
+
+/** A busy small host may take seconds to start a process. */
+const START_MS = 15_000
+/** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
+const PLACES_MS = 500
+
+const PROGRAM = join(
+  import.meta.dirname,
+  `../../../../../storage/files/bases/base-process${extname(import.meta.filename)}`,
+)
+
+type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
+  /** Whether the process answers at its socket. */
+  readonly isServed: () => Promise<boolean>
+}
+
+export type BaseProcess = {
+  /** Resolves when the process answers at its socket. It is ended after a failure. @throws GodwitError */
+  started(): Promise<void>
+  /** Tells it the places of the whole image, and resolves when a guest can read. It is ended after a failure. @throws GodwitError */
+  serve(): Promise<void>
+  kill(): void
+}
+
+export async function launchBase(
+  manifest: Manifest,
+  chunks: FileChunkStore,
+  { isServed, ...files }: Launch,
+): Promise<BaseProcess> {
+  const { image, bytes, chunkBytes, hashes } = manifest
+  const { folder: segments, keys } = chunks.segmentFiles
+  const order: Order = {
+    ...files,
+    bytes,
+    chunkBytes,
+    content: hashes.runs.content,
+    segments,
+    keys: [...keys.byId.values()].map(({ id, key }) => ({ id, key: Buffer.from(key).toString('hex') })),
+    held: chunks.files.folders(),
+  }
+  await mkdir(dirname(order.socket), { recursive: true, mode: 0o700 })
+  const child = spawn(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
+    detached: true,
+    stdio: ['pipe', 'ignore', 'pipe', order.isAhead === true ? 'pipe' : 'ignore'],
+    cwd: '/',
+    env: { ...process.env, ...compiledCode() },
+  })
+  const [input, , errors, ahead] = child.stdio as unknown as [Socket, null, Socket, Socket | null]
+  for (const each of [child, input, errors, ahead]) each?.unref()
+  let failure: Failure | undefined
+  let message = ''
+  child.on('error', (error) => (failure = failureOf(error)))
+  errors.on('data', (data: Buffer) => (message = `${message}${data.toString()}`.slice(-2_000)))
+  child.on('close', (code) => {
+    if (code === 0) return
+    failure ??= failureIn(message)
+    // The store finds the damage too, and fetches the chunk again when it is needed.
+    if (failure.code === 'CHUNK_CORRUPT') chunks.read(failure.chunk, () => {})
+  })
+  const tell = (records: AsyncIterable<Buffer>, pipe: Socket): Promise<void> =>
+    pipeline(Readable.from(records), pipe).catch((error: unknown) => {
+      // If the process has ended, it says why.
+      if (error instanceof GodwitError) failure ??= error.failure
+    })
+  input.on('error', () => {}).write(`${JSON.stringify(order)}\n`)
+  if (ahead !== null) void tell(presentPlacesOf(manifest, chunks), ahead)
+  const kill = (): void => void child.kill('SIGKILL')
+  const check = (): void => {
+    if (failure === undefined) return
+    kill()
+    throw new GodwitError(failure)
+  }
+  const started = async (): Promise<void> => {
+    const isOver = async (): Promise<boolean> =>
+      failure !== undefined || (await isServed()) || exists(order.path)
+    if (!(await poll(START_MS, isOver)))
+      failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
+    check()
+  }
+  return {
+    started,
+    kill,
+    async serve() {
+      const told = tell(placesOf(manifest, chunks), input)
+      await started()
+      await Promise.race([told, idle(PLACES_MS)])
+      check()
+    },
+  }
+}
+
+/** The last line of a process that has failed. */
+function failureIn(message: string): Failure {
+  try {
+    return JSON.parse(message.trim().split('\n').at(-1) ?? '') as Failure
+  } catch {
+    return { code: 'INTERNAL', why: `a process ended: ${message.slice(0, 300)}` }
+  }
+}
