@@ -8,7 +8,8 @@ import type { ChunkId, ImageId } from '../protocols/ids.ts'
 import type { Done } from '../protocols/outcome.ts'
 import type { BlockLists, ListDraft } from '../storage/images/block-lists.ts'
 import type { BlockWork, DeltaInput, StoredChunk, DeltaDecoder } from '../storage/images/block-work.ts'
-import { chunkIdOf, contentOf, pack } from '../storage/images/chunk-content.ts'
+import { chunkIdOf, pack } from '../storage/images/chunk-content.ts'
+import { storedContent } from '../storage/images/stored-content.ts'
 import { decoding, encodeDelta, refuseDelta } from '../storage/images/delta.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES, fingerprintsOf } from '../storage/images/fingerprint.ts'
 import { type Sketch, sketchOf } from '../storage/images/sketch.ts'
@@ -86,11 +87,11 @@ export class SimBlockWork implements BlockWork {
   }
 
   unpack(chunk: StoredChunk, done: Done<Uint8Array>): void {
-    this.#work(chunk.frame.length, done, () => new Uint8Array(contentOf(chunk)))
+    this.#work(chunk.frame.length, done, () => new Uint8Array(storedContent(chunk)))
   }
 
   fingerprints(chunk: StoredChunk, done: Done<Uint8Array>): void {
-    this.#work(chunk.frame.length, done, () => fingerprintsOf(contentOf(chunk)))
+    this.#work(chunk.frame.length, done, () => fingerprintsOf(storedContent(chunk)))
   }
 
   seal(id: ChunkId, content: Uint8Array, done: Done<Uint8Array | undefined>): void {
@@ -98,13 +99,7 @@ export class SimBlockWork implements BlockWork {
   }
 
   encodeDelta({ literals, level, dictionary }: DeltaInput, done: Done<Uint8Array>): void {
-    this.#work(literals.length, done, () =>
-      encodeDelta(
-        [literals],
-        level,
-        dictionary.map((chunk) => contentOf(chunk)),
-      ),
-    )
+    this.#work(literals.length, done, () => encodeDelta([literals], level, dictionary.map(storedContent)))
   }
 
   decodeDelta(bytes: number, dictionary: readonly StoredChunk[]): DeltaDecoder {
@@ -112,10 +107,7 @@ export class SimBlockWork implements BlockWork {
     let given = 0
     let closed = false
     const read = (last: boolean): Uint8Array => {
-      const options = decoding(
-        bytes,
-        dictionary.map((chunk) => contentOf(chunk)),
-      )
+      const options = decoding(bytes, dictionary.map(storedContent))
       const finishFlush = last ? constants.ZSTD_e_end : constants.ZSTD_e_flush
       let content: Uint8Array
       try {

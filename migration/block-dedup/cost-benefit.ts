@@ -1,6 +1,6 @@
 /**
- * Decides whether fetching by blocks is worth its CPU time, and with which compression level: by the link's rate alone.
- * What the first chunks save says nothing about the others, which lie elsewhere on the disk.
+ * Decides whether fetching by blocks is worth its CPU time, and with which compression level: by the link's rate alone,
+ * except for a move (delta-pace.ts). What the first chunks save says nothing about the others, which lie elsewhere on the disk.
  *
  * Stored frames cost a source only reads. Blocks cost it unpacking and compression; they cost the downloader unpacking
  * bases, examining every block, and compressing the result for its own store. The link is the bottleneck below half the
@@ -14,14 +14,15 @@ export type Method =
   | { readonly kind: 'blocks'; readonly level: number }
 
 const MIB = 1024 ** 2
+export const LEVELS = { usual: 3, hard: 9 }
 
 /**
  * The first row whose rate is above the link's applies. One core compresses 8 MiB/s of output at level 9 (33 MiB/s of
  * content at a ratio of four) and 29 MiB/s at level 3 (decision 13); the rates are half of that.
  */
 const METHODS: readonly (readonly [bytesPerS: number, method: Method])[] = [
-  [4 * MIB, { kind: 'blocks', level: 9 }],
-  [14 * MIB, { kind: 'blocks', level: 3 }],
+  [4 * MIB, { kind: 'blocks', level: LEVELS.hard }],
+  [14 * MIB, { kind: 'blocks', level: LEVELS.usual }],
   [Infinity, { kind: 'frames' }],
 ]
 
@@ -48,6 +49,10 @@ export class LinkRate {
       this.#ms += nowMs - this.#lastMs
     }
     this.#lastMs = isFirst ? nowMs - stalledMs : nowMs
+  }
+
+  get lastPartMs(): number {
+    return this.#lastMs
   }
 
   /** Bytes per second; 0 while fewer than `minBytes` were measured. */

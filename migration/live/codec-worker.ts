@@ -6,11 +6,12 @@ import { promisify } from 'node:util'
 import { zstdCompress } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
 import { callAndWait, serve, threadData } from '../../storage/files/workers/thread.ts'
+import { unpackChunk } from '../../storage/images/stored-content.ts'
 import { joinFrame, LEVEL, packing } from '../ram/frame.ts'
 import { baseReader } from './base-blocks.ts'
 import { type CodecOrder, GuestDecoder, GuestEncoder, UNPACKED } from './guest-codec.ts'
 import { handOver } from './hand-over.ts'
-import { type ReadChunks, unpackChunk } from './image-blocks.ts'
+import type { ReadChunks } from './image-blocks.ts'
 
 export type CodecKind = 'encoder' | 'decoder'
 

@@ -177,7 +177,7 @@ function xor(a: Uint8Array, b: Uint8Array): Uint8Array {
 
 function zerosIn(bytes: Uint8Array): number {
   let count = 0
-  for (const byte of bytes) if (byte === 0) count++
+  for (let at = 0; at < bytes.length; at++) if (bytes[at] === 0) count++
   return count
 }
 

@@ -5,9 +5,8 @@
  * Their hashes are not checked: the source compares each block with what it sends, and the destination checks the sum of
  * everything that it puts together.
  */
-import { zstdDecompressSync } from 'node:zlib'
 import type { BlockReference } from '../ram/encoder.ts'
-import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
+import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import type { DiskSize } from '../../storage/images/merkle.ts'
 import type { DiskRange } from './disk-difference.ts'
@@ -127,14 +126,5 @@ export class ImageBlocks {
       this.#cacheBytes -= bytes?.length ?? 0
     }
     return chunk
-  }
-}
-
-/** The content of a stored chunk; undefined when it is damaged. */
-export function unpackChunk(frame: Uint8Array): Uint8Array | undefined {
-  try {
-    return zstdDecompressSync(frame, { maxOutputLength: CHUNK_BYTES_MAX, chunkSize: CHUNK_BYTES + 64 })
-  } catch {
-    return undefined
   }
 }

@@ -14,7 +14,7 @@ import { CLOSED } from '../../protocols/migration-stream/receiver.ts'
 import { StreamSender } from '../../protocols/migration-stream/sender.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { DiskPart, DiskRange } from './disk-difference.ts'
-import { effortFor } from './effort.ts'
+import { CodecPace, effortFor } from './effort.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
 import type { KnownMemory, StreamEnds } from './known-memory.ts'
 import type { OutgoingStream, StreamOrder } from './migration-stream.ts'
@@ -53,6 +53,7 @@ export class Outgoing implements OutgoingStream {
   #jobBytes = 0
   /** What remains of a piece on the wire, smoothed. */
   #wireShare = 1
+  readonly #pace = new CodecPace()
   #isRunning = false
   #isPauseNear = false
   #isPaused = false
@@ -268,10 +269,13 @@ export class Outgoing implements OutgoingStream {
       isLimiting: this.#isLimited,
       bytesPerMs: this.#sender.bytesPerMs,
       isPauseNear: this.#isPauseNear || this.#isPaused,
+      hardMsPerByte: this.#pace.hardMsPerByte,
     })
+    const beganMs = this.#clock.nowMs()
     const frames = await encoder.memory(piece, job.kind === 'end', level, looksUp)
-    await before
     const wireBytes = frames.reduce((sum, frame) => sum + frame.length, 0)
+    this.#pace.add(level, this.#clock.nowMs() - beganMs, wireBytes)
+    await before
     for (const data of frames) {
       this.#sender.send({ kind: 'memory', data })
       free(data)

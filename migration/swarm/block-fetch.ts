@@ -38,6 +38,7 @@ import { type BasePorts, Bases, afterListing } from '../block-dedup/bases.ts'
 import { type Batch, batchesOf, type Planned } from '../block-dedup/batch.ts'
 import { Delivery } from '../block-dedup/delivery.ts'
 import { literalBytes } from '../block-dedup/delta.ts'
+import { type AskedBatch, DeltaPace } from '../block-dedup/delta-pace.ts'
 import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts'
 
 type Callbacks = {
@@ -66,13 +67,15 @@ type BlockSource = {
   planning: readonly number[]
   readonly batches: Batch[]
   /** Requested batches that are not read to the end, in the order of the requests. */
-  readonly deliveries: { readonly number: number; readonly delivery: Delivery }[]
+  readonly deliveries: { readonly number: number; readonly delivery: Delivery; readonly asked: AskedBatch }[]
   /** The dictionary of the next batch is being read. */
   isReadingDictionary: boolean
   /** Chunks that are planned or in flight, with the bytes received for each. */
   readonly planned: Map<number, number>
   batchCount: number
   readonly rate: LinkRate
+  /** Only a move has one. */
+  readonly pace: DeltaPace | undefined
   assembledCount: number
   failedCount: number
   readonly hasHeartbeat: boolean
@@ -80,6 +83,14 @@ type BlockSource = {
   /** When it last sent a part of an answer, or owed none; and when it last sent anything. */
   advancedMs: number
   heardMs: number
+}
+
+type Terms = {
+  /** How long each end may take to make missing block lists. */
+  readonly patienceMs: number
+  /** An earlier image of the disk, which is then the only base; neither end needs a list. */
+  readonly earlier: Manifest | undefined
+  readonly isMove: boolean
 }
 
 export class BlockFetch {
@@ -98,19 +109,16 @@ export class BlockFetch {
   }[] = []
   #sketchFrom: BlockSource | undefined
   readonly #patienceMs: number
+  readonly #isMove: boolean
   /** The last tick, and for how long this process stood still before it. */
   #tick: { readonly atMs: number; readonly lateMs: number }
   /** Bytes of blocks that this peer held already. */
   matchedBytes = 0
   #closed = false
 
-  /**
-   * `patienceMs`: how long each end may take to make missing block lists. `earlier`: an earlier image of the disk, which is then
-   * the only base; neither end needs a list.
-   */
   constructor(
     manifest: Manifest,
-    { patienceMs, earlier }: { readonly patienceMs: number; readonly earlier: Manifest | undefined },
+    { patienceMs, earlier, isMove }: Terms,
     ports: BasePorts & { readonly clock: Clock },
     callbacks: Callbacks,
   ) {
@@ -119,6 +127,7 @@ export class BlockFetch {
     this.#callbacks = callbacks
     this.#bases = new Bases(ports, manifest)
     this.#patienceMs = patienceMs
+    this.#isMove = isMove
     this.#tick = { atMs: ports.clock.nowMs(), lateMs: 0 }
     if (earlier !== undefined) {
       this.#bases.useEarlier(earlier)
@@ -137,6 +146,7 @@ export class BlockFetch {
   /** Adds a source that can send blocks. @param isNear In the same site, where a dictionary would cost more time than it saves. */
   join(peer: PeerId, hasHeartbeat: boolean, isNear = false): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
+    const rate = new LinkRate()
     const source: BlockSource = {
       peer,
       assembly: new ChunkAssembly({
@@ -155,7 +165,8 @@ export class BlockFetch {
       isReadingDictionary: false,
       planned: new Map(),
       batchCount: 0,
-      rate: new LinkRate(),
+      rate,
+      pace: this.#isMove ? new DeltaPace(rate) : undefined,
       assembledCount: 0,
       failedCount: 0,
       hasHeartbeat,
@@ -340,8 +351,10 @@ export class BlockFetch {
         failed: (code) =>
           code === 'FRAME_INVALID' ? this.#ban(source, 'an invalid delta') : this.#stop(source),
       })
-      deliveries.push({ number, delivery })
-      this.#callbacks.send(source.peer, blocksOf(batch, dictionary, { number, level: method.level }))
+      const level = source.pace?.level ?? method.level
+      const asked = { atMs: this.#nowMs(), level, literalBytes: batch.literalBytes }
+      deliveries.push({ number, delivery, asked })
+      this.#callbacks.send(source.peer, blocksOf(batch, dictionary, { number, level }))
     }
     if (source.isNear) request([])
     else this.#bases.dictionary(batch, this.#manifest.chunkBytes, request)
@@ -353,6 +366,7 @@ export class BlockFetch {
     const { batch } = current.delivery
     const sinceTickMs = this.#nowMs() - this.#tick.atMs
     const stalledMs = sinceTickMs > PICK_MS ? sinceTickMs - PICK_MS : this.#tick.lateMs
+    if (message.at === 0) source.pace?.answered(current.asked, message.total, this.#nowMs())
     source.rate.addPart(message.at === 0, message.data.length, this.#nowMs(), stalledMs)
     if (message.at === 0) {
       for (const { index, chunkBytes, plan } of batch.chunks) {

@@ -441,6 +441,7 @@ export class Download {
       {
         patienceMs: listingTimeoutMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
         earlier: this.#earlier(),
+        isMove: this.#requests.purpose === 'moves',
       },
       { ...this.#ports, ...blocks },
       {

@@ -2,8 +2,9 @@
  * Port: CPU work on blocks, away from the main thread where that is possible. Implemented by
  * storage/files/workers/block-work.ts.
  *
- * Chunks are given as stored frames; one whose content does not match its id fails with CHUNK_CORRUPT. The caller must
- * not use buffers of contents and literals after the call.
+ * Chunks are given as the store has read them. It verified each against its id when it was written, and notices a change on
+ * disk. So only `seal` hashes a chunk, which is also the only way from here into a store. A frame that cannot be unpacked
+ * fails with CHUNK_CORRUPT. The caller must not use buffers of contents and literals after the call.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'

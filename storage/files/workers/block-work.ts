@@ -4,6 +4,7 @@
  */
 import { createZstdDecompress, type ZstdDecompress } from 'node:zlib'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
+import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { answer } from '../../images/answer-promise.ts'
 import type { BlockWork, StoredChunk, DeltaDecoder } from '../../images/block-work.ts'
@@ -11,16 +12,19 @@ import { decoding, refuseDelta } from '../../images/delta.ts'
 import { inWorker } from './pack-pool.ts'
 
 export const blockWork: BlockWork = {
+  // It is the unpacked content that fills the heap, however small a chunk's frame is.
   unpack(chunk, done) {
-    noteBulk(chunk.frame.length)
+    noteBulk(CHUNK_BYTES)
     answer(done, async () => (await inWorker('unpack', [chunk]))[0] ?? new Uint8Array())
   },
   fingerprints(chunk, done) {
-    noteBulk(chunk.frame.length)
+    noteBulk(CHUNK_BYTES)
     answer(done, () => inWorker('fingerprints', chunk))
   },
-  seal: (id, content, done) =>
-    answer(done, async () => (await inWorker('seal', { id, content }, [content.buffer as ArrayBuffer]))[0]),
+  seal(id, content, done) {
+    noteBulk(content.length)
+    answer(done, async () => (await inWorker('seal', { id, content }, [content.buffer as ArrayBuffer]))[0])
+  },
   encodeDelta: (pressed, done) =>
     answer(done, () => inWorker('press', pressed, [pressed.literals.buffer as ArrayBuffer])),
   decodeDelta: (bytes, dictionary) => new StreamDecoder(bytes, dictionary),

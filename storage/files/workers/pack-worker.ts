@@ -8,7 +8,7 @@ import { readSync } from 'node:fs'
 import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
-import { chunkIdOf, contentOf, pack } from '../../images/chunk-content.ts'
+import { chunkIdOf, pack } from '../../images/chunk-content.ts'
 import { encodeDelta } from '../../images/delta.ts'
 import { fingerprintsOf } from '../../images/fingerprint.ts'
 import { free } from '../../../protocols/buffers.ts'
@@ -24,6 +24,7 @@ import {
   patchTo,
   rebuilt,
 } from '../../images/patch.ts'
+import { storedContent } from '../../images/stored-content.ts'
 import { isZeros, zeroPieces } from '../../zeros.ts'
 import { serve } from './thread.ts'
 
@@ -81,7 +82,7 @@ type Tasks = {
     readonly level: number
     readonly dictionary?: Uint8Array
   }) => Uint8Array
-  /** Tasks for images/block-work.ts; they throw CHUNK_CORRUPT for a frame that does not match its id. */
+  /** Tasks for images/block-work.ts; they throw CHUNK_CORRUPT for a frame that cannot be unpacked. */
   readonly unpack: (chunks: readonly StoredChunk[]) => readonly Uint8Array[]
   readonly fingerprints: (chunk: StoredChunk) => Uint8Array
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
@@ -154,11 +155,11 @@ const TASKS: Tasks = {
       zstdCompressSync(content, dictionary === undefined ? options : { ...options, dictionary }),
     )
   },
-  unpack: (chunks) => chunks.map((chunk) => new Uint8Array(contentOf(chunk))),
-  fingerprints: (chunk) => new Uint8Array(fingerprintsOf(contentOf(chunk))),
+  unpack: (chunks) => chunks.map((chunk) => new Uint8Array(storedContent(chunk))),
+  fingerprints: (chunk) => new Uint8Array(fingerprintsOf(storedContent(chunk))),
   seal: ({ id, content }) => (chunkIdOf(content) === id ? [new Uint8Array(pack(content))] : []),
   press: ({ literals, level, dictionary }) =>
-    new Uint8Array(encodeDelta([literals], level, dictionary.map(contentOf))),
+    new Uint8Array(encodeDelta([literals], level, dictionary.map(storedContent))),
   patch(chains) {
     const patches = chains.map((chain) =>
       patchBetween({ chain: chain.slice(0, -1) }, chain.at(-1) as Uint8Array),
