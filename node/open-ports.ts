@@ -16,6 +16,7 @@ import { Shaper } from '../protocols/libp2p/shaper.ts'
 import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
 import { openBackups } from '../storage/backup/peer-backups.ts'
 import { openBlockLists } from '../storage/files/manifests/block-list-store.ts'
+import { watchSlowness } from './base/slowness.ts'
 import { blockWork } from '../storage/files/workers/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
 import { openGateway } from '../migration/gateway/gateway.ts'
@@ -275,6 +276,7 @@ async function openAll(
     diagnose: (profileMs, done) =>
       answer(done, async () => (await import('./observation/diagnosis.ts')).diagnose(config, profileMs)),
     vitals: vitalsOf(),
+    watchSlowness,
     ...(traces && { spans: traces.spans }),
     ...(alertTargets.length > 0 && { alertTargets }),
     ...(config.placement.command.length > 0 && {

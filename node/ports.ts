@@ -78,6 +78,8 @@ export type Ports = {
   readonly host: HostFacts
   readonly power: PowerSwitch
   readonly vitals: () => Vitals
+  /** As in node/base/slowness.ts. */
+  readonly watchSlowness: () => () => number
   /** What a bug report needs of this host and this process, as texts by the names of their files. It has no secrets. */
   readonly diagnose?: (profileMs: number, done: Done<Record<string, string>>) => void
   /** Where alerts are sent. Absent: the configuration names no webhook and no program. */

@@ -707,9 +707,9 @@ export const CHALLENGE_MS = 120_000
 export const SIGNATURES_KEPT_MAX = 2_048
 /** For a signed move or recovery to get going, and for its checks. A move may wait a day for its window. */
 export const INVITATION_MS = 48 * 3_600_000
-/** A test of a link's speed ends after so many bytes, */
+/** The largest part of a test of a link's speed. */
 export const SPEED_TEST_BYTES = 16 * 1024 ** 2
-/** or after this time: 6 MB at 20 Mbit/s. TCP needs half of it to fill a link with a round trip of 100 ms. */
+/** A part of that test ends after this time. TCP needs half of it to fill a link with a round trip of 100 ms. */
 export const SPEED_TEST_MS = 2_500
 /** Between signs of life of a destination. */
 export const MIGRATION_STREAM_BEAT_MS = 1_000

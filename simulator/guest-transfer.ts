@@ -76,7 +76,6 @@ export function simGuestTransfer(
           ok({
             used: MEMORY.memoryBytes / memoryBytes,
             onWire: MEMORY.wireBytes / memoryBytes,
-            speed: { slowness: 1, crowding: 1 },
           }),
         ),
       ),

@@ -487,6 +487,8 @@ export class SimHost {
       power: this.power.port(life),
       upgrades: this.upgrades?.portOf(life),
       routers: this.routers.port(clock, this.terms.id, this.tunnels),
+      // Simulated work is quick, and a simulated guest ends in a moment.
+      watchSlowness: () => () => 0.1,
       vitals: () => ({
         residentBytes: 0,
         cpuSeconds: 0,

@@ -8,6 +8,9 @@
  *
  * Bounds: COST_WINDOWS_MAX batches of fingerprints, and `withinMs`, half of it for fingerprints. Beyond that, the
  * chunks that were asked about are spread evenly over the image and represent the others.
+ *
+ * The estimate for a move must be quick, whatever the size of the disk. It asks about SAMPLE.chunks only, at the usual level of zstd, and
+ * leaves the link to its caller.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -27,7 +30,7 @@ import { type BasePorts, Bases } from '../block-dedup/bases.ts'
 import type { Planned } from '../block-dedup/batch.ts'
 import { literalBytes } from '../block-dedup/delta.ts'
 import { type Crossing, Forecast, spread } from '../block-dedup/forecast.ts'
-import { LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts'
+import { LEVELS, LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts'
 import { CostChannel } from './cost-channel.ts'
 
 export type BlockCost = Omit<Crossing, 'deltaBytes'> & {
@@ -52,23 +55,40 @@ const WHOLE: BlockCost = {
 }
 /** The part of the missing blocks that is sent as a sample, to measure the link. */
 const SAMPLE_SHARE = 1 / 128
+/** 64 MiB of usual chunks take both ends about a second. They are taken in short runs, because neighbours compress better together. */
+const SAMPLE = { chunks: 256, run: 4 }
+
+type Asked = {
+  readonly peer: PeerId
+  readonly indexes: readonly number[]
+  readonly withinMs: number
+  readonly isForMove?: boolean | undefined
+}
 
 export function costByBlocks(
   ports: BlockCostPorts,
   manifest: Manifest,
-  asked: { readonly peer: PeerId; readonly indexes: readonly number[]; readonly withinMs: number },
+  asked: Asked,
   done: (cost: BlockCost) => void,
 ): void {
-  const { peer, indexes, withinMs } = asked
+  const { peer, indexes, withinMs, isForMove = false } = asked
   if (!Bases.haveLists(ports, manifest.image)) return done(WHOLE)
   CostChannel.open(ports, peer, withinMs, (channel) => {
     if (channel === undefined) return done({ ...WHOLE, atMost: indexes.length })
     const untilMs = ports.clock.nowMs() + withinMs / 2
-    new BlockCostEstimate(ports, manifest, channel).run(indexes, untilMs, (cost) => {
+    new BlockCostEstimate(ports, manifest, channel, isForMove).run(indexes, untilMs, (cost) => {
       channel.close()
       done({ ...cost, askedBytes: channel.wireBytes() })
     })
   })
+}
+
+/** At most SAMPLE.chunks of these chunks, spread evenly over all of them. */
+function sampleOf(indexes: readonly number[]): readonly number[] {
+  if (indexes.length <= SAMPLE.chunks) return indexes
+  const runs = SAMPLE.chunks / SAMPLE.run
+  const firsts = Array.from({ length: runs }, (_, nth) => Math.floor((nth * indexes.length) / runs))
+  return firsts.flatMap((first) => indexes.slice(first, first + SAMPLE.run))
 }
 
 class BlockCostEstimate {
@@ -76,8 +96,10 @@ class BlockCostEstimate {
   readonly #manifest: Manifest
   readonly #channel: CostChannel
   readonly #bases: Bases
+  readonly #isForMove: boolean
 
-  constructor(ports: BlockCostPorts, manifest: Manifest, channel: CostChannel) {
+  constructor(ports: BlockCostPorts, manifest: Manifest, channel: CostChannel, isForMove: boolean) {
+    this.#isForMove = isForMove
     this.#ports = ports
     this.#manifest = manifest
     this.#channel = channel
@@ -87,7 +109,9 @@ class BlockCostEstimate {
   /** `untilMs`: the deadline for fingerprints; the rest may take until the channel closes. */
   run(indexes: readonly number[], untilMs: number, done: (cost: BlockCost) => void): void {
     const unknown = { ...WHOLE, atMost: indexes.length }
-    const windows = spread(this.#windowsOf(indexes)).slice(0, COST_WINDOWS_MAX)
+    const windows = this.#isForMove
+      ? [windowFrom(this.#manifest, sampleOf(indexes))]
+      : spread(this.#windowsOf(indexes)).slice(0, COST_WINDOWS_MAX)
     this.#findBases(windows[0] ?? [], (found) => {
       if (found !== true) return done(found === false ? WHOLE : unknown)
       this.#plan(windows, untilMs, (planned) => {
@@ -177,7 +201,7 @@ class BlockCostEstimate {
 
   /** Measures the speed of the link; 0 when so little is missing that a download would not measure it. */
   #measureLink(lacking: number, done: (bytesPerS: number) => void): void {
-    if (lacking < RATE_BYTES_MIN) return done(0)
+    if (this.#isForMove || lacking < RATE_BYTES_MIN) return done(0)
     const bytes = Math.min(COST_SAMPLE_BYTES_MAX, Math.round(lacking * SAMPLE_SHARE))
     const linkRate = new LinkRate()
     let isFirst = true
@@ -198,7 +222,8 @@ class BlockCostEstimate {
   #askSizes(forecast: Forecast, done: () => void): void {
     const next = forecast.next()
     if (next === undefined) return done()
-    const { batch, level } = next
+    const { batch } = next
+    const level = this.#isForMove ? LEVELS.usual : next.level
     this.#bases.dictionary(batch, this.#manifest.chunkBytes, (dictionary) =>
       this.#channel.ask(blocksOf(batch, dictionary, { number: 0, level }), (answer) => {
         if (answer?.kind !== 'size') return done()

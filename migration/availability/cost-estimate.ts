@@ -50,6 +50,8 @@ export type CostEstimatePorts = {
   readonly blocks?: Blocks
   readonly dice: () => number
   readonly clock: Clock
+  /** Blocks are estimated from a sample, and as if the link were slow (block-costs.ts). */
+  readonly isForMove?: boolean
 }
 
 /** A terabyte is 64 sections, which a remote peer answers one after the other. */
@@ -58,6 +60,8 @@ const SURVEY_MS = 20_000
 const MEASURED_MAX = 64
 /** Of these at once: a source answers AVAILABILITY_IN_PROGRESS_MAX for all peers together. */
 const AT_ONCE = 4
+/** How long the forecast of a move waits for this peer's block lists. Older images with a list are nearly as good. */
+const MOVE_LISTING_MS = 1_000
 
 export function estimateCost(
   ports: CostEstimatePorts,
@@ -142,7 +146,7 @@ function costOf(
   parts: readonly Part[],
   done: (costs: Costs) => void,
 ): void {
-  const { blocks } = ports
+  const { blocks, isForMove } = ports
   const byBlocks = new Map<Part, BlockCost>()
   const far = blocks === undefined ? [] : parts.filter(({ of, holder }) => !of.isSameSite && holder.knows)
   const end = (): void => done(costsOf(manifest, parts, byBlocks))
@@ -150,13 +154,13 @@ function costOf(
   const chunks = far.reduce((sum, { indexes }) => sum + indexes.length, 0)
   const ask = (part: Part, next: () => void): void => {
     const { holder, indexes } = part
-    const asked = { peer: holder.peer, indexes, withinMs: (COST_MS * indexes.length) / chunks }
+    const asked = { peer: holder.peer, indexes, withinMs: (COST_MS * indexes.length) / chunks, isForMove }
     costByBlocks({ ...ports, ...blocks }, manifest, asked, (cost) => {
       byBlocks.set(part, cost)
       next()
     })
   }
-  afterListing(blocks, ports.clock, () => oneByOne(far, ask, end))
+  afterListing(blocks, ports.clock, () => oneByOne(far, ask, end), isForMove ? MOVE_LISTING_MS : undefined)
 }
 
 function costsOf(manifest: Manifest, parts: readonly Part[], byBlocks: ReadonlyMap<Part, BlockCost>): Costs {

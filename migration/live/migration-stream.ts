@@ -50,6 +50,8 @@ export type StreamOrder = {
   readonly images: readonly ImageId[]
   /** The memory crosses in QEMU's own stream, and this one has only blocks. */
   readonly isDirect?: boolean
+  /** At the source: has missing block lists made at once, and calls `done` when they are there or that takes too long. */
+  readonly whenListed?: ((done: () => void) => void) | undefined
 }
 /** `bytesPerSecond`: the most that arrives. */
 type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined }
@@ -57,6 +59,8 @@ type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined
 export type MigrationStreams = {
   /** What these pages of the guest would take in a migration stream, by the images and by what both ends remember of an earlier one. */
   estimateMemory(order: Omit<StreamOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
+  /** A migration stream of these images is about to be opened, when the destination has started its machine. */
+  prepare(order: Omit<StreamOrder, 'm'>): void
   open(order: StreamOrder): OutgoingStream
   /** Accepts one migration stream of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
   expect(order: ArrivalOrder, incoming: IncomingStream): { close(why?: Failure): void }

@@ -10,9 +10,6 @@ import type { ImageId, VmId } from '../../protocols/ids.ts'
 import { MIGRATION_STREAM_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
 import { StreamReceiver } from '../../protocols/migration-stream/receiver.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import { LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
-import { toPromise } from '../../storage/images/answer-promise.ts'
-import { blockCount } from '../../storage/images/fingerprint.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import type { Blocks } from '../block-dedup/bases.ts'
 import type { PackedVersions } from '../ram/versions.ts'
@@ -21,8 +18,10 @@ import { decoderThread, encoderThread } from './codec-thread.ts'
 import type { CodecOrder, GuestDecoder, GuestEncoder, Remote } from './guest-codec.ts'
 import { chunkReader, type ImagePorts, openImages, type ReadImageChunks } from './image-chunks.ts'
 import { receiveStream } from './incoming.ts'
+import { addLists } from './encoder-lists.ts'
 import { KnownMemories, type KnownMemory, type StreamEnds } from './known-memory.ts'
 import { Outgoing } from './outgoing.ts'
+import { PreparedEncoders } from './prepared-encoders.ts'
 import type { StreamOrder, MigrationStreams } from './migration-stream.ts'
 
 export type StreamPorts = ImagePorts & {
@@ -42,7 +41,7 @@ export type Codecs = {
 
 const THREADS: Codecs = { encoder: encoderThread, decoder: decoderThread }
 
-type Disks = Pick<StreamOrder, 'vm' | 'images' | 'isDirect'>
+type Disks = Pick<StreamOrder, 'vm' | 'images' | 'isDirect' | 'whenListed'>
 type Versions = [versionBytes: number, known: PackedVersions | undefined]
 
 export function openMigrationStreams(
@@ -52,14 +51,13 @@ export function openMigrationStreams(
   const receiver = new StreamReceiver(ports)
 
   const openEncoder = async (
-    { vm, images, isDirect }: Disks,
+    { vm, images, isDirect, whenListed }: Disks,
     ...versions: Versions
   ): Promise<Remote<GuestEncoder>> => {
     const blocks = isDirect === true ? undefined : ports.blocks
     const found = await opened(images)
     const encoder = codecs.encoder(await orderOf(vm, found, versions), chunkReader(ports, found))
-    for (const [at, manifest] of found.entries())
-      if (blocks !== undefined && manifest !== undefined) await addList(encoder, at, manifest, blocks)
+    if (blocks !== undefined) await addLists(encoder, found, { ...ports, lists: blocks.lists, whenListed })
     return encoder
   }
   const openDecoder = async ({ vm, images }: Disks, ...versions: Versions): Promise<Remote<GuestDecoder>> => {
@@ -86,15 +84,27 @@ export function openMigrationStreams(
     ended: (migrationStream) => running.delete(migrationStream),
     finished: (codec) => memories.keep(order, codec),
   })
+  const prepared = new PreparedEncoders(ports.clock)
+  /** What that peer will know of the memory as well, unless it was restarted. */
+  const knownAt = ({ vm, peer }: Pick<StreamOrder, 'vm' | 'peer'>): PackedVersions | undefined => {
+    const known = memories.find(vm)
+    return known?.peer === peer ? known.versions : undefined
+  }
   return {
-    async estimateMemory({ vm, peer, images }, pages) {
-      const known = memories.find(vm)
-      const versions = known?.peer === peer ? known.versions : undefined
-      const encoder = await openEncoder({ vm, images }, MIGRATION_STREAM_VERSIONS_BYTES_MAX, versions)
+    async estimateMemory(order, pages) {
+      // QEMU's own stream compresses as well, but refers to nothing.
+      const known = order.isDirect === true ? undefined : knownAt(order)
+      const encoder = await openEncoder(order, MIGRATION_STREAM_VERSIONS_BYTES_MAX, known)
       return encoder.estimateMemory(pages).finally(() => encoder.close())
     },
+    prepare(order) {
+      const known = knownAt(order)
+      const encoder = openEncoder(order, MIGRATION_STREAM_VERSIONS_BYTES_MAX, known)
+      prepared.keep(order.vm, { images: order.images, known }, encoder)
+    },
     open(order) {
-      const open = openEncoder.bind(undefined, order)
+      const open = (versionBytes: number, known: PackedVersions | undefined) =>
+        prepared.take(order.vm, { images: order.images, known }) ?? openEncoder(order, versionBytes, known)
       const migrationStream = new Outgoing(ports, order, memories.find(order.vm), { open, ...endsOf(order) })
       running.add(migrationStream)
       return migrationStream
@@ -109,27 +119,10 @@ export function openMigrationStreams(
     stop() {
       for (const migrationStream of running) migrationStream.close()
       memories.stop()
+      prepared.stop()
     },
   }
 }
 
 const sizeOf = (manifest: Manifest | undefined): CodecOrder['images'][number] =>
   manifest && { bytes: manifest.bytes, chunkBytes: manifest.chunkBytes }
-
-/** An image without a list, or with a damaged one, only costs references. */
-async function addList(
-  encoder: Remote<GuestEncoder>,
-  at: number,
-  manifest: Manifest,
-  { lists }: Blocks,
-): Promise<void> {
-  const end = blockCount(manifest.bytes) / LIST_PART_BLOCKS
-  for (let part = nextListPart(manifest, 0); part < end; part = nextListPart(manifest, part + 1)) {
-    const first = part * LIST_PART_BLOCKS
-    const list = await toPromise<Uint8Array>((done) =>
-      lists.read(manifest.image, first, LIST_PART_BLOCKS, done),
-    ).catch(() => undefined)
-    if (list === undefined) return
-    await encoder.list(at, first, list)
-  }
-}

@@ -1,6 +1,7 @@
 /**
  * Rounds of a move: the destination fetches the disks of the running guest, then what it has written meanwhile, and so on,
- * until little is left for its pause.
+ * until little is left for its pause. The migration stream of a live move carries changed blocks too, at a fraction of the cost of a
+ * round. So such a move needs another round only after a long one.
  */
 import { type DiskState, without } from '../../protocols/disk-state.ts'
 import type { Source, SourceEffect } from './source.ts'
@@ -11,8 +12,11 @@ const SMALL_ROUND_BYTES = 1024 ** 2
 const QUIET_S = 60
 /** A round that sends more than this share of the one before shows that the guest writes about as fast as the link carries. */
 const SHRINKING = 0.75
-/** Inside a site, what a guest writes in this time crosses beside its memory sooner than in another round. */
-const QUICK_ROUND_MS = 3_000
+/**
+ * What a guest writes during a round of this length is left to the migration stream. After a longer round another one is worth its time: the
+ * guest's page cache has what it wrote, and a page is sent as a reference only if a round has brought its block.
+ */
+const SHORT_ROUND_MS = 60_000
 /** Each sends at most SHRINKING of the one before, so the twelfth has 4 % of the first. */
 const ROUNDS_MAX = 12
 
@@ -24,11 +28,9 @@ const ROUNDS_MAX = 12
 export function endRound(source: Source, round: number | undefined): boolean {
   const bytes = source.cost.wireBytes - source.receivedBytes
   const isShrinking = bytes <= SHRINKING * source.lastRoundBytes
-  const isQuick =
-    source.scope === 'site' &&
-    source.whyCold === '' &&
-    source.nowMs - (source.roundBeganMs ?? -Infinity) < QUICK_ROUND_MS
-  const isLast = source.round > 0 && (bytes <= SMALL_ROUND_BYTES || !isShrinking || isQuick)
+  const roundMs = source.nowMs - (source.roundBeganMs ?? -Infinity)
+  const isLeftToStream = source.whyCold === '' && roundMs < SHORT_ROUND_MS
+  const isLast = source.round > 0 && (bytes <= SMALL_ROUND_BYTES || !isShrinking || isLeftToStream)
   // The first images are those of the base, which says nothing about what the guest writes.
   if (source.round > 0) source.lastRoundBytes = bytes
   source.receivedBytes = source.cost.wireBytes
@@ -37,9 +39,11 @@ export function endRound(source: Source, round: number | undefined): boolean {
 }
 
 /** Before the move, for a guest that writes about as much as an idle server. @param bytes What it has written so far, on the wire. */
-export function expectedRounds(bytes: number, bytesPerSecond: number): number {
+export function expectedRounds(bytes: number, bytesPerSecond: number, isLive: boolean): number {
   if (bytes <= SMALL_ROUND_BYTES) return 1
-  return bytes / bytesPerSecond <= QUIET_S ? 2 : 3
+  const seconds = bytes / bytesPerSecond
+  if (isLive) return seconds * 1_000 < SHORT_ROUND_MS ? 1 : 2
+  return seconds <= QUIET_S ? 2 : 3
 }
 
 /** The images of a round are needed until there are newer ones: only what has changed since is read. */

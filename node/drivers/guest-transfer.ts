@@ -11,6 +11,7 @@
  * A held machine has the guest's memory, but its CPUs do not run. Both hosts hold one at the end, and only the log that decides the
  * move tells which of them lets its guest run on (node/reconcile/plan.ts). Every implementation passes test/contracts/guest-transfer.ts.
  */
+import type { StreamOrder } from '../../migration/live/migration-stream.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
@@ -34,6 +35,7 @@ type ReceiveOrder = Order & {
 /** `isWarm`: the guest is paused once its memory has crossed once, however long the rest takes. */
 export type PauseTerms = Pick<MoveOptions, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
 export type SendOrder = Order &
+  Pick<StreamOrder, 'whenListed'> &
   PauseTerms & {
     readonly to: PeerId
     /** As `receive` has answered. */
@@ -53,15 +55,8 @@ export type Sent = {
   readonly pausedMs: number
   readonly isInFlight: boolean
 }
-type EstimateOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
-/** Factors on the time that work takes on the reference machine (node/features/moves/host/move-times.ts). */
-export type HostSpeed = {
-  /** Of one CPU. */
-  readonly slowness: number
-  /** On top of that, while guests keep CPUs busy that a move would use. At least 1. */
-  readonly crowding: number
-}
-export type MemoryEstimate = MemoryShares & { readonly speed: HostSpeed }
+type EstimateOrder = Omit<Order, 'm'> &
+  Pick<StreamOrder, 'isDirect' | 'whenListed'> & { readonly to: PeerId; readonly memoryBytes: number }
 
 export type GuestTransfer<Handle = unknown> = {
   /**
@@ -72,7 +67,9 @@ export type GuestTransfer<Handle = unknown> = {
   /** What a guest that starts here can have. Undefined when this host runs none, or does not know yet. */
   platform(arch?: Arch): Platform | undefined
   /** What it takes to send the memory of a running guest once, by a sample of its pages. */
-  estimateMemory(vm: VmId, order: EstimateOrder, done: Done<MemoryEstimate>): void
+  estimateMemory(vm: VmId, order: EstimateOrder, done: Done<MemoryShares>): void
+  /** `send` will follow with these images once the destination has started its machine. What needs no destination may begin. */
+  readonly prepareSend?: (vm: VmId, order: Pick<SendOrder, 'images' | 'to' | 'whenListed'>) => void
   /**
    * Starts a machine that waits for the guest's memory. An earlier one of the same VM that was never woken is ended.
    * `done` when it waits, with its address if it listens for the source itself; the event `changed` reports it as held once everything is here.

@@ -11,6 +11,13 @@ type Arrival = { readonly atMs: number; readonly bytes: number }
 
 const FILLER = new Uint8Array(FILLER_BYTES)
 
+/** A second of a link of 1 Mbit/s. */
+const FIRST_BYTES = 8 * FILLER_BYTES
+/** Each further part asks for what the link has carried in `aimed`. One that has lasted `enough` is the last. */
+const PART_MS = { aimed: 1_200, enough: 700 }
+/** A part is this many times as large as the one before. So there are at most six, and a burst does not mislead the test far. */
+const GROWTH = { least: 3, most: 32 }
+
 export function serveSpeedTests(transport: Transport): void {
   transport.serve(PROTOCOL, { channel: (_, channel) => fill(transport, channel) })
 }
@@ -35,27 +42,48 @@ function fill(transport: Transport, channel: Channel): void {
   })
 }
 
-/** `done` with bytes per second; undefined when the peer is of an older version, or too little has arrived. */
+/**
+ * The filler is asked for in growing parts, because all that was asked for occupies the link, also after the test has closed its channel.
+ *
+ * `done` with bytes per second; undefined when the peer is of an older version, or too little has arrived.
+ */
 export function testSpeed(
-  { clock, transport }: Ports,
+  ports: Ports,
   from: PeerId,
   done: (bytesPerSecond: number | undefined) => void,
 ): void {
+  const test = (bytes: number): void =>
+    receivePart(ports, from, bytes, (arrivals) => {
+      const [first, last, speed] = [arrivals[0], arrivals.at(-1), speedOf(arrivals)]
+      if (first === undefined || last === undefined || last.bytes < bytes) return done(speed)
+      if (bytes === SPEED_TEST_BYTES || last.atMs - first.atMs >= PART_MS.enough) return done(speed)
+      const aimed = Math.max(GROWTH.least * bytes, ((speed ?? Infinity) * PART_MS.aimed) / 1_000)
+      test(Math.ceil(Math.min(aimed, GROWTH.most * bytes, SPEED_TEST_BYTES)))
+    })
+  test(FIRST_BYTES)
+}
+
+function receivePart(
+  { clock, transport }: Ports,
+  from: PeerId,
+  askedBytes: number,
+  done: (arrivals: readonly Arrival[]) => void,
+): void {
   transport.open(from, PROTOCOL, (opened) => {
-    if (!opened.ok) return done(undefined)
+    if (!opened.ok) return done([])
     const channel = opened.value
     const arrivals: Arrival[] = []
     const timer = clock.after(SPEED_TEST_MS, () => channel.close())
     channel.onFrame((frame) => {
       const bytes = (arrivals.at(-1)?.bytes ?? 0) + frame.length
       arrivals.push({ atMs: clock.nowMs(), bytes })
-      if (bytes >= SPEED_TEST_BYTES) channel.close()
+      if (bytes >= askedBytes) channel.close()
     })
     channel.onClose(() => {
       timer.cancel()
-      done(speedOf(arrivals))
+      done(arrivals)
     })
-    channel.send(speedAsk.encode({ bytes: SPEED_TEST_BYTES }))
+    channel.send(speedAsk.encode({ bytes: askedBytes }))
   })
 }
 

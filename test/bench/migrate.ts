@@ -56,7 +56,7 @@ const QUICK = [counting('disk', [50], 8)]
 const GOAL_MBIT = 20
 const GOALS = {
   usual: { bytes: { must: 1 / 15, aim: 1 / 24 }, time: { must: 1 / 12, aim: 1 / 20 } },
-  best: { bytes: { must: 0.5, aim: 0.4 }, time: { must: 0.6, aim: 0.45 } },
+  best: { bytes: { must: 0.5, aim: 0.4 }, time: { must: 0.45, aim: 0.25 } },
   ramMiB: { 512: { must: 40, aim: 28 }, 1024: { must: 45, aim: 30 } },
   downtimeMs: {
     inserts: { must: 100 + 5 * RTT_MS, aim: 40 + 3 * RTT_MS },

@@ -3,11 +3,12 @@
  * transfer/incoming.ts those of the destination; MigrationStreams carry the bytes between them.
  */
 import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
+import type { MemoryShares } from '../../../migration/ram/encoder.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { DirectAddress } from '../../../protocols/move/messages.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { GuestTransfer, MemoryEstimate } from '../guest-transfer.ts'
+import type { GuestTransfer } from '../guest-transfer.ts'
 import { wrongState } from '../common/failures.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
@@ -31,16 +32,19 @@ export function openGuestTransfer(
       return engine && { ...engine, ...(cards && { cards }) }
     },
     platform: (arch) => hypervisor.host.platform(arch),
-    estimateMemory(vm, { to: peer, images, memoryBytes }, done) {
-      const estimateMemory = async (): Promise<MemoryEstimate> => {
+    estimateMemory(vm, { to: peer, memoryBytes, whenListed, ...order }, done) {
+      const estimateMemory = async (): Promise<MemoryShares> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
         const arch = archOfMachine(hypervisor.engineOf(vm)?.machine)
-        const { pages, speed } = await sampleMemory(access.qmp, memoryBytes, arch)
-        return { ...(await migrationStreams.estimateMemory({ vm, peer, images }, pages)), speed }
+        const listed = whenListed && new Promise<void>(whenListed)
+        const pages = await sampleMemory(access.qmp, memoryBytes, arch)
+        await listed
+        return migrationStreams.estimateMemory({ vm, peer, ...order }, pages)
       }
       answer(estimateMemory(), done)
     },
+    prepareSend: (vm, { to: peer, ...order }) => migrationStreams.prepare({ vm, peer, ...order }),
     receive(machine, { m, from: peer, images, bytesPerSecond, isDirect }, done) {
       const receive = async (): Promise<DirectAddress | undefined> => {
         const listening = isDirect === true ? await listeningFor(peer) : undefined
@@ -63,7 +67,7 @@ export function openGuestTransfer(
       answer(receive(), done)
     },
     send(vm, order, progress, done) {
-      const { m, to: peer, images, acknowledged } = order
+      const { m, to: peer, images, acknowledged, whenListed } = order
       const stopping = new AbortController()
       const sent = hypervisor.needed(vm, 'moved').then((guest) => {
         const migrationStream = migrationStreams.open({
@@ -72,6 +76,7 @@ export function openGuestTransfer(
           peer,
           images,
           isDirect: order.direct !== undefined,
+          whenListed,
         })
         const { name } = guest.record
         return sendGuest(guest, { ...order, name, migrationStream, progress, stopping: stopping.signal })

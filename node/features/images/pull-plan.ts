@@ -29,22 +29,29 @@ export const PULL_PLAN = {
   },
 } satisfies Handlers
 
-/**
- * Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest.
- * `comparedBytes`: of the chunks of which only new blocks are sent.
- */
-export function* costOfImage(
-  context: Context,
-  found: FoundImage,
-  holder: PeerId,
-): Routine<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>> {
+export type ImageCost = {
+  /** Over the network, if the link is so slow that blocks are sent. */
+  readonly wireBytes: number
+  /** Of them, those of the manifest. */
+  readonly manifestBytes: number
+  /** Of them, those of chunks that were not compared in time, and count as whole. */
+  readonly unsureBytes: number
+  /** Over the network, if all chunks are sent whole. */
+  readonly wholeBytes: number
+  /** The content of the chunks of which only new blocks are sent. */
+  readonly comparedBytes: number
+}
+
+/** What a move would fetch of an image that another host has, from there or from nearer peers. */
+export function* costOfImage(context: Context, found: FoundImage, holder: PeerId): Routine<ImageCost> {
   const others = yield* findCandidates(context, found)
   const candidates = [...asCandidates(context, [holder]), ...others.filter(({ peer }) => peer !== holder)]
-  const { cost, manifest, manifestBytes } = yield* planPull(context, found, candidates, [holder])
+  const { cost, manifest, manifestBytes } = yield* planPull(context, found, candidates, [holder], true)
   const comparedBytes = cost.blockChunks * manifest.chunkBytes
   const uncomparedBytes = (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks)
   const unsureBytes = Math.min(cost.wireBytes, uncomparedBytes)
-  return { wireBytes: manifestBytes + cost.wireBytes, manifestBytes, comparedBytes, unsureBytes }
+  const wholeBytes = manifestBytes + Math.max(cost.wireBytes, cost.frameBytes)
+  return { wireBytes: manifestBytes + cost.wireBytes, manifestBytes, unsureBytes, wholeBytes, comparedBytes }
 }
 
 type Plan = { readonly manifest: Manifest; readonly manifestBytes: number; readonly cost: CostEstimate }
@@ -55,12 +62,13 @@ function* planPull(
   found: FoundImage,
   candidates: readonly Candidate[],
   only: readonly PeerId[],
+  isForMove = false,
 ): Routine<Plan> {
   const { ports } = context
   const { manifest, manifestBytes } = yield* fetchManifest(context, found, only)
   const chunks = ports.drivers.all.flatMap((driver) => driver.chunks ?? []).reduce(withBases, ports.chunks)
   const cost = yield* waitFor<CostEstimate>((done) =>
-    estimateCost({ ...ports, chunks }, manifest, candidates, done),
+    estimateCost({ ...ports, chunks, isForMove }, manifest, candidates, done),
   )
   return { manifest, manifestBytes, cost }
 }

@@ -1,21 +1,27 @@
 /**
  * Measures what a move has to send. move-times.ts turns that into ranges of its bytes, time and downtime.
  *
- * The source captures the disks as they are, which the move needs to do anyway, and samples the guest's memory. The destination compares
- * these images with what it and its neighbours hold, and measures the link. Only chunks and manifests are stored for it.
+ * An operator waits, so what can be measured side by side is, and only samples are compared:
+ *
+ *   the source captures the disks, which the move needs too ─┬─▶ it samples the guest's memory ──────────────────────────────┬─▶ figures
+ *   the destination tests the link, for a live move ─────────┴─▶ it compares the images with what it and its neighbours hold ┘
+ *
+ * Meanwhile both hosts measure how fast they work. Only chunks, manifests and block lists are stored for a forecast.
  */
+import { methodOf, RATE_BYTES_MIN } from '../../../migration/block-dedup/cost-benefit.ts'
 import { modeOf } from '../../../migration/move/mode.ts'
 import { expectedRounds } from '../../../migration/move/rounds.ts'
+import type { MemoryShares } from '../../../migration/ram/encoder.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
+import { orAfter } from '../../../protocols/tasks.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
-import { attempt, type Routine, suspend, waitFor, within } from '../../base/routine.ts'
+import { attempt, type Routine, spawn, suspend, waitFor, within } from '../../base/routine.ts'
 import type { CapturedDisk } from '../../drivers/disks.ts'
-import type { MemoryEstimate } from '../../drivers/guest-transfer.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
@@ -23,6 +29,7 @@ import { costOfImage } from '../images/pull-plan.ts'
 import { isFull } from '../images/store/quota.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { DIRECT_BYTES_PER_S_MIN, hasDirectStream } from './host/live-checks.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './host/move-times.ts'
 import { atSource } from './host/remedies.ts'
 import { storeCopy } from './host/standby-chunks.ts'
@@ -39,6 +46,9 @@ const RESOLVE_MS = COST_MS / 2
  * minutes of the forecast.
  */
 const KEPT_MS = 10 * 60_000
+
+/** How long the estimate of the memory waits for the block lists of the captured disks. */
+const LISTING_MS = 3_000
 
 type Plan = {
   readonly host: PeerId
@@ -57,15 +67,49 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
   // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
   const rttMs = ports.transport.rttMs(plan.host)
+  const slowness = ports.watchSlowness()
+  const askCost = (images: DiskState, memoryBytes: number) =>
+    ask(
+      context,
+      plan.host,
+      'move.cost',
+      { vm: vm.id, from: config.identity.peer, images, memoryBytes },
+      { timeoutMs: COST_MS },
+    )
+  const { transfer } = ports.drivers.of(vm.id)
+  const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
+  const isLive = transfer !== undefined && plan.isRunning && plan.whyCold === ''
+  // A question about the memory alone has the destination test the link. It remembers the result.
+  const tested = isLive ? yield* spawn(askCost([], memoryBytes)) : undefined
   const captured = yield* attempt(capture(context, vm))
   if (!captured.ok) refuse(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host)))
   const { images, overlayBytes } = captured.value
   discardLater(context, imagesOf(images))
-  const memory = yield* estimateMemory(context, vm, plan, images)
-  const question = { vm: vm.id, from: config.identity.peer, images, memoryBytes: memory?.wireBytes ?? 0 }
-  const cost = yield* attempt(ask(context, plan.host, 'move.cost', question, { timeoutMs: COST_MS }))
+  function* testedSpeed(): Routine<number | null> {
+    // A failure shows again when the disks are compared.
+    const link = tested && (yield* attempt(tested.join()))
+    return link?.ok === true ? link.value.bytesPerSecond : null
+  }
+  const isDirect = mayBeDirect(context, vm, plan) && ((yield* testedSpeed()) ?? 0) >= DIRECT_BYTES_PER_S_MIN
+  const sampled = isLive
+    ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
+    : undefined
+  // The test fills the link, behind which the round trips of the comparison would wait.
+  const speed = yield* testedSpeed()
+  const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
-  return forecastOf(context, plan, { disks: { ...cost.value, overlayBytes }, memory, rttMs })
+  const memory = sampled && (yield* sampled.join())
+  const bytesPerSecond = cost.value.bytesPerSecond ?? speed
+  // Where one host waits for the other, the slower one decides.
+  const slowest = Math.max(slowness(), cost.value.slowness ?? 0)
+  const measured = { ...cost.value, bytesPerSecond, overlayBytes, slowness: slowest }
+  return forecastOf(context, plan, { measured, memory, memoryBytes, rttMs })
+}
+
+/** Whether the memory goes from QEMU to QEMU if the link is fast enough. */
+function mayBeDirect({ agreement, config, ports }: Context, vm: SiteVm, { host, limit }: Plan): boolean {
+  const isSameSite = agreement.mesh.state.peers[host]?.site === config.identity.site
+  return isSameSite && limit === undefined && hasDirectStream(ports.drivers.of(vm.id).transfer?.engine(vm.id))
 }
 
 function atDestination(failure: Failure, vm: string, host: string): Failure {
@@ -74,28 +118,37 @@ function atDestination(failure: Failure, vm: string, host: string): Failure {
   return { code: 'MOVE_REFUSED', vm, why, next: `godwit image prune --dry-run on ${host}` }
 }
 
-/** Returns undefined if the move sends no memory. */
+/** For a running guest whose driver can send it. */
 function* estimateMemory(
   { whenIndexed, ports }: Context,
   vm: SiteVm,
-  { host, isRunning, whyCold }: Plan,
-  images: DiskState,
-): Routine<MemoryCost | undefined> {
-  const { transfer } = ports.drivers.of(vm.id)
-  if (transfer === undefined || !isRunning || whyCold !== '') return undefined
+  { to, images, isDirect }: { readonly to: PeerId; readonly images: DiskState; readonly isDirect: boolean },
+): Routine<MemoryCost> {
   const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
-  const order = { to: host, images: imagesOf(images), memoryBytes }
-  yield* suspend((resume) => whenIndexed(resume))
-  const { used, onWire, speed } = yield* waitFor<MemoryEstimate>((done) =>
-    transfer.estimateMemory(vm.id, order, done),
+  let isListed = false
+  const whenListed = (done: () => void): void =>
+    whenIndexed(
+      orAfter(ports.clock, LISTING_MS, done, () => {
+        isListed = true
+        done()
+      }),
+    )
+  const order = { to, images: imagesOf(images), memoryBytes, ...(isDirect ? { isDirect } : { whenListed }) }
+  const { used, onWire } = yield* waitFor<MemoryShares>((done) =>
+    ports.drivers.of(vm.id).transfer?.estimateMemory(vm.id, order, done),
   )
-  const slowness = speed.slowness * speed.crowding
-  return { memoryBytes: used * memoryBytes, wireBytes: Math.round(onWire * memoryBytes), slowness }
+  const wireBytes = Math.round(onWire * memoryBytes)
+  // Without the newest lists, pages count as sent that the move will find on the disks. That is seldom more than half of them.
+  const unsureBytes = isListed || isDirect ? 0 : wireBytes / 2
+  return { usedBytes: used * memoryBytes, wireBytes, unsureBytes, isDirect }
 }
 
 type Findings = {
-  readonly disks: Answer<'move.cost'> & { readonly overlayBytes: number }
+  readonly measured: Answer<'move.cost'> & { readonly overlayBytes: number; readonly slowness: number }
+  /** Undefined if the move sends no memory. */
   readonly memory: MemoryCost | undefined
+  /** All that the guest has. */
+  readonly memoryBytes: number
   /** Undefined when the hosts were not connected before. */
   readonly rttMs: number | undefined
 }
@@ -103,20 +156,21 @@ type Findings = {
 function forecastOf(
   context: Context,
   { host, limit, isRunning, mode: asked, whyCold }: Plan,
-  { disks, memory, rttMs }: Findings,
+  { measured, memory, memoryBytes, rttMs }: Findings,
 ): MoveForecast {
   const { config, ports } = context
   const mode = modeOf(asked, memory !== undefined)
-  const bytesPerSecond = Math.min(disks.bytesPerSecond ?? Infinity, limit ?? Infinity)
+  const bytesPerSecond = Math.min(measured.bytesPerSecond ?? Infinity, limit ?? Infinity)
   const figures = figuresOf({
-    ...disks,
+    ...measured,
     bytesPerSecond,
     rttMs: rttMs ?? ports.transport.rttMs(host) ?? 0,
     takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
     memory,
+    memoryBytes,
   })
-  const rounds = isRunning ? expectedRounds(disks.wireBytes, bytesPerSecond) : 0
+  const rounds = isRunning ? expectedRounds(measured.wireBytes, bytesPerSecond, mode !== 'cold') : 0
   const atOnce = movesAtOnce(figures, mode !== 'cold', config.capacity.cpus)
   return { host: nameOfPeer(context, host), ...figures, rounds, atOnce, mode, whyCold }
 }
@@ -144,12 +198,16 @@ export const DESTINATION_FORECAST = {
     const { agreement, ports, retention, speeds } = context
     const { sites, peers } = agreement.mesh.state
     const { from } = params
+    const slowness = ports.watchSlowness()
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
-    yield* within(RESOLVE_MS, context.points.resolver.resolveNewest(params.vm))
-    const standbyImages = yield* storeCopy(ports.drivers, params.vm)
+    // The question about the link alone must not pay for these a second time.
+    const hasDisks = params.images.length > 0
+    if (hasDisks) yield* within(RESOLVE_MS, context.points.resolver.resolveNewest(params.vm))
+    const standbyImages = hasDisks ? yield* storeCopy(ports.drivers, params.vm) : []
     if (standbyImages.length > 0) discardLater(context, standbyImages)
     const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }
+    let wholeBytes = 0
     for (const each of params.images.filter(({ image }) => image !== BLANK.image)) {
       const cost = yield* costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from)
       // Only a manifest that was fetched for the forecast has no other use.
@@ -157,12 +215,19 @@ export const DESTINATION_FORECAST = {
       sum.wireBytes += cost.wireBytes
       sum.unsureBytes += cost.unsureBytes
       sum.comparedBytes += cost.comparedBytes
+      wholeBytes += cost.wholeBytes
     }
     // This host has to store at least the bytes that are sent.
     yield* retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes)
     const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
-    if (isQuick) return { ...sum, bytesPerSecond: null }
-    const speed = yield* suspend<number | undefined>((resume) => speeds.from(from, resume))
-    return { ...sum, bytesPerSecond: speed ?? null }
+    const speed = isQuick
+      ? undefined
+      : yield* suspend<number | undefined>((resume) => speeds.from(from, resume))
+    const measured = { bytesPerSecond: speed ?? null, slowness: slowness() }
+    if (sum.wireBytes < RATE_BYTES_MIN || methodOf(speed ?? 0).kind === 'blocks')
+      return { ...sum, ...measured }
+    // A download changes to whole chunks once it has seen how fast the link is. Busy CPUs may hide that from it.
+    const unsureBytes = wholeBytes - sum.wireBytes + sum.unsureBytes
+    return { wireBytes: wholeBytes, comparedBytes: 0, unsureBytes, ...measured }
   },
 } satisfies Handlers

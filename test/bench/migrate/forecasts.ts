@@ -1,6 +1,9 @@
-/** How often the ranges of `vm move --dry-run` hold: for a guest that moves there and back in each mode, over each of some links. */
+/**
+ * How long `vm move --dry-run` takes, how wide its range of the move's time is, and how often its ranges hold: for a guest that moves there
+ * and back in each mode, over each of some links.
+ */
 import type { Range } from '../../../node/rpc/views.ts'
-import { type Row, row } from '../bench.ts'
+import { lower, type Row, row } from '../bench.ts'
 import { countingGuest, debianServer } from './guests.ts'
 import { openPair } from './other-moves.ts'
 import type { OurMove } from './ours.ts'
@@ -14,6 +17,9 @@ const LINKS = [
 ]
 /** A server takes minutes to boot again, so its cold move is the last. */
 const MODES = ['auto', 'warm', 'cold'] as const
+
+/** Of the worst forecast. */
+const GOALS = { seconds: { must: 8, aim: 2 }, highOverLow: { must: 4, aim: 2 } }
 
 export const FORECASTS = { counting: 'forecast, counting', debian: 'forecast, debian, pgbench' } as const
 
@@ -49,12 +55,14 @@ export async function measureForecasts(
 export class ForecastCount {
   readonly #print: Print
   readonly #holds = new Map<string, boolean[]>()
+  #longestSeconds = 0
+  #widest = 0
 
   constructor(print: Print) {
     this.#print = print
   }
 
-  add(name: string, { beats, forecast: { mode, ranges }, job, seconds }: OurMove): void {
+  add(name: string, { beats, forecast: { mode, ranges }, forecastSeconds, job, seconds }: OurMove): void {
     // The forecast of a cold move ends with the start of the guest, not with its boot.
     const downtimeMs = mode === 'cold' ? (job.standstillMs ?? 0) : beats.longestMs
     const figures: [string, number, Range | null | undefined][] = [
@@ -67,11 +75,14 @@ export class ForecastCount {
       this.#holds.set(what, [...(this.#holds.get(what) ?? []), holds])
       return `${what} ${Number(value.toPrecision(3))} ${holds ? 'in' : 'OUTSIDE OF'} ${range?.low}..${range?.high}`
     })
-    this.#print(`${name}, ${mode}: ${texts.join(', ')}`)
+    const { low = 0, high = Infinity } = ranges?.seconds ?? {}
+    this.#longestSeconds = Math.max(this.#longestSeconds, forecastSeconds)
+    this.#widest = Math.max(this.#widest, high / low)
+    this.#print(`${name}, ${mode}, forecast in ${forecastSeconds.toFixed(1)} s: ${texts.join(', ')}`)
   }
 
   rows(name: string): Row[] {
-    return [...this.#holds].map(([what, all]) => {
+    const held = [...this.#holds].map(([what, all]) => {
       const value = all.filter(Boolean).length / all.length
       return row({
         case: name,
@@ -82,5 +93,10 @@ export class ForecastCount {
         better: 'higher',
       })
     })
+    return [
+      lower(name, 'forecast_s', this.#longestSeconds, 's', GOALS.seconds),
+      lower(name, 'forecast_high_over_low', this.#widest, 'ratio', GOALS.highOverLow),
+      ...held,
+    ]
   }
 }

@@ -24,6 +24,7 @@ export type OurMove = {
   readonly memoryBytes: number | undefined
   readonly beats: Beats
   readonly forecast: MoveForecast
+  readonly forecastSeconds: number
   readonly job: JobView
   /** When each began, for people. */
   readonly phases: string
@@ -191,7 +192,9 @@ export class Ours {
     const [mesh, peer] = [this.#mesh, this.#peer(from)]
     // A name alone may also be that of the site.
     const order = { name: vm.name, to: this.#together === undefined ? to : `${this.#together}/${to}`, mode }
+    const askedMs = performance.now()
     const forecast = await mesh.ask<MoveForecast>(peer, 'vm.forecast', order)
+    const forecastSeconds = (performance.now() - askedMs) / 1_000
     const seen = await watch(vm.guest, [this.log(vm, from), this.log(vm, to)])
     try {
       const [before, startedMs, cpuBefore] = [await linkBytes(this.lab), performance.now(), cpuSeconds()]
@@ -216,6 +219,7 @@ export class Ours {
         memoryBytes,
         beats: await seen.end(),
         forecast,
+        forecastSeconds,
         job,
         phases: phases.map(({ atMs, phase }) => `${phase} ${(atMs / 1_000).toFixed(1)}`).join(', '),
       }

@@ -50,7 +50,13 @@ const indexesOf = ({ from, to, every }: Holding, chunks: number): number[] =>
     (index) => index % every === 0,
   )
 
-function planOf(stage: Stage, peer: Peer, image: Image, candidates: readonly Peer[]): CostEstimate {
+function planOf(
+  stage: Stage,
+  peer: Peer,
+  image: Image,
+  candidates: readonly Peer[],
+  isForMove = false,
+): CostEstimate {
   const plans: CostEstimate[] = []
   estimateCost(
     {
@@ -60,6 +66,7 @@ function planOf(stage: Stage, peer: Peer, image: Image, candidates: readonly Pee
       ...(peer.blocks !== undefined && { blocks: peer.blocks }),
       clock: peer.sim.life.clock,
       dice: stage.world.random('plan'),
+      isForMove,
     },
     image.manifest,
     candidates.map(({ id, sim }): Candidate => ({
@@ -176,6 +183,27 @@ testProp(
   },
   { numRuns: LONG ? 100 : 4 },
 )
+
+test('the estimate for a move compares a sample, wherever on the disk the new blocks are', (t) => {
+  const [block, chunks] = [4_096, 1_000]
+  const held = imageOfBlocks(range(0, 4 * chunks), 4 * block)
+  // Each chunk has one new block, and those of the last third have three.
+  const isNew = (n: number): boolean => n % 4 === 0 || (n % 4 !== 3 && n > (8 * chunks) / 3)
+  const target = imageOfBlocks(
+    range(0, 4 * chunks).map((n) => (isNew(n) ? 9_000 + n : n)),
+    4 * block,
+  )
+  const stage = new Stage(1, { uplinkMbit: 20 })
+  const source = blocked(stage, 'a', 'one', [{ image: target }, { image: held }])
+  const peer = blocked(stage, 'b', 'two', [{ image: held }, { image: target, indexes: [] }])
+  stage.world.run(500)
+  const plan = planOf(stage, peer, target, [source], true)
+  t.like(plan, { blockChunks: chunks, guessedChunks: chunks - 256, atMostChunks: 0 })
+  const fetched = stage.fetch(peer, target, [source], { purpose: 'moves' })
+  stage.world.run(stage.world.nowMs + 60_000)
+  const { wireBytes } = reportOf(t, fetched)
+  t.true(Math.abs(plan.wireBytes / wireBytes - 1) < 0.1, `predicted ${plan.wireBytes}, crossed ${wireBytes}`)
+})
 
 test('without an answer about blocks, chunks count as whole, and their number is reported', (t) => {
   const held = imageOfBlocks(range(0, 200))

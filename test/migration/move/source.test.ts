@@ -211,6 +211,27 @@ for (const [why, mebibytes, stoppedAfter] of rounds) {
   })
 }
 
+for (const [roundMs, next] of [
+  [20_000, 'readying'],
+  [90_000, 'updating'],
+] as const)
+  test(`a live move between sites goes on with ${next} after a round of ${roundMs} ms`, (t) => {
+    const engine = { driver: 'kvm', version: '10.0' }
+    const source: Source = { ...startSource({ ...terms, base: [], engine }), phase: 'seeding' }
+    t.deepEqual(stepSource(source, { kind: 'start' }), [update])
+    stepSource(source, { kind: 'captured', images })
+    source.nowMs = roundMs
+    const message = {
+      kind: 'seeded',
+      m: M,
+      cost: { ...cost, wireBytes: 40e6 },
+      round: 1,
+      whyCold: '',
+    } as const
+    stepSource(source, { kind: 'message', message })
+    t.is(source.phase, next)
+  })
+
 test('a source that was restarted continues after the rounds of its destination', (t) => {
   const source = startSource(terms, { images: undefined })
   t.deepEqual(stepSource(source, seeded(3)), [update])

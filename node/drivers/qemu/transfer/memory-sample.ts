@@ -2,20 +2,13 @@
  * Reads pages from all over the memory of a running guest, to predict what its move sends. QEMU's monitor prints them as text: its
  * commands that save memory would write the guest's secrets to a file.
  */
-import { cpus } from 'node:os'
 import { z } from 'zod'
 import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
-import type { HostSpeed } from '../../guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
 import type { Arch } from '../../../vm/hardware.ts'
 
-/** For a Debian server the prediction is then off by some 5 %. */
-const SAMPLE_PAGES = 2_048
-/**
- * The reference machine (node/features/moves/host/move-times.ts): what the sample takes there, and the CPUs that a nearly idle server leaves. The sample
- * is work of QEMU and the peer, as a move is, but they take turns, so it keeps one CPU busy.
- */
-const REFERENCE = { sampleMs: 2_000, freeCpus: 1.65 }
+/** For a Debian server the prediction is then off by some 7 %. QEMU prints a page in about a millisecond. */
+const SAMPLE_PAGES = 1_024
 /** Below it are devices, which act when they are read. */
 const FIRST_ADDRESS = 1024 ** 2
 /** A machine of type q35 with at least `from` bytes has `low` of them below 4 GiB, and the rest above. */
@@ -26,27 +19,17 @@ const VIRT_ADDRESS = 1024 ** 3
 const GOLDEN = (Math.sqrt(5) - 1) / 2
 const WORD_BYTES = 8
 
-/** @returns The pages, one after the other, and what reading them has shown of this host. */
-export async function sampleMemory(
-  qmp: Qmp,
-  memoryBytes: number,
-  arch?: Arch,
-): Promise<{ pages: Uint8Array; speed: HostSpeed }> {
-  const before = { ms: performance.now(), idleMs: idleMs() }
+/** @returns The pages, one after the other. */
+export async function sampleMemory(qmp: Qmp, memoryBytes: number, arch?: Arch): Promise<Uint8Array> {
   const pages = Buffer.alloc(SAMPLE_PAGES * BLOCK_BYTES)
   for (let index = 0; index < SAMPLE_PAGES; index++) {
     const line = `xp /${BLOCK_BYTES / WORD_BYTES}gx 0x${addressOf(index, memoryBytes, arch).toString(16)}`
     const text = z.string().parse(await qmp.execute('human-monitor-command', { 'command-line': line }))
     pages.write(text.replaceAll(/^[^:]*:|\s|0x/gm, ''), index * BLOCK_BYTES, BLOCK_BYTES, 'hex')
   }
-  const ms = performance.now() - before.ms
-  const freeCpus = 1 + Math.max(0, idleMs() - before.idleMs) / ms
-  const speed = { slowness: ms / REFERENCE.sampleMs, crowding: Math.max(1, REFERENCE.freeCpus / freeCpus) }
   // The words were printed with their highest byte first.
-  return { pages: pages.swap64(), speed }
+  return pages.swap64()
 }
-
-const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
 export function addressOf(index: number, memoryBytes: number, arch?: Arch): number {
   const place = (index + ((index * GOLDEN) % 1)) / SAMPLE_PAGES

@@ -25,6 +25,10 @@ import { Pauses } from './pauses.ts'
 
 /** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
 const ROUND_MS = 1_000
+/** The round of changed blocks that follows one of this length is short enough to run beside the memory. */
+const CAUGHT_UP_MS = 3_000
+/** A round that takes more than this share of the one before shows that the guest writes about as fast as the link carries. */
+const SHRINKING = 0.75
 const PROGRESS_MS = 1_000
 /** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
 const STILL_MS = 10_000
@@ -89,6 +93,20 @@ function refusalOf(error: unknown, vm: string): unknown {
   return new GodwitError({ code: 'MOVE_REFUSED', vm, why, next: `godwit vm show ${vm}` })
 }
 
+/**
+ * Sends what the guest has written since its images, and what it writes meanwhile, for as long as these rounds get shorter. QEMU knows
+ * nothing of them, so it could otherwise pause the guest in the middle of a long one.
+ */
+async function catchUp(changes: { round(): Promise<void> }): Promise<void> {
+  for (let lastMs = Infinity; ;) {
+    const beganMs = performance.now()
+    await changes.round()
+    const ms = performance.now() - beganMs
+    if (ms <= CAUGHT_UP_MS || ms > SHRINKING * lastMs) return
+    lastMs = ms
+  }
+}
+
 class Transfer {
   readonly #qmp: Qmp
   readonly #seal: Leaving['seal']
@@ -130,7 +148,7 @@ class Transfer {
     const memory = this.#socket
     const changes = await trackChanges({ qmp, socket: guest.folder.socket('nbd') }, images, migrationStream)
     this.#closing.push(() => changes.close())
-    await this.#unbroken(changes.round())
+    await this.#unbroken(catchUp(changes))
 
     this.#expectPause()
     // From the stop on: QEMU writes out its disks between that and `pre-switchover`.

@@ -93,7 +93,7 @@ export class MoveJob {
     return {
       ...this.#figures.of(source, isLive ? memoryMiB * 1024 ** 2 : 0),
       standstillMs: downtime.endedMs > 0 ? Math.round(downtime.endedMs) : null,
-      ...expectedDowntime(willPause ? whyCold : undefined, link),
+      ...expectedDowntime(willPause ? whyCold : undefined, link, memoryMiB * 1024 ** 2),
       ...this.#route(),
       ...this.#window(),
     }

@@ -1,42 +1,53 @@
 /**
  * What a move sends, how long it takes, and its downtime, each with a range that holds nine times in ten. Pure.
  *
- * forecast.ts measures what can be measured beforehand. The rest is in UNKNOWNS, and one formula is computed for each of its columns.
+ * forecast.ts measures what can be measured beforehand. The rest is in UNKNOWNS. One formula gives the figures of a move for any values of
+ * those. The unknowns are independent, so they are seldom all at their worst: a range adds up the squares of what each of them does alone.
  */
 import type { JobView, MoveForecast, Range } from '../../../rpc/views.ts'
 
 const MIB = 1024 ** 2
 
-type Case = 'low' | 'likely' | 'high'
-
 const UNKNOWNS = {
-  /** Factor on the measured bytes. Memory is known from 2,048 pages, of which few may carry most of the bytes. */
-  bytes: { low: 0.7, likely: 1, high: 1.2 },
-  /** Share that crosses of the chunks that the hosts had no time to compare. */
+  /** Factor on the measured bytes. They are known from samples, of which a few pages and chunks may carry most. */
+  bytes: { low: 0.65, likely: 1, high: 1.3 },
+  /** Share that crosses of what the hosts had no time to compare. */
   unsure: { low: 0, likely: 1, high: 1 },
   /** What a running guest changes meanwhile, as a share of those bytes. At the high end it takes 40 % of the link. */
   changes: { low: 0, likely: 0.1, high: 0.7 },
   /** Besides, for messages and the state of devices, and for a guest of which the destination has nearly everything. */
   moreBytes: { low: 0, likely: 0, high: MIB },
   /** Factor on the time on the link: others use it too, and a short test ends before TCP has found its rate. */
-  link: { low: 0.8, likely: 1, high: 1.3 },
+  link: { low: 0.75, likely: 1, high: 1.4 },
   /** Factor on the round trips: rounds and requests may be repeated, and replies queue behind data. */
-  trips: { low: 0.5, likely: 1, high: 2.5 },
-  /** Factor on the time of the hosts' work. Only the source is measured, and only for some seconds. */
-  work: { low: 0.1, likely: 1, high: 3 },
-  /** From the power button to the end of the guest. Only the guest knows. */
-  shutdownMs: { low: 0, likely: 2_000, high: 30_000 },
-} satisfies Record<string, Record<Case, number>>
+  trips: { low: 0.5, likely: 1, high: 2 },
+  /** Factor on the time of the hosts' work. Their speed is measured for some seconds only, and that of their disks not at all. */
+  work: { low: 0.5, likely: 1, high: 1.9 },
+  /** Factor on the hosts' work in a pause, which is so short that one slow flush or a busy CPU shows. */
+  pause: { low: 0.15, likely: 1, high: 3 },
+  /** Factor on the time from the power button to the end of the guest. Only the guest knows it. */
+  shutdown: { low: 0.15, likely: 1, high: 2.5 },
+} satisfies Record<string, Record<'low' | 'likely' | 'high', number>>
+
+type Unknown = keyof typeof UNKNOWNS
+/** A value for each unknown. */
+type Guess = (unknown: Unknown) => number
 
 /** Bytes that hosts of slowness 1 get through in a second, however fast the link is. */
 const WORK_BYTES_PER_S = {
   /** Changed chunks, which both ends compare with their earlier blocks. */
-  compared: 12 * MIB,
-  /** Overlays that the destination writes, and pages of memory that both ends read, look up and write. */
-  copied: 75 * MIB,
+  compared: 25 * MIB,
+  /** Overlays that the destination writes. */
+  written: 150 * MIB,
+  /** Pages of memory, which both ends read, look up and write. */
+  memory: 35 * MIB,
+  /** The same in QEMU's own stream. */
+  direct: 80 * MIB,
 }
 /** Work of any size: to capture the disks and start QEMU, twice if the guest runs meanwhile; to pause it and wake it. */
 const WORK_MS = { start: 1_200, pause: 200 }
+/** A guest with more memory runs more programs, each of which has to end. */
+const SHUTDOWN_MS = { perGiB: 8_000, most: 10_000 }
 /** Requests and proposals that follow each other before the guest stops, and while it is off. In a pause the offer goes one way. */
 const TRIPS = { before: 8, off: 6, pause: 0.5 }
 /** Of a take, where the group that decides is not known. */
@@ -55,12 +66,14 @@ const AT_ONCE_MAX = 4
 
 export type MemoryCost = {
   /** Of the pages that are not zeros. */
-  readonly memoryBytes: number
+  readonly usedBytes: number
   readonly wireBytes: number
-  /** How many times as long work takes at the source as on an idle core of a recent server. */
-  readonly slowness: number
+  /** Of `wireBytes`, those that may not cross after all. */
+  readonly unsureBytes: number
+  /** It crosses in QEMU's own stream. */
+  readonly isDirect?: boolean
 }
-const NO_MEMORY: MemoryCost = { memoryBytes: 0, wireBytes: 0, slowness: 1 }
+const NO_MEMORY: MemoryCost = { usedBytes: 0, wireBytes: 0, unsureBytes: 0 }
 
 type Terms = {
   /** These four are of the disks. */
@@ -68,65 +81,99 @@ type Terms = {
   readonly unsureBytes?: number | undefined
   readonly comparedBytes?: number
   readonly overlayBytes?: number
+  /** Of the slower host (node/base/slowness.ts). */
+  readonly slowness?: number
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
   readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
+  /** All that the guest has. */
+  readonly memoryBytes?: number
   readonly memory?: MemoryCost | undefined
 }
+
+type Move = Record<'wireBytes' | 'ms' | 'downtimeMs', number>
 
 type Figures = Pick<MoveForecast, 'wireBytes' | 'bytesPerSecond' | 'seconds' | 'downtimeSeconds' | 'ranges'>
 
 export function figuresOf(terms: Terms): Figures {
   const { bytesPerSecond, memory = NO_MEMORY, wireBytes } = terms
-  const [low, likely, high] = [moveOf(terms, 'low'), moveOf(terms, 'likely'), moveOf(terms, 'high')]
+  const [bytes, time, downtime] = [
+    spreadOf(terms, 'wireBytes'),
+    spreadOf(terms, 'ms'),
+    spreadOf(terms, 'downtimeMs'),
+  ]
   const isTimed = bytesPerSecond < Infinity || wireBytes + memory.wireBytes <= QUICK_BYTES
-  const range = (key: keyof typeof low): Range => ({ low: low[key], high: high[key] })
+  const inSeconds = ({ low, high }: Range): Range | null =>
+    isTimed ? { low: seconds(low), high: seconds(high) } : null
   return {
-    wireBytes: likely.wireBytes,
+    wireBytes: bytes.likely,
     bytesPerSecond: bytesPerSecond === Infinity ? null : Math.round(bytesPerSecond),
-    seconds: isTimed ? likely.seconds : null,
-    downtimeSeconds: isTimed ? likely.downtimeSeconds : null,
+    seconds: isTimed ? seconds(time.likely) : null,
+    downtimeSeconds: isTimed ? seconds(downtime.likely) : null,
     ranges: {
-      wireBytes: range('wireBytes'),
-      seconds: isTimed ? range('seconds') : null,
-      downtimeSeconds: isTimed ? range('downtimeSeconds') : null,
+      wireBytes: { low: bytes.low, high: bytes.high },
+      seconds: inSeconds(time),
+      downtimeSeconds: inSeconds(downtime),
     },
   }
 }
 
-function moveOf(terms: Terms, at: Case): { wireBytes: number; seconds: number; downtimeSeconds: number } {
-  const { comparedBytes = 0, overlayBytes = 0, takeTrips = TAKE_TRIPS, guest, memory = NO_MEMORY } = terms
-  const changes = guest === 'off' ? 0 : UNKNOWNS.changes[at]
-  const sent = (bytes: number): number => bytes * UNKNOWNS.bytes[at] * (1 + changes)
-  const sendMs = (bytes: number): number => (UNKNOWNS.link[at] * bytes * 1_000) / terms.bytesPerSecond
-  const workMs = (ms: number): number => UNKNOWNS.work[at] * memory.slowness * ms
+const seconds = (ms: number): number => (ms < 1_000 ? Math.round(ms / 10) / 100 : Math.round(ms / 100) / 10)
+
+/** One figure of a move, in whole numbers. What lowers it is added up as factors, so that it stays above zero. */
+function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: number } {
+  const likely = moveOf(terms, (unknown) => UNKNOWNS[unknown].likely)[figure]
+  if (likely === 0) return { low: 0, likely, high: 0 }
+  const eachAt = (end: 'low' | 'high'): number[] =>
+    Object.keys(UNKNOWNS).map(
+      (varied) => moveOf(terms, (unknown) => UNKNOWNS[unknown][unknown === varied ? end : 'likely'])[figure],
+    )
+  const low = likely / Math.exp(Math.hypot(...eachAt('low').map((value) => Math.log(likely / value))))
+  const high = likely + Math.hypot(...eachAt('high').map((value) => value - likely))
+  return { low: Math.round(low), likely: Math.round(likely), high: Math.round(high) }
+}
+
+function moveOf(terms: Terms, guess: Guess): Move {
+  const { comparedBytes = 0, overlayBytes = 0, slowness = 1, takeTrips = TAKE_TRIPS } = terms
+  const { guest, memory = NO_MEMORY, memoryBytes = Infinity } = terms
+  const changes = guest === 'off' ? 0 : guess('changes')
+  const sent = ({ wireBytes, unsureBytes = 0 }: Pick<Terms, 'wireBytes' | 'unsureBytes'>): number =>
+    (wireBytes - (1 - guess('unsure')) * unsureBytes) * guess('bytes') * (1 + changes)
+  const sendMs = (bytes: number): number => (guess('link') * bytes * 1_000) / terms.bytesPerSecond
+  const workMs = (ms: number): number => guess('work') * slowness * ms
   const passMs = (bytes: number, kind: keyof typeof WORK_BYTES_PER_S): number =>
     workMs((bytes * 1_000) / WORK_BYTES_PER_S[kind])
-  const tripMs = UNKNOWNS.trips[at] * terms.rttMs
-  const spared = (1 - UNKNOWNS.unsure[at]) * (terms.unsureBytes ?? 0)
-  const diskBytes = sent(terms.wireBytes - spared) + (guest === 'off' ? 0 : UNKNOWNS.moreBytes[at])
+  const tripMs = guess('trips') * terms.rttMs
+  const diskBytes = sent(terms) + (guest === 'off' ? 0 : guess('moreBytes'))
   // Link and hosts work at once, but some parts keep only the link busy, and others only the hosts.
   const disksMs =
-    Math.hypot(sendMs(diskBytes), passMs(comparedBytes, 'compared')) + passMs(overlayBytes, 'copied')
-  const memoryMs = Math.hypot(sendMs(sent(memory.wireBytes)), passMs(memory.memoryBytes, 'copied'))
+    Math.hypot(sendMs(diskBytes), passMs(comparedBytes, 'compared')) + passMs(overlayBytes, 'written')
+  const memoryMs = Math.hypot(
+    sendMs(sent(memory)),
+    passMs(memory.usedBytes, memory.isDirect === true ? 'direct' : 'memory'),
+  )
   const startMs = workMs(WORK_MS.start)
-  const pauseMs = workMs(WORK_MS.pause) + (TRIPS.pause + takeTrips) * tripMs
-  const offMs = {
+  const pauseMs = guess('pause') * slowness * WORK_MS.pause + (TRIPS.pause + takeTrips) * tripMs
+  const shutdownMs =
+    guess('shutdown') * Math.min(SHUTDOWN_MS.most, (SHUTDOWN_MS.perGiB * memoryBytes) / (1024 * MIB))
+  const downtimeMs = {
     off: 0,
-    cold: UNKNOWNS.shutdownMs[at] + startMs + TRIPS.off * tripMs + sendMs(Math.min(diskBytes, LAST_BYTES)),
+    cold: shutdownMs + startMs + TRIPS.off * tripMs + sendMs(Math.min(diskBytes, LAST_BYTES)),
     warm: pauseMs + (changes / (1 + changes)) * memoryMs,
     live: pauseMs,
   }[guest]
-  const handoverMs = { off: startMs, cold: offMs, warm: 2 * startMs + pauseMs, live: 2 * startMs + pauseMs }[
-    guest
-  ]
-  const seconds = (ms: number): number => (ms < 1_000 ? Math.round(ms / 10) / 100 : Math.round(ms / 100) / 10)
+  const handoverMs = {
+    off: startMs,
+    cold: downtimeMs,
+    warm: 2 * startMs + pauseMs,
+    live: 2 * startMs + pauseMs,
+  }[guest]
   return {
-    wireBytes: Math.round(diskBytes + sent(memory.wireBytes)),
-    seconds: seconds(TRIPS.before * tripMs + disksMs + memoryMs + handoverMs),
-    downtimeSeconds: seconds(offMs),
+    wireBytes: diskBytes + sent(memory),
+    ms: TRIPS.before * tripMs + disksMs + memoryMs + handoverMs,
+    downtimeMs,
   }
 }
 
@@ -146,9 +193,15 @@ export function movesAtOnce(
 export function expectedDowntime(
   whyCold: string | undefined,
   link: { readonly bytesPerSecond: number; readonly rttMs: number },
+  memoryBytes: number,
 ): Pick<JobView, 'expectedStandstillMs' | 'standstillRangeMs'> {
   if (whyCold === undefined) return { expectedStandstillMs: null, standstillRangeMs: null }
-  const terms = { ...link, wireBytes: LAST_BYTES, guest: whyCold === '' ? 'live' : 'cold' } as const
-  const ms = (at: Case): number => Math.round(1_000 * moveOf(terms, at).downtimeSeconds)
-  return { expectedStandstillMs: ms('likely'), standstillRangeMs: { low: ms('low'), high: ms('high') } }
+  const terms = {
+    ...link,
+    memoryBytes,
+    wireBytes: LAST_BYTES,
+    guest: whyCold === '' ? 'live' : 'cold',
+  } as const
+  const { likely, ...range } = spreadOf(terms, 'downtimeMs')
+  return { expectedStandstillMs: likely, standstillRangeMs: range }
 }

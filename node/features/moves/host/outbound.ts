@@ -183,11 +183,23 @@ export class Outbound {
     followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
     source.mayBeDirect = hasDirectStream(source.engine) && !this.#deps.isCapped(this.#to.host)
     source.rttMs = transport.rttMs(this.#to.host)
+    const { attempt } = source
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
     if (old !== undefined && hasChanged(old, note)) vms.moving.note(note)
     this.job.report()
     for (const effect of effects) this.#perform(effect)
+    if (source.attempt > attempt) this.#prepareSend()
+  }
+
+  /** The destination starts its machine for a new attempt. Inside a site the memory seldom needs the codec of the peers. */
+  #prepareSend(): void {
+    const { drivers, whenIndexed } = this.#deps
+    const { scope, seeds, vm } = this.source
+    if (scope === 'site') return
+    drivers
+      .of(vm)
+      .transfer?.prepareSend?.(vm, { images: imagesOf(seeds), to: this.#to.host, whenListed: whenIndexed })
   }
 
   #note(): MoveNote {
@@ -367,6 +379,7 @@ export class Outbound {
       direct,
       images,
       paused,
+      whenListed: this.#deps.whenIndexed,
       ...limitsOf(wishes),
       ...early,
     }
@@ -375,15 +388,10 @@ export class Outbound {
       (done) => {
         const { events, vms } = this.#deps
         const progress = (memory: MemoryProgress): void => this.feed({ kind: 'memory-progress', memory })
-        // Pages that are blocks of the disks are found by their lists.
-        const whenReady = direct === undefined ? this.#deps.whenIndexed : (send: () => void) => send()
-        whenReady(() => {
-          if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
-          this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
-            if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
-              events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
-            done(outcome)
-          })
+        this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
+          if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
+            events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
+          done(outcome)
         })
       },
       (sent) => ({ kind: 'memory-sent', ...sent }),

@@ -30,6 +30,8 @@ export class DirectStreams implements MigrationStreams {
   }
 
   /** Nothing is encoded. */
+  prepare(): void {}
+
   estimateMemory: MigrationStreams['estimateMemory'] = () => Promise.resolve({ used: 1, onWire: 1 })
 
   open({ m }: StreamOrder): ReturnType<MigrationStreams['open']> {

@@ -29,16 +29,15 @@ long('a sample has the very bytes of its pages', async (t) => {
   })
   await until('QEMU', () => existsSync(socket))
   const qmp = await connectQmp(socket, 'web')
-  const { pages, speed } = await sampleMemory(qmp, memory.length)
+  const pages = await sampleMemory(qmp, memory.length)
   qmp.close()
-  t.true(speed.slowness > 0 && speed.crowding >= 1)
   const expected = Array.from({ length: pages.length / PAGE }, (_, index) => addressOf(index, memory.length))
   t.true(Buffer.concat(expected.map((at) => memory.subarray(at, at + PAGE))).equals(pages))
 })
 
 test('it leaves out the addresses of devices, below 1 MiB and below 4 GiB', (t) => {
-  const addresses = Array.from({ length: 2_048 }, (_, index) => addressOf(index, 8 * GIB))
+  const addresses = Array.from({ length: 1_024 }, (_, index) => addressOf(index, 8 * GIB))
   t.true(addresses.every((at) => (at >= MIB && at < 2 * GIB) || (at >= 4 * GIB && at < 10 * GIB)))
   // A quarter of the memory, without its first MiB.
-  t.is(addresses.filter((at) => at < 2 * GIB).length, 511)
+  t.is(addresses.filter((at) => at < 2 * GIB).length, 256)
 })

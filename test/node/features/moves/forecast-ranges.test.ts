@@ -32,8 +32,6 @@ test('nine ranges in ten hold', (t) => {
         mesh.host(from).disks.writeChunk(id, 20 + at, noise(CHUNK_BYTES, 100 * moves + at))
       const order = { name: 'web', to, mode }
       const { ranges } = mesh.value<MoveForecast>(from, 'vm.forecast', order)
-      // A simulated link still carries what the test of its speed has queued.
-      mesh.run(32_000 / mbit)
       const { job } = mesh.value<{ job: string }>(from, 'vm.move', order)
       // Simulated memory crosses in a random time, whatever its size, so that time does not count against the upper bound.
       let memoryMs = 0

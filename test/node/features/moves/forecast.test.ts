@@ -36,7 +36,8 @@ test('it says whether the guest runs meanwhile', (t) => {
 })
 
 const LINK = { bytesPerSecond: 2_500_000, rttMs: 80 }
-const MEMORY = { memoryBytes: 450 * 1024 ** 2, wireBytes: 15_000_000, slowness: 1 }
+const MIB = 1024 ** 2
+const MEMORY = { usedBytes: 450 * MIB, wireBytes: 15_000_000, unsureBytes: 0 }
 
 test('without the speed of the link only bytes are predicted, unless they are few', (t) => {
   const unknown = { rttMs: 80, bytesPerSecond: Infinity, wireBytes: 25_000_000, guest: 'off' as const }
@@ -44,17 +45,29 @@ test('without the speed of the link only bytes are predicted, unless they are fe
   t.like(figuresOf({ ...unknown, wireBytes: 3_000 }), { bytesPerSecond: null, seconds: 1.8 })
 })
 
-test('the downtime of a cold move has room for a guest that ends at once, and for a server', (t) => {
-  const { ranges } = figuresOf({ ...LINK, wireBytes: 3_000, guest: 'cold' })
-  t.deepEqual(ranges?.downtimeSeconds, { low: 0.36, high: 35.3 })
+test('a guest with more memory is given more time to shut down, up to half a minute', (t) => {
+  const downtime = (mib: number) =>
+    figuresOf({ ...LINK, wireBytes: 3_000, guest: 'cold', memoryBytes: mib * MIB }).ranges?.downtimeSeconds
+  t.like([downtime(64), downtime(512), downtime(65_536)], [{ high: 3.6 }, { high: 11.8 }, { high: 26.7 }])
+})
+
+test('the top of the time of a live move is at most four times its bottom', (t) => {
+  for (const bytesPerSecond of [125_000, 2_500_000, 125_000_000])
+    for (const scale of [0.01, 1, 50]) {
+      const memory = { ...MEMORY, usedBytes: scale * MEMORY.usedBytes, wireBytes: scale * 30e6 }
+      const disks = { wireBytes: scale * 6e6, comparedBytes: scale * 200 * MIB }
+      const { ranges } = figuresOf({ ...LINK, ...disks, bytesPerSecond, guest: 'live', memory })
+      const { low = NaN, high = NaN } = ranges?.seconds ?? {}
+      t.true(high <= 4 * low, `${bytesPerSecond} B/s, scale ${scale}: ${low} to ${high} s`)
+    }
 })
 
 test('chunks that were not compared in time may cost nothing', (t) => {
   const { ranges } = figuresOf({ ...LINK, wireBytes: 9_000_000, unsureBytes: 8_000_000, guest: 'off' })
-  t.deepEqual(ranges?.wireBytes, { low: 700_000, high: 10_800_000 })
+  t.deepEqual(ranges?.wireBytes, { low: 959_032, high: 11_700_000 })
 })
 
-test('each range surrounds its figure, and a slow source or a large overlay moves it up', (t) => {
+test('each range surrounds its figure, and a slow host or a large overlay moves it up', (t) => {
   for (const guest of ['off', 'cold', 'warm', 'live'] as const) {
     const terms = { ...LINK, wireBytes: 5_000_000, guest, memory: MEMORY }
     const figures = figuresOf(terms)
@@ -62,18 +75,18 @@ test('each range surrounds its figure, and a slow source or a large overlay move
       const { low = NaN, high = NaN } = figures.ranges?.[key] ?? {}
       t.true(low <= figures[key]! && figures[key]! <= high, `${guest}: ${key}`)
     }
-    for (const more of [{ memory: { ...MEMORY, slowness: 2 } }, { overlayBytes: 1024 ** 3 }])
+    for (const more of [{ slowness: 2 }, { overlayBytes: 1024 ** 3 }])
       t.true(figuresOf({ ...terms, ...more }).ranges!.seconds!.high > figures.ranges!.seconds!.high)
   }
 })
 
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
-  t.deepEqual(expectedDowntime('', LINK), {
+  t.deepEqual(expectedDowntime('', LINK, 256 * MIB), {
     expectedStandstillMs: 360,
-    standstillRangeMs: { low: 100, high: 1_000 },
+    standstillRangeMs: { low: 181, high: 791 },
   })
-  t.is(expectedDowntime('it was asked for', LINK).expectedStandstillMs, 4_100)
-  t.is(expectedDowntime(undefined, LINK).expectedStandstillMs, null)
+  t.is(expectedDowntime('it was asked for', LINK, 256 * MIB).expectedStandstillMs, 4_099)
+  t.is(expectedDowntime(undefined, LINK, 256 * MIB).expectedStandstillMs, null)
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
   const job = mesh.move('aa-1', 'web', 'bb-1')
