@@ -65,7 +65,7 @@ class Stage {
     this.network = new SimNetwork(this.world, { loss: 0, wanMs: { min: 20, max: 20 }, ...options })
   }
 
-  start(id: string): { sim: SimPeer; migrationStreams: MigrationStreams } {
+  start(id: string, used: Codecs = codecs): { sim: SimPeer; migrationStreams: MigrationStreams } {
     const sim = this.network.join(id, `site ${id}`)
     sim.transport.allow(new Map(['a', 'b'].map((peer) => [peer, []])))
     const migrationStreams = openMigrationStreams(
@@ -80,7 +80,7 @@ class Stage {
           work: new SimBlockWork(this.world),
         },
       },
-      codecs,
+      used,
     )
     return { sim, migrationStreams }
   }
@@ -118,6 +118,30 @@ test('carries memory and changed blocks, and little more than what differs', asy
   t.log(`${stream.length} bytes crossed as ${migrationStream.sentBytes()}`)
   t.true(migrationStream.sentBytes() < stream.length / 4)
 })
+
+for (const [what, preparedFor, expected] of [
+  ['its images is the one that it uses', images, ['opened']],
+  ['other images is closed', [], ['opened', 'opened', 'closed']],
+] as const)
+  test(`an encoder that was opened before a migration stream for ${what}`, async (t) => {
+    const stage = new Stage(1)
+    const calls: string[] = []
+    const encoder: Codecs['encoder'] = (...args) => {
+      calls.push('opened')
+      return { ...codecs.encoder(...args), close: () => void calls.push('closed') }
+    }
+    const [a, b] = [stage.start('a', { ...codecs, encoder }), stage.start('b')]
+    a.migrationStreams.prepare({ ...order, images: preparedFor, peer: 'b' })
+    await stage.settle(new Promise((resolve) => stage.world.after(100, resolve)))
+    t.deepEqual(calls, ['opened'])
+    const { arrived, incoming } = receiver(disk)
+    b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+    const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
+    t.is(await stage.settle(send(migrationStream, stream, changed)), undefined)
+    t.true(Buffer.concat(arrived.stream).equals(stream) && arrived.disk.equals(changed))
+    t.true(migrationStream.sentBytes() < stream.length / 4)
+    t.deepEqual(calls.toSorted(), expected.toSorted())
+  })
 
 test('zeros replace what the destination has, also blocks sent before, and free space costs nothing', async (t) => {
   const CHUNK = 256 * 1024
