@@ -2,8 +2,10 @@
  * Packs chunks into frames, and verifies frames from others: a frame's content must match the chunk's id. Memory is
  * bounded whatever the frame contains. A frame is one zstd frame, of any compression level.
  */
-import { createHash, hash } from 'node:crypto'
+import { hash, subtle } from 'node:crypto'
+import { promisify } from 'node:util'
 import { constants, zstdCompressSync, zstdDecompress, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
+import { free, giveBack, lend } from '../../protocols/buffers.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
@@ -49,34 +51,49 @@ export function contentOf({ id, frame }: { readonly id: ChunkId; readonly frame:
 export function unpackSync(id: ChunkId, frame: Uint8Array, chunkBytes: number): Uint8Array | undefined {
   if (!fits(frame, chunkBytes)) return undefined
   try {
-    return checked(id, zstdDecompressSync(frame, bounded(chunkBytes)), chunkBytes)
+    const content = zstdDecompressSync(frame, bounded(chunkBytes))
+    return content.length === chunkBytes && chunkIdOf(content) === id ? content : undefined
   } catch {
     return undefined
   }
 }
 
-/** The same in libuv's thread pool, except the hash (0.15 ms for 256 KiB). */
-export function unpack(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<Uint8Array | undefined> {
-  if (!fits(frame, chunkBytes)) return Promise.resolve(undefined)
-  return new Promise((resolve) => {
-    zstdDecompress(frame, bounded(chunkBytes), (error, content) =>
-      resolve(error === null ? checked(id, content, chunkBytes) : undefined),
-    )
-  })
+/** Does what `unpackSync` does, but unpacks and hashes in libuv's thread pool, where it takes one thread at a time. */
+export async function unpack(
+  id: ChunkId,
+  frame: Uint8Array,
+  chunkBytes: number,
+): Promise<Uint8Array | undefined> {
+  if (!fits(frame, chunkBytes)) return undefined
+  const content = await decompressInPool(frame, bounded(chunkBytes)).catch(() => undefined)
+  return content?.length === chunkBytes && (await chunkIdInPool(content)) === id ? content : undefined
 }
 
-/**
- * Verifies a frame without unpacking it: incompressible bytes stand in the frame as they are. Undefined for other
- * frames. On the calling thread: 0.2 ms for 256 KiB.
- */
-export function isRawChunk(id: ChunkId, frame: Uint8Array, chunkBytes: number): boolean | undefined {
-  if (!fits(frame, chunkBytes)) return false
-  const blocks = rawBlocks(frame, chunkBytes)
-  if (blocks === undefined) return undefined
-  const sum = createHash('sha256')
-  for (const block of blocks) sum.update(block)
-  return sum.digest('hex') === id
+/** Whether the content of a frame matches `id`. The work takes one thread of libuv's pool at a time. */
+export async function isFrameOf(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<boolean> {
+  const blocks = fits(frame, chunkBytes) ? rawBlocks(frame, chunkBytes) : undefined
+  if (blocks === undefined) {
+    const content = await unpack(id, frame, chunkBytes)
+    if (content !== undefined) free(content)
+    return content !== undefined
+  }
+  // Incompressible bytes stand in the frame as they are, so they need no decoder. But the pool hashes only one contiguous buffer.
+  const content = lend(chunkBytes)
+  let at = 0
+  for (const block of blocks) {
+    content.set(block, at)
+    at += block.length
+  }
+  const found = await chunkIdInPool(content)
+  giveBack(content)
+  return found === id
 }
+
+const decompressInPool = promisify(zstdDecompress)
+
+/** On a CPU without SHA instructions a chunk takes nearly a millisecond, for which the thread that renews leases should not stop. */
+const chunkIdInPool = async (content: Uint8Array): Promise<ChunkId> =>
+  Buffer.from(await subtle.digest('SHA-256', content as Uint8Array<ArrayBuffer>)).toString('hex')
 
 const fits = (frame: Uint8Array, chunkBytes: number): boolean =>
   chunkBytes >= 1 && chunkBytes <= CHUNK_BYTES_MAX && frame.length <= chunkBytes + CHUNK_FRAME_SLACK
@@ -86,6 +103,3 @@ const bounded = (chunkBytes: number): ZstdOptions => ({
   maxOutputLength: chunkBytes,
   chunkSize: chunkBytes + 64,
 })
-
-const checked = (id: ChunkId, content: Uint8Array, chunkBytes: number): Uint8Array | undefined =>
-  content.length === chunkBytes && chunkIdOf(content) === id ? content : undefined

@@ -9,11 +9,10 @@
  */
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { free } from '../../../protocols/buffers.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { failed, must, ok, type Done, type Outcome } from '../../../protocols/outcome.ts'
 import { toPromise } from '../../images/answer-promise.ts'
-import { isRawChunk, unpack } from '../../images/chunk-content.ts'
+import { isFrameOf } from '../../images/chunk-content.ts'
 import type {
   ChunkStore,
   Collected,
@@ -69,8 +68,8 @@ const UNINDEXED_BYTES_MAX = 64 * 1024 * 1024
 const UNINDEXED_MAX = 4_096
 /** Chunks known to be missing: a missing chunk that was looked up is usually written next. 2 MiB. */
 const ABSENT_MAX = 16_384
-/** Frames unpacked at once: half of libuv's threads, so that one is always free for Raft's fsync. */
-const UNPACKING_MAX = 2
+/** So many received frames are verified at once. That is half of libuv's threads, so that Raft's fsync never queues behind them. */
+const CHECKING_MAX = 2
 
 export type ChunkStoreOptions = Partial<Pick<SegmentsOptions, 'segmentBytesMax' | 'keys' | 'datasync'>> & {
   readonly pools?: StorePools
@@ -139,8 +138,8 @@ class SegmentedChunkStore implements FileChunkStore {
   #unreportedLoss: { readonly why: unknown } | undefined
   /** Chunks that a collection is removing: callers who look one up wait until it is done. */
   #forgetting: { readonly ids: ReadonlySet<ChunkId>; readonly done: Promise<void> } | undefined
-  #unpacking = 0
-  readonly #unpackQueue: (() => void)[] = []
+  #checking = 0
+  readonly #checkQueue: (() => void)[] = []
 
   constructor(
     {
@@ -477,17 +476,16 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   async #isSound(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<boolean> {
-    const raw = isRawChunk(id, frame, chunkBytes)
-    if (raw !== undefined) return raw
-    if (this.#unpacking < UNPACKING_MAX) this.#unpacking++
-    else await new Promise<void>((resolve) => this.#unpackQueue.push(resolve))
-    const content = await unpack(id, frame, chunkBytes)
-    if (content !== undefined) free(content)
-    // The next caller in the queue takes this place.
-    const next = this.#unpackQueue.shift()
-    if (next === undefined) this.#unpacking--
-    else next()
-    return content !== undefined
+    if (this.#checking < CHECKING_MAX) this.#checking++
+    else await new Promise<void>((resolve) => this.#checkQueue.push(resolve))
+    try {
+      return await isFrameOf(id, frame, chunkBytes)
+    } finally {
+      // The next caller in the queue takes this place.
+      const next = this.#checkQueue.shift()
+      if (next === undefined) this.#checking--
+      else next()
+    }
   }
 
   async #placeOf(id: ChunkId): Promise<Place | undefined> {

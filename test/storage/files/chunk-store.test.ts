@@ -1,3 +1,4 @@
+import { createHook } from 'node:async_hooks'
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { copyFile, mkdir, open, readdir, readFile, rm, stat, truncate } from 'node:fs/promises'
@@ -7,12 +8,13 @@ import type { ChunkId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { openChunkStore, type FileChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
 import { openManifestStore } from '../../../storage/files/manifests/manifest-store.ts'
-import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
 import { rawFrame } from '../../../storage/images/raw-frame.ts'
-import { noise } from '../../noise.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
+import { chunkIdOf, pack } from '../../../storage/images/chunk-content.ts'
 import { contract, type Opened } from '../../contracts/chunk-store.ts'
 import { chunk } from '../../contracts/chunk.ts'
 import { outcomeOf, realUntil } from '../../contracts/until.ts'
+import { noise } from '../../noise.ts'
 import { folderOf } from '../folder.ts'
 
 function valueOf<T>(outcome: Outcome<T>): T {
@@ -148,6 +150,29 @@ test('a damaged frame costs only itself, also when the index is lost', async (t)
   await rm(join(folder, 'index'), { recursive: true })
   t.deepEqual(await held(await opened(t, folder), 4), [true, false, true, true])
 })
+
+test.serial(
+  'hashes raw and compressed frames in the thread pool, and takes only two of its threads',
+  async (t) => {
+    const store = await opened(t, await folderOf(t))
+    const contents = Array.from({ length: 16 }, (_, n) =>
+      n % 2 === 0 ? noise(4_096, n) : Buffer.alloc(4_096, n),
+    )
+    const running = new Set<number>()
+    const counts: number[] = []
+    const hook = createHook({
+      init: (id, type) => void (type === 'HASHREQUEST' && counts.push(running.add(id).size)),
+      before: (id) => void running.delete(id),
+    }).enable()
+    t.teardown(() => hook.disable())
+    const writes = contents.map((content) =>
+      toPromise<void>((done) => store.write(chunkIdOf(content), pack(content), content.length, done)),
+    )
+    await Promise.all(writes)
+    t.is(counts.length, contents.length)
+    t.true(Math.max(...counts) <= 2)
+  },
+)
 
 test('a folder is opened by one process at a time', async (t) => {
   const folder = await folderOf(t)

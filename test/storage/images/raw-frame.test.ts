@@ -1,6 +1,6 @@
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
-import { chunkIdOf, isRawChunk, pack } from '../../../storage/images/chunk-content.ts'
+import { chunkIdOf, isFrameOf, pack } from '../../../storage/images/chunk-content.ts'
 import { rawBlocks } from '../../../storage/images/raw-frame.ts'
 import { noise } from '../../noise.ts'
 import { fc, testProp } from '../../properties.ts'
@@ -8,7 +8,7 @@ import { fc, testProp } from '../../properties.ts'
 const LENGTHS = [1, 255, 256, 4_096, 65_535, 65_792, 128 * 1024, 256 * 1024, 256 * 1024 + 1, 4 * 1024 ** 2]
 
 for (const length of LENGTHS)
-  test(`reads ${length} incompressible bytes without zstd`, (t) => {
+  test(`reads ${length} incompressible bytes without zstd`, async (t) => {
     const content = noise(length, 'content')
     const frame = pack(content)
     const blocks = rawBlocks(frame, length)
@@ -16,17 +16,19 @@ for (const length of LENGTHS)
     if (blocks === undefined) return t.true(frame.length <= length + 16)
     t.true(Buffer.concat(blocks).equals(content))
     t.true(blocks.every(({ buffer }) => buffer === frame.buffer))
-    t.true(isRawChunk(chunkIdOf(content), frame, length))
-    t.false(isRawChunk(chunkIdOf(noise(8, 'other')), frame, length))
+    t.true(await isFrameOf(chunkIdOf(content), frame, length))
+    t.false(await isFrameOf(chunkIdOf(noise(8, 'other')), frame, length))
     t.is(rawBlocks(frame, length + 1), undefined)
     t.is(rawBlocks(frame.subarray(0, -1), length), undefined)
     t.is(rawBlocks(Buffer.concat([frame, Buffer.alloc(1)]), length), undefined)
   })
 
-test('leaves compressed frames to zstd', (t) => {
+test('leaves compressed frames to zstd', async (t) => {
   const content = Buffer.alloc(4_096, 'Godwit ')
-  t.is(isRawChunk(chunkIdOf(content), pack(content), content.length), undefined)
-  t.false(isRawChunk(chunkIdOf(content), Buffer.alloc(content.length + 513), content.length))
+  t.is(rawBlocks(pack(content), content.length), undefined)
+  t.true(await isFrameOf(chunkIdOf(content), pack(content), content.length))
+  t.false(await isFrameOf(chunkIdOf(noise(8, 'other')), pack(content), content.length))
+  t.false(await isFrameOf(chunkIdOf(content), Buffer.alloc(content.length + 513), content.length))
 })
 
 testProp(
