@@ -6,7 +6,6 @@ import { readFileSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
-import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Clock, Timer } from '../protocols/clock.ts'
 import { describeFailure, failureOf, GodwitError } from '../protocols/errors.ts'
 import { openJoinListener } from '../protocols/libp2p/join-listener.ts'
@@ -41,6 +40,7 @@ import type { Ports } from './ports.ts'
 import { nextBoot, privateKeyOf, withOwnFolder } from './cluster/data-folder/open.ts'
 import { dice, secrets } from './cluster/data-folder/dice.ts'
 import type { JoinListener } from './drivers/network/join-listener.ts'
+import { LoopDelays } from './base/loop-delays.ts'
 import type { Vitals } from './observation/counters.ts'
 import { imageFiles } from './drivers/image-files.ts'
 import { type EventLog, eventLog } from './base/events/event-log.ts'
@@ -320,40 +320,18 @@ async function historyIn(folder: string, note: (text: string) => void): Promise<
 
 /** Delays of the event loop are since the last call. */
 function vitalsOf(): () => Vitals {
-  const delays = monitorEventLoopDelay({ resolution: 20 })
-  delays.enable()
-  const longestTurn = longestTurnOf()
+  const delays = new LoopDelays()
   const startSeconds = Date.now() / 1_000 - process.uptime()
   return () => {
-    const seconds = (nanoseconds: number): number => (Number.isFinite(nanoseconds) ? nanoseconds / 1e9 : 0)
-    const loopDelaySeconds = {
-      mean: seconds(delays.mean),
-      p99: seconds(delays.percentile(99)),
-      max: seconds(delays.max),
-    }
-    delays.reset()
     const { user, system } = process.cpuUsage()
     return {
       residentBytes: process.memoryUsage.rss(),
       cpuSeconds: (user + system) / 1e6,
       startSeconds,
-      loopDelaySeconds,
-      longestTurnSeconds: longestTurn() / 1e9,
+      loopDelaySeconds: delays.take(),
+      longestTurnSeconds: delays.longestSeconds(),
     }
   }
-}
-
-/** In nanoseconds, of this minute and the five before. Unlike a figure since the last call, it is the same for each reader. */
-function longestTurnOf(): () => number {
-  const delays = monitorEventLoopDelay({ resolution: 20 })
-  delays.enable()
-  let minutes: number[] = []
-  const nextMinute = (): void => {
-    minutes = [...minutes.slice(-4), delays.max]
-    delays.reset()
-  }
-  setInterval(nextMinute, 60_000).unref()
-  return () => Math.max(delays.max, ...minutes)
 }
 
 /** How long this process may run before a suspend of the machine is noticed. */

@@ -1,0 +1,69 @@
+/**
+ * Measures for how long the event loop could not answer, without waking an idle process. Node's `monitorEventLoopDelay` is only as exact
+ * as its timer is frequent, and fifty wake-ups a second would be a large part of the CPU of an idle peer.
+ *
+ * An immediate that is not referenced runs once in each turn of the loop, but causes no turn. The time between two of them, less the
+ * time for which the loop has waited for events, is the length of the turn.
+ */
+import { createHistogram } from 'node:perf_hooks'
+
+/** A process that is stopped, or gets no CPU, while it waits for events shows only by a late timer. Such a delay is this exact. */
+const PROBE_MS = 250
+const MINUTE_MS = 60_000
+const MINUTES_KEPT = 5
+
+export class LoopDelays {
+  /** In microseconds. */
+  readonly #sinceTaken = createHistogram({ figures: 2 })
+  /** The longest delay of each of the last whole minutes, and that of the present minute. */
+  #pastMinutesMs: number[] = []
+  #thisMinuteMs = 0
+  #minuteEndsMs = performance.now() + MINUTE_MS
+  #busyMs = busyMs()
+  #probeDueMs = performance.now() + PROBE_MS
+
+  constructor() {
+    setImmediate(this.#endTurn).unref()
+    setInterval(this.#probe, PROBE_MS).unref()
+  }
+
+  /** The delays since the last call, in seconds. */
+  take(): { mean: number; p99: number; max: number } {
+    const delays = this.#sinceTaken
+    const mean = delays.count === 0 ? 0 : delays.mean
+    const taken = { mean: mean / 1e6, p99: delays.percentile(99) / 1e6, max: delays.max / 1e6 }
+    delays.reset()
+    return taken
+  }
+
+  /** The longest delay of this minute and the five before. Unlike the result of `take`, it is the same for each reader. */
+  longestSeconds(): number {
+    return Math.max(this.#thisMinuteMs, ...this.#pastMinutesMs) / 1_000
+  }
+
+  readonly #endTurn = (): void => {
+    const before = this.#busyMs
+    this.#busyMs = busyMs()
+    this.#record(this.#busyMs - before)
+    setImmediate(this.#endTurn).unref()
+  }
+
+  readonly #probe = (): void => {
+    const nowMs = performance.now()
+    if (nowMs >= this.#minuteEndsMs) {
+      this.#pastMinutesMs = [...this.#pastMinutesMs, this.#thisMinuteMs].slice(-MINUTES_KEPT)
+      this.#thisMinuteMs = 0
+      this.#minuteEndsMs = nowMs + MINUTE_MS
+    }
+    this.#record(nowMs - this.#probeDueMs)
+    this.#probeDueMs = nowMs + PROBE_MS
+  }
+
+  #record(delayMs: number): void {
+    this.#sinceTaken.record(Math.max(1, Math.round(1_000 * delayMs)))
+    this.#thisMinuteMs = Math.max(this.#thisMinuteMs, delayMs)
+  }
+}
+
+/** The time for which the event loop has not waited for events, since the start of the process. */
+const busyMs = (): number => performance.now() - performance.nodeTiming.idleTime
