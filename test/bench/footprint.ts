@@ -1,7 +1,7 @@
 /** What an idle peer costs its host. Each part (footprint/) measures in a setting of its own; `--case` selects parts by name. */
 import type { Bench } from './bench.ts'
 import { HISTORY, historySize } from './footprint/history.ts'
-import { HOST, idleHost } from './footprint/host.ts'
+import { HOST, HOST_BESIDE_RELEASE, hostBesideRelease, idleHost } from './footprint/host.ts'
 import { LONE_PEER, lonePeer } from './footprint/lone-peer.ts'
 import { EIGHT_SITES, eightSites, THREE_SITES, threeSites } from './footprint/real-traffic.ts'
 import {
@@ -21,6 +21,7 @@ type Part = {
 const PARTS: readonly Part[] = [
   { name: LONE_PEER, run: lonePeer },
   { name: HOST, run: idleHost, isSlow: true },
+  { name: HOST_BESIDE_RELEASE, run: hostBesideRelease, isSlow: true },
   { name: HISTORY, run: historySize, isSlow: true },
   { name: THREE_SITES, run: threeSites, isSlow: true },
   { name: EIGHT_SITES, run: eightSites, isSlow: true },

@@ -2,6 +2,8 @@
  * An idle host with ten running VMs, in a mesh of three: its memory, what it writes to its disk, and how long `vm list` takes. The same process has
  * founded the mesh, imported the image and started the guests. Its data folder, marks and log are on ext4 on a loop device, whose counters
  * include the journal of the file system. GODWIT_BENCH_LAUNCHER names the godwit.js of a package to measure in place of this checkout.
+ *
+ * A second part compares the CPU of such a host with that of release 0.2.0. Both run at the same time, so other load hits both.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -11,6 +13,7 @@ import type { VmView } from '../../../node/rpc/views.ts'
 import { finished } from '../../e2e/guests.ts'
 import { LAUNCHER, logOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
 import { VolatileDisk } from '../../lab/volatile-disk.ts'
+import { FOURTH, launcherOf } from '../../upgrade/released.ts'
 import { type Bench, lower, type Row } from '../bench.ts'
 import { cpuSeconds, median, rssMib } from './readings.ts'
 
@@ -19,10 +22,14 @@ const VMS = 10
 const SETTLE_MS = 120_000
 /** Two periods of the history's means. */
 const IDLE_MINUTES = 10
+const COMPARED_MINUTES = 5
 const COMMANDS = 21
 const SECTOR_BYTES = 512
 
 export const HOST = `host with ${VMS} VMs`
+export const HOST_BESIDE_RELEASE = `idle host with ${VMS} VMs beside 0.2.0`
+
+const MEASURED_LAUNCHER = process.env['GODWIT_BENCH_LAUNCHER'] ?? LAUNCHER
 
 export const idleHost: Bench = async ({ print }) => {
   if (process.getuid?.() !== 0) return { rows: [], note: 'a loop device needs root', impossible: true }
@@ -30,7 +37,7 @@ export const idleHost: Bench = async ({ print }) => {
   const disk = new VolatileDisk(join(mesh.folder, 'disk'))
   try {
     await disk.make(4)
-    const host = await formMesh(mesh, disk.folder)
+    const host = await formMesh(mesh, disk.folder, MEASURED_LAUNCHER)
     await startGuests(mesh, host)
     print(`${VMS} guests run`)
     await sleep(SETTLE_MS)
@@ -41,8 +48,36 @@ export const idleHost: Bench = async ({ print }) => {
   }
 }
 
-async function formMesh(mesh: Mesh, disk: string): Promise<Peer> {
-  const launcher = process.env['GODWIT_BENCH_LAUNCHER'] ?? LAUNCHER
+export const hostBesideRelease: Bench = async ({ print, quick }) => {
+  const minutes = quick ? 1 : COMPARED_MINUTES
+  const meshes = [MEASURED_LAUNCHER, launcherOf(FOURTH)].map((launcher) => ({ launcher, mesh: new Mesh() }))
+  try {
+    const pids: number[] = []
+    for (const { launcher, mesh } of meshes) {
+      const host = await formMesh(mesh, mesh.folder, launcher)
+      await startGuests(mesh, host)
+      pids.push(host.process?.pid as number)
+    }
+    print(`${VMS} guests run on each host`)
+    await sleep(SETTLE_MS)
+    const shares = pids.map(async (pid) => {
+      const before = await cpuSeconds(pid)
+      await sleep(minutes * 60_000)
+      return ((await cpuSeconds(pid)) - before) / (minutes * 60)
+    })
+    const [own, released] = (await Promise.all(shares)) as [number, number]
+    const rows = [
+      lower(`${HOST_BESIDE_RELEASE} (this version)`, 'cpu_share_idle', own, 'of a core'),
+      lower(`${HOST_BESIDE_RELEASE} (0.2.0)`, 'cpu_share_idle', released, 'of a core'),
+      lower(HOST_BESIDE_RELEASE, 'ratio_release', own / released, 'ratio', { must: 0.75, aim: 0.4 }),
+    ]
+    return { rows, note: `${HOST_BESIDE_RELEASE}: ${minutes} min idle` }
+  } finally {
+    for (const { mesh } of meshes) await mesh.close()
+  }
+}
+
+async function formMesh(mesh: Mesh, disk: string, launcher: string): Promise<Peer> {
   const places = { folder: join(disk, 'data'), markDir: join(disk, 'marks') }
   const host = await mesh.peer('crane', 'harbour', {
     ...places,
