@@ -9,6 +9,7 @@
  * used: QEMU then writes a table before the data that it points to is synced, and after a power cut a block that was being rewritten
  * reads as zeros (test/drills/flushes.test.ts).
  */
+import type { Stats } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { writeAt } from '../../../../../storage/files/export/export.ts'
@@ -74,9 +75,11 @@ export async function addTables(path: string, bytes: number, content: Manifest):
   }
 }
 
-/** The room that an overlay takes beyond its tables, which follow from the length of the file. It is 0 for a missing file. */
-export async function writtenBytes(path: string): Promise<number> {
-  const { blocks, size } = await stat(path).catch(() => ({ blocks: 0, size: 0 }))
+/** It is 0 for a missing file. */
+export const writtenBytes = (path: string): Promise<number> => stat(path).then(writtenBytesIn, () => 0)
+
+/** The room that an overlay takes beyond its tables, which follow from the length of the file. */
+export function writtenBytesIn({ blocks, size }: Stats): number {
   const tableBytes = Math.floor(size / CLUSTER_BYTES) * (ENTRY_BYTES + COUNT_OF_ONE.length)
   return Math.max(0, blocks * STAT_BLOCK_BYTES - tableBytes)
 }

@@ -46,7 +46,8 @@ export class Background {
           const [image, path] = [baseOf(disk), join(folder, baseName(slot, disk))]
           const isBase = (): boolean =>
             disks()[slot]?.image === disk.image && disks()[slot]?.layers === disk.layers
-          if (image !== undefined && (await exists(path))) await here.held.hold(image, path, isBase)
+          if (image !== undefined && here.held.isDue(path) && (await exists(path)))
+            await here.held.hold(image, path, isBase)
         }
     })
     // The bases come first, so that chunks move from an orphan into a base, and need not be copied.

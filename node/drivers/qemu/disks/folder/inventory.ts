@@ -95,6 +95,7 @@ export class Inventory {
     this.reserve = new MergeReserve(folder)
     this.upkeep = new DiskUpkeep(
       {
+        folder,
         held: this.held,
         inTurn: this.inTurn,
         isShared: async (image, path, disk) => this.isUsed(image, [disk]) && this.bases.isFile(image, path),

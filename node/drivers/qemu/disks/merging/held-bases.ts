@@ -131,12 +131,17 @@ export class HeldBases {
     this.#dueMs.clear()
   }
 
-  /** @param isBase Whether the file still has this image. */
-  hold(image: ImageId, path: string, isBase: () => boolean): Promise<void> {
+  /** Whether `hold` would check this base now. */
+  isDue(path: string): boolean {
     const { chunks } = this.stores
     if (this.#damage !== chunks.damagedInPlace) this.lookAgain()
     this.#damage = chunks.damagedInPlace
-    if (!this.isInPlace || performance.now() < (this.#dueMs.get(path) ?? 0)) return Promise.resolve()
+    return this.isInPlace && performance.now() >= (this.#dueMs.get(path) ?? 0)
+  }
+
+  /** @param isBase Whether the file still has this image. */
+  hold(image: ImageId, path: string, isBase: () => boolean): Promise<void> {
+    if (!this.isDue(path)) return Promise.resolve()
     return this.#inTurn(image, async () => {
       // An earlier version may have deleted the manifest of a base.
       if (!isBase() || !this.stores.manifests.has(image)) return

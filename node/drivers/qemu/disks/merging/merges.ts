@@ -107,12 +107,18 @@ export class Merge {
     return this.#disk.read().layers?.state ?? 'merged'
   }
 
-  async facts(coveredBytes: number): Promise<Omit<Facts, 'isBusy'>> {
+  /** @param spare What is spare on the disk's file system, if the caller has just read it. */
+  async facts(coveredBytes: number, spare?: number): Promise<Omit<Facts, 'isBusy'>> {
     const { folder, slot } = this.#disk
     const disk = this.#disk.read()
     const base = await this.#baseImage()
     const isShared = await this.#ports.isShared(base.image, join(folder, baseName(slot, disk)), disk)
-    return { coveredBytes, baseBytes: dataBytesOf(base), isShared, spareBytes: await spareBytes(folder) }
+    return {
+      coveredBytes,
+      baseBytes: dataBytesOf(base),
+      isShared,
+      spareBytes: spare ?? (await spareBytes(folder)),
+    }
   }
 
   /** Reads the overlay's tables to count `coveredBytes` of policy.ts. @throws GodwitError UNSUPPORTED for one that cannot be merged. */

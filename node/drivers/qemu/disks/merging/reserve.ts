@@ -27,8 +27,8 @@ const PIECE_BYTES = 1024 ** 2
  * @param overlay The file that the guest writes: `vms/VM/diskN.qcow2` in a folder of disks.
  */
 export async function hasRoomForGuest(overlay: string): Promise<boolean> {
-  const isDrawn = await exists(join(overlay, '../../..', DRAWN))
-  return !isDrawn && (await freeBytes(dirname(overlay))) >= WORKING_BYTES
+  const reserve = new MergeReserve(join(overlay, '../../..'))
+  return !(await reserve.isDrawn()) && (await freeBytes(dirname(overlay))) >= WORKING_BYTES
 }
 
 export class MergeReserve {

@@ -11,7 +11,7 @@ import { describeFailure, failureOf, GodwitError } from '../../../../../protocol
 import { spareBytes } from '../../../common/host-files.ts'
 import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
 import type { WorkInProgress } from '../../../common/work.ts'
-import { writtenBytes } from '../files/overlay-tables.ts'
+import { writtenBytes, writtenBytesIn } from '../files/overlay-tables.ts'
 import { diskPath } from '../files/overlays.ts'
 import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
@@ -24,6 +24,8 @@ import type { MergeReserve } from './reserve.ts'
 const READING_SHARE = 1 / 200
 /** An overlay that grows by less between two looks is at rest. */
 const BUSY_BYTES = 1024 ** 2
+/** The signal of a merge that is only asked for facts. It is made once, because each such signal captures a stack trace. */
+const ABORTED = AbortSignal.abort()
 
 /** The disks of a VM, of a kept copy or of a synchronous copy. */
 export type DiskSet = {
@@ -38,7 +40,22 @@ export type DiskSet = {
 /** What the last look found of a top overlay. `coveredBytes` was counted when the file's time of change was `readAt`. */
 type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
 
+/** One disk in one look at the overlays. */
+type Measured = {
+  readonly set: DiskSet
+  readonly slot: number
+  readonly seen: Seen
+  /** The top overlay's time of change. It is undefined if that file cannot be read. */
+  readonly changedAt: number | undefined
+  readonly grownBytes: number
+  /** The size of the disk as the guest sees it. */
+  readonly bytes: number
+  /** The room that the top overlay takes, and the frozen overlay while a merge has not ended. */
+  readonly overlayBytes: number
+}
+
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
+  readonly folder: string
   /** The reserve of this folder first, then those of the other file systems on which a merge writes its records. */
   readonly reserves: () => readonly MergeReserve[]
 }
@@ -73,16 +90,29 @@ export class DiskUpkeep {
     return disks().some(({ layers }, slot) => layers !== undefined || isLarge(slot))
   }
 
-  /** Notes the sizes of the overlays. @returns By how much each has grown. */
-  measure({ disks, folder }: DiskSet): Promise<number[]> {
-    const grown = disks().map(async (_, slot) => {
-      const path = diskPath(folder, slot)
-      const seen = this.#seen.get(path) ?? { bytes: 0, coveredBytes: 0, readAt: 0, nextReadMs: 0 }
-      const bytes = await writtenBytes(path)
-      this.#seen.set(path, { ...seen, bytes })
-      return bytes - seen.bytes
-    })
-    return Promise.all(grown)
+  /** Notes the sizes of the overlays. An idle host does this every few seconds, so a disk at rest costs one `stat`. */
+  measure(...sets: readonly DiskSet[]): Promise<Measured[]> {
+    return Promise.all(sets.flatMap((set) => set.disks().map((disk, slot) => this.#measure(set, slot, disk))))
+  }
+
+  async #measure(set: DiskSet, slot: number, { bytes, layers }: Disk): Promise<Measured> {
+    const path = diskPath(set.folder, slot)
+    const isMerged = layers === undefined || layers.state === 'merged'
+    const frozenBytes = isMerged ? 0 : await writtenBytes(join(set.folder, layerName(slot, layers.number)))
+    const top = await stat(path).catch(() => undefined)
+    const before = this.#seen.get(path) ?? { bytes: 0, coveredBytes: 0, readAt: 0, nextReadMs: 0 }
+    const seen = { ...before, bytes: top === undefined ? 0 : writtenBytesIn(top) }
+    this.#seen.set(path, seen)
+    const grownBytes = seen.bytes - before.bytes
+    return {
+      set,
+      slot,
+      seen,
+      changedAt: top?.mtimeMs,
+      grownBytes,
+      bytes,
+      overlayBytes: frozenBytes + seen.bytes,
+    }
   }
 
   /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
@@ -134,20 +164,12 @@ export class DiskUpkeep {
       sets.flatMap(({ disks, folder }) => disks().map((_, slot) => diskPath(folder, slot))),
     )
     for (const path of this.#seen.keys()) if (!paths.has(path)) this.#seen.delete(path)
-    const due: { set: DiskSet; slot: number; isUrgent: boolean; bytes: number }[] = []
-    for (const set of sets)
-      for (const [slot, grownBytes] of (await this.measure(set)).entries()) {
-        // Disks that cannot be read are left to their next start, which says why.
-        const need = this.#ports.held.isOn
-          ? await this.#needOf(set, slot, grownBytes).catch(() => undefined)
-          : undefined
-        if (need === 'urgent' || (need === 'due' && !leaving.has(set.name)))
-          due.push({ set, slot, isUrgent: need === 'urgent', bytes: await overlayBytesOf(set, slot) })
-      }
-    await this.sizeReserve(sets)
+    const disks = await this.measure(...sets)
+    const due = this.#ports.held.isOn && disks.length > 0 ? await this.#dueAmong(disks, leaving) : []
+    await this.#ports.reserves()[0]?.refill(reserveBytesFor(disks))
     let failure: unknown
     // The largest overlay goes first. All overlays are urgent on a nearly full disk, and a busy guest must not hold up the others.
-    due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.bytes - a.bytes)
+    due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.overlayBytes - a.overlayBytes)
     for (const { set, slot } of due)
       try {
         await this.#run(set, slot, (merge) => merge.seal())
@@ -161,10 +183,7 @@ export class DiskUpkeep {
 
   /** Gives the reserve of this folder the size that the merges of these disks need. */
   async sizeReserve(sets: readonly DiskSet[]): Promise<void> {
-    const sizes = sets.flatMap((set) =>
-      set.disks().map(async ({ bytes }, slot) => ({ bytes, overlayBytes: await overlayBytesOf(set, slot) })),
-    )
-    await this.#ports.reserves()[0]?.refill(reserveBytesFor(await Promise.all(sizes)))
+    await this.#ports.reserves()[0]?.refill(reserveBytesFor(await this.measure(...sets)))
   }
 
   /** Runs a part of a merge, and repeats it with more room for as long as a reserve has some. */
@@ -197,19 +216,40 @@ export class DiskUpkeep {
     for (const reserve of this.#ports.reserves()) await reserve.refill()
   }
 
-  async #needOf(set: DiskSet, slot: number, grownBytes: number): Promise<ReturnType<typeof needOf>> {
-    const path = diskPath(set.folder, slot)
-    const merge = this.#merge(set, slot, AbortSignal.abort())
-    const seen = this.#seen.get(path) as Seen
-    const { mtimeMs } = await stat(path)
-    if (mtimeMs !== seen.readAt && performance.now() >= seen.nextReadMs) {
+  async #dueAmong(
+    disks: readonly Measured[],
+    leaving: ReadonlySet<string>,
+  ): Promise<(Measured & { isUrgent: boolean })[]> {
+    const spare = await spareBytes(this.#ports.folder)
+    const due = []
+    for (const disk of disks) {
+      // Disks that cannot be read are left to their next start, which says why.
+      const need = await this.#needOf(disk, spare).catch(() => undefined)
+      if (need === 'urgent' || (need === 'due' && !leaving.has(disk.set.name)))
+        due.push({ ...disk, isUrgent: need === 'urgent' })
+    }
+    return due
+  }
+
+  async #needOf(
+    { changedAt, grownBytes, seen, set, slot }: Measured,
+    spare: number,
+  ): Promise<ReturnType<typeof needOf>> {
+    if (changedAt === undefined) return undefined
+    const merge = this.#merge(set, slot, ABORTED)
+    if (changedAt !== seen.readAt && performance.now() >= seen.nextReadMs) {
       const startedMs = performance.now()
-      seen.coveredBytes = await merge.coveredBytes(path)
-      seen.readAt = mtimeMs
+      seen.coveredBytes = await merge.coveredBytes(diskPath(set.folder, slot))
+      seen.readAt = changedAt
       seen.nextReadMs = startedMs + (performance.now() - startedMs) / READING_SHARE
     }
-    const facts = await merge.facts(Math.max(seen.bytes, seen.coveredBytes))
-    const need = needOf({ ...facts, isBusy: grownBytes > BUSY_BYTES }, this.#ports.held.sizes)
+    const { sizes } = this.#ports.held
+    const coveredBytes = Math.max(seen.bytes, seen.coveredBytes)
+    // An overlay that is too small for a merge even on an empty base needs no look at its base.
+    const atMost = { coveredBytes, baseBytes: 0, isShared: false, isBusy: false, spareBytes: spare }
+    if (merge.state === 'merged' && needOf(atMost, sizes) === undefined) return undefined
+    const facts = await merge.facts(coveredBytes, spare)
+    const need = needOf({ ...facts, isBusy: grownBytes > BUSY_BYTES }, sizes)
     if (merge.state !== 'merged') return need ?? 'due'
     return facts.isShared && !mayCopy(facts) ? undefined : need
   }
@@ -256,13 +296,6 @@ export class DiskUpkeep {
     const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
     return new Merge({ name, folder, slot, read, save, alone, signal, onProgress }, this.#ports)
   }
-}
-
-/** The room that a disk's top overlay takes, and its frozen overlay while a merge has not ended. */
-async function overlayBytesOf({ disks, folder }: DiskSet, slot: number): Promise<number> {
-  const { number = 0, state = 'merged' } = disks()[slot]?.layers ?? {}
-  const frozenBytes = state === 'merged' ? 0 : await writtenBytes(join(folder, layerName(slot, number)))
-  return frozenBytes + (await writtenBytes(diskPath(folder, slot)))
 }
 
 /** QEMU and LevelDB pass on only the text of the system's error. */
