@@ -117,6 +117,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
   'node/base/systemd.ts': 'runs programs of systemd',
   'node/base/slowness.ts': 'times work, and reads the load of the machine',
+  'node/base/loop-delays.ts': 'measures the event loop of its process',
   'node/base/priority.ts': 'sets the priority of its thread',
   'node/base/program.ts': 'runs a program',
   'node/base/commit.ts': 'asks git',
