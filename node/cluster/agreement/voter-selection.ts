@@ -50,6 +50,10 @@ type Ports = { readonly clock: Clock; readonly transport: Transport }
 const UPDATE_MS = 500
 /** How often it plans while nothing changes: what it then waits for takes ten seconds and more. */
 const QUIET_MS = 2_000
+/** How often it plans while the group is settled (`#isSettled`). What it then waits for takes minutes. */
+const SETTLED_MS = 5_000
+/** A peer that has been reachable for this long has had its chance to become a voter. */
+const SETTLED_AFTER_MS = 60_000
 /** Entries that a member may lack and still count as caught up: as many may be in flight in a busy group. */
 const BEHIND_MAX = 256
 /** A peer that announced its stop, and has not repeated that for so long, stays. */
@@ -141,7 +145,14 @@ class GroupSelection {
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
   /** What the newest plan was made of, and when. */
-  #planned: { readonly members: unknown; readonly admitted: unknown; readonly atMs: number } | undefined
+  #planned:
+    | {
+        readonly members: unknown
+        readonly admitted: unknown
+        readonly lastIndex: number
+        readonly atMs: number
+      }
+    | undefined
   /**
    * This peer's own planned stop: since when, when the leader last answered, and whether it has nothing left to hand
    * over.
@@ -173,7 +184,7 @@ class GroupSelection {
       if (this.#planned !== undefined) this.#forget()
       return
     }
-    const { configuration: members } = this.group.status()
+    const { configuration: members, lastIndex } = this.group.status()
     const admitted = this.#knowledge.peersOf(this.group.name)
     const nowMs = this.#ports.clock.nowMs()
     const planned = this.#planned
@@ -182,8 +193,22 @@ class GroupSelection {
     const isAlone =
       admitted.every(({ peer }) => peer === this.#ports.transport.self) && membersOf(members).length === 1
     if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return
-    this.#planned = { members, admitted, atMs: nowMs }
+    const isRecent = isSame && planned.lastIndex === lastIndex && nowMs - planned.atMs < SETTLED_MS
+    if (isRecent && this.#isSettled(admitted)) return
+    this.#planned = { members, admitted, lastIndex, atMs: nowMs }
     this.update()
+  }
+
+  /** Whether no change of voters is in progress or considered, and all admitted peers have long been reachable. */
+  #isSettled(admitted: ReturnType<Knowledge['peersOf']>): boolean {
+    const roles = this.#roles
+    if (roles === undefined || roles.inFlightMs !== undefined) return false
+    if (roles.chosen.size + roles.doubts.size > 0) return false
+    return admitted.every(({ peer }) => {
+      if (peer === this.#ports.transport.self) return true
+      const { forMs, reachable } = this.#knowledge.reachability(peer)
+      return reachable && forMs >= SETTLED_AFTER_MS
+    })
   }
 
   update(): void {
