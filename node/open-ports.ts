@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
+import { endingOnBeat } from '../protocols/beat.ts'
 import type { Clock, Timer } from '../protocols/clock.ts'
 import { describeFailure, failureOf, GodwitError } from '../protocols/errors.ts'
 import { openJoinListener } from '../protocols/libp2p/join-listener.ts'
@@ -334,21 +335,27 @@ function vitalsOf(): () => Vitals {
   }
 }
 
-/** How long this process may run before a suspend of the machine is noticed. */
-const SUSPEND_CHECK_MS = 1
+/** A suspend of the machine shows as a step of the wall clock. A shorter one than this is not looked for. */
+const STEP_MS_MIN = 100
+/** Somebody might set the wall clock back by the length of a suspend. So the time since boot is read at least this often. */
+const SUSPEND_CHECK_MS = 1_000
 
 /** Counts from boot, so that it goes on during a suspend; Node's own clocks stand still. */
 function systemClock(log: Log): Clock {
   // os.uptime() has a resolution of 10 ms; performance.now() fills in between.
   let base = uptime() * 1_000 - performance.now()
   let last = 0
-  let checkedMs = 0
+  let checked = { runningMs: 0, wallAheadMs: 0 }
   return {
     nowMs() {
       const runningMs = performance.now()
-      // os.uptime() reads a file: too slow for each of a thousand VMs.
-      if (runningMs - checkedMs >= SUSPEND_CHECK_MS) {
-        checkedMs = runningMs
+      const wallAheadMs = Date.now() - runningMs
+      // os.uptime() reads a file, which is too slow for every call.
+      if (
+        Math.abs(wallAheadMs - checked.wallAheadMs) >= STEP_MS_MIN ||
+        runningMs - checked.runningMs >= SUSPEND_CHECK_MS
+      ) {
+        checked = { runningMs, wallAheadMs }
         const booted = uptime() * 1_000
         const byMs = Math.round(booted - base - runningMs)
         if (Math.abs(byMs) > 1_000) {
@@ -360,6 +367,7 @@ function systemClock(log: Log): Clock {
       return last
     },
     wallMs: () => Date.now(),
+    endingOnBeat,
     after(delayMs, run) {
       if (delayMs <= 0) return nextTurn(run)
       const timer = setTimeout(run, Math.min(delayMs, 2 ** 31 - 1))

@@ -11,6 +11,8 @@ export type Clock = {
    * never runs.
    */
   after(delayMs: number, run: () => void): Timer
+  /** Shortens the pause of periodic work a little, so that it ends together with that of other such work (beat.ts). */
+  endingOnBeat?(pauseMs: number): number
 }
 
 /** A number in [0, 1). Seeded in the simulator. */

@@ -52,21 +52,25 @@ export class Tasks {
     })
   }
 
-  /** Calls `run` after `firstMs`, and then with `pauseMs` between two calls. */
+  /** Calls `run` after `firstMs`, and then with at most `pauseMs` between two calls. */
   every(pauseMs: number, run: () => void, firstMs = pauseMs): Timer {
     const next = (): void => {
-      timer = this.after(pauseMs, next)
+      timer = this.#afterPause(pauseMs, next)
       run()
     }
     let timer = this.after(firstMs, next)
     return { cancel: () => timer.cancel() }
   }
 
-  /** Calls `run` before it returns, and then with `pauseMs` between two calls. */
+  /** Calls `run` before it returns, and then with at most `pauseMs` between two calls. */
   nowAndEvery(pauseMs: number, run: () => void): void {
     if (this.#isStopped) return
     run()
-    this.after(pauseMs, () => this.nowAndEvery(pauseMs, run))
+    this.#afterPause(pauseMs, () => this.nowAndEvery(pauseMs, run))
+  }
+
+  #afterPause(pauseMs: number, run: () => void): Timer {
+    return this.after(this.#clock.endingOnBeat?.(pauseMs) ?? pauseMs, run)
   }
 
   /** The function `until` for a wait of the owner itself: after `stop` it never ends. */

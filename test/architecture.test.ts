@@ -81,6 +81,7 @@ const ADAPTERS =
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
+  'protocols/beat.ts': 'times the periodic work of adapters and of the real clock',
   'protocols/engine-flags.ts': 'sets flags of V8, for adapters',
   'protocols/exit.ts': 'ends the process, for entry points',
   'storage/images/answer-promise.ts': 'lets an adapter await a port',

@@ -6,6 +6,7 @@
  * time for which the loop has waited for events, is the length of the turn.
  */
 import { createHistogram } from 'node:perf_hooks'
+import { endingOnBeat } from '../../protocols/beat.ts'
 
 /** A process that is stopped, or gets no CPU, while it waits for events shows only by a late timer. Such a delay is this exact. */
 const PROBE_MS = 250
@@ -20,11 +21,11 @@ export class LoopDelays {
   #thisMinuteMs = 0
   #minuteEndsMs = performance.now() + MINUTE_MS
   #busyMs = busyMs()
-  #probeDueMs = performance.now() + PROBE_MS
+  #probeDueMs = 0
 
   constructor() {
     setImmediate(this.#endTurn).unref()
-    setInterval(this.#probe, PROBE_MS).unref()
+    this.#setProbe()
   }
 
   /** The delays since the last call, in seconds. */
@@ -56,7 +57,13 @@ export class LoopDelays {
       this.#minuteEndsMs = nowMs + MINUTE_MS
     }
     this.#record(nowMs - this.#probeDueMs)
-    this.#probeDueMs = nowMs + PROBE_MS
+    this.#setProbe()
+  }
+
+  #setProbe(): void {
+    const pauseMs = endingOnBeat(PROBE_MS)
+    this.#probeDueMs = performance.now() + pauseMs
+    setTimeout(this.#probe, pauseMs).unref()
   }
 
   #record(delayMs: number): void {

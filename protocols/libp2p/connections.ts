@@ -14,6 +14,8 @@
 import type { Connection, Libp2p, PeerId as Libp2pPeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Multiaddr } from '@multiformats/multiaddr'
+import { everyOnBeat } from '../beat.ts'
+import type { Timer } from '../clock.ts'
 import { GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import { DIAL_MS_MAX } from '../limits.ts'
@@ -88,7 +90,7 @@ export class Connections {
   readonly #dialled = new WeakSet<Connection>()
   readonly #kept: KeptPeers
   readonly #lookups = new LookupTurns()
-  readonly #keeper: NodeJS.Timeout
+  readonly #keeper: Timer
   readonly #closing = new AbortController()
 
   constructor(libp2p: Libp2p, { gate, dialler, lookUp, log }: Options) {
@@ -99,13 +101,12 @@ export class Connections {
     this.#log = log
     this.#kept = new KeptPeers(libp2p.peerId.toString(), gate)
     libp2p.addEventListener('connection:close', ({ detail }) => this.#ended(detail))
-    this.#keeper = setInterval(() => this.#keep(), KEEP_MS)
-    this.#keeper.unref()
+    this.#keeper = everyOnBeat(KEEP_MS, () => this.#keep())
   }
 
   close(): void {
     this.#closing.abort(new Error('closed'))
-    clearInterval(this.#keeper)
+    this.#keeper.cancel()
   }
 
   /** The connection for everything but bulk: the oldest direct one, else one through a relay. */

@@ -4,6 +4,8 @@
  * can have an address dialled.
  */
 import { hash } from 'node:crypto'
+import { everyOnBeat } from '../beat.ts'
+import type { Timer } from '../clock.ts'
 import { failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import { REACH_ASKED_MAX, REACH_DIALS_MAX } from '../limits.ts'
@@ -18,6 +20,8 @@ import type { Gate } from './gate.ts'
 
 /** How often the peers to ask and the relays are updated. */
 const UPDATE_MS = 500
+/** How often this peer looks whether its own addresses have changed. libp2p lists the network devices for that, which is slow. */
+const ADDRESSES_MS = 5_000
 /** After a connection, peers first exchange their addresses. */
 const FIRST_ASK_MS = 300
 /** NATs and firewalls rarely change without ending the connection, and an answer may take a handshake. */
@@ -43,11 +47,12 @@ export class Reachability {
   readonly #asked = new Map<PeerId, Asked>()
   readonly #answers = new Map<PeerId, ReachAnswer>()
   readonly #failedDials = new Map<PeerId, { addresses: string; untilMs: number }>()
-  readonly #timer: NodeJS.Timeout
+  readonly #timer: Timer
   #dialling = 0
   #hadRelay = false
   /** The addresses that the other peers were asked to dial. */
   #askedAddresses = ''
+  #addressesReadMs = -Infinity
 
   constructor(options: {
     transport: Transport
@@ -62,12 +67,11 @@ export class Reachability {
     this.#gate = options.gate
     this.#ownAddresses = options.ownAddresses
     options.transport.serve(PROTOCOL, { request: (from, frame, reply) => this.#answer(from, frame, reply) })
-    this.#timer = setInterval(() => this.#update(), UPDATE_MS)
-    this.#timer.unref()
+    this.#timer = everyOnBeat(UPDATE_MS, () => this.#update())
   }
 
   close(): void {
-    clearInterval(this.#timer)
+    this.#timer.cancel()
   }
 
   #update(): void {
@@ -87,14 +91,12 @@ export class Reachability {
         this.#asked.delete(peer)
         this.#answers.delete(peer)
       }
-    const own = this.#ownAddresses().slice(0, ADDRESSES_MAX)
-    if (String(own) !== this.#askedAddresses) for (const asked of this.#asked.values()) asked.notBeforeMs = 0
-    this.#askedAddresses = String(own)
+    if (nowMs - this.#addressesReadMs >= ADDRESSES_MS) this.#readAddresses(nowMs)
     // A peer that could not relay when it was asked, up to half a day ago, may be able to now.
     if (this.#hadRelay && held.size === 0)
       for (const asked of this.#asked.values()) Object.assign(asked, { notBeforeMs: 0, failures: 0 })
     this.#hadRelay = held.size > 0
-    for (const peer of some) this.#ask(peer, own)
+    for (const peer of some) this.#ask(peer)
     const dialledByUs = new Set(some.filter((peer) => this.#connections.dialled(peer)))
     this.#relays.want(chooseRelays(this.#answers, dialledByUs, held, (peer) => this.#rank(peer), metered))
   }
@@ -104,12 +106,22 @@ export class Reachability {
     return hash('sha256', `${this.#transport.self} ${peer}`, 'hex')
   }
 
-  #ask(peer: PeerId, addresses: string[]): void {
+  /** When the addresses have changed, all peers are due to be asked again. */
+  #readAddresses(nowMs: number): string[] {
+    const own = this.#ownAddresses().slice(0, ADDRESSES_MAX)
+    if (String(own) !== this.#askedAddresses) for (const asked of this.#asked.values()) asked.notBeforeMs = 0
+    this.#askedAddresses = String(own)
+    this.#addressesReadMs = nowMs
+    return own
+  }
+
+  #ask(peer: PeerId): void {
     const nowMs = performance.now()
     const asked = this.#asked.get(peer) ?? { notBeforeMs: nowMs + FIRST_ASK_MS, isAsking: false, failures: 0 }
     this.#asked.set(peer, asked)
     if (asked.isAsking || nowMs < asked.notBeforeMs) return
     asked.isAsking = true
+    const addresses = this.#readAddresses(nowMs)
     this.#transport.request(peer, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, (outcome) => {
       asked.isAsking = false
       const answer = outcome.ok ? this.#decoded(peer, outcome.value) : undefined

@@ -10,6 +10,7 @@ import { once } from 'node:events'
 import { chmodSync, existsSync, rmSync } from 'node:fs'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { dirname } from 'node:path'
+import { everyOnBeat } from '../../../protocols/beat.ts'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { whyUnbounded } from '../../../protocols/json-bounds.ts'
 import { REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
@@ -125,15 +126,14 @@ function keepFile(
       )
     }
   }
-  const timer = setInterval(() => {
+  const timer = everyOnBeat(LOOK_MS, () => {
     // Without its folder, the whole data folder is gone: a new one would hide that.
     if (reopening !== undefined || existsSync(path) || !existsSync(dirname(path))) return
     reopening = reopen().finally(() => (reopening = undefined))
-  }, LOOK_MS)
-  timer.unref()
+  })
   return {
     async close() {
-      clearInterval(timer)
+      timer.cancel()
       await reopening
       if (server.listening) await new Promise<void>((resolve) => server.close(() => resolve()))
     },

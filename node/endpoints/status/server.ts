@@ -12,6 +12,7 @@ import {
 } from 'node:http'
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import { type AddressInfo, isIP } from 'node:net'
+import { everyOnBeat } from '../../../protocols/beat.ts'
 import { describeFailure, type Failure, failureOf, GodwitError, nextStep } from '../../../protocols/errors.ts'
 import { isLoopback } from '../../base/config/loopback.ts'
 import { errorEnvelope } from '../control/envelope.ts'
@@ -72,10 +73,9 @@ export async function serveStatus({ address, hosts = [], peer, log, tls }: Servi
   const note = refusalNotes(log)
   /** With the token of each. A stream of events ends soon after its token does. */
   const answering = new Map<ServerResponse, string | undefined>()
-  const looking = setInterval(() => {
+  const looking = everyOnBeat(ACCESS_LOOK_MS, () => {
     for (const [response, token] of answering) if (peer.access(token) !== 'allowed') response.destroy()
-  }, ACCESS_LOOK_MS)
-  looking.unref()
+  })
   const answer: RequestListener = (req, res) => {
     // DNS rebinding: a page of another site whose name resolves to loopback still sends that name. It has no token.
     const named = hostOf(req)
@@ -125,7 +125,7 @@ export async function serveStatus({ address, hosts = [], peer, log, tls }: Servi
     },
     close: () =>
       new Promise((resolve) => {
-        clearInterval(looking)
+        looking.cancel()
         certificate?.stop()
         server.close(() => resolve())
         closeConnections()
