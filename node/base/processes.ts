@@ -2,6 +2,7 @@
  * Processes of this host, read from /proc. Linux reuses process ids, so a process is identified by its pid together
  * with its start time.
  */
+import { readdirSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { textOf } from './files.ts'
@@ -32,10 +33,11 @@ export const isAlive = (id: ProcessId): Promise<boolean> => Promise.resolve(!'ZX
 export const isStopped = (id: ProcessId): Promise<boolean> => Promise.resolve(stateOf(id) === 'T')
 
 /** Its letter in ps(1); X when it is gone. */
-function stateOf({ pid, startTime }: ProcessId): string {
-  const fields = statFields(countersOf(pid, 'stat'))
-  return Number(fields[19]) === startTime ? (fields[0] ?? 'X') : 'X'
-}
+const stateOf = ({ pid, startTime }: ProcessId): string =>
+  stateIn(statFields(countersOf(pid, 'stat')), startTime)
+
+const stateIn = (fields: readonly string[], startTime: number): string =>
+  Number(fields[19]) === startTime ? (fields[0] ?? 'X') : 'X'
 
 /** Checks first that the pid still belongs to the same process. */
 export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Promise<void> {
@@ -82,27 +84,34 @@ export type ProcessUsage = {
 }
 
 /** Undefined when the process has ended. Disk bytes are 0 when /proc/PID/io cannot be read. */
-export async function usageOf(id: ProcessId): Promise<ProcessUsage | undefined> {
-  const waitedSeconds = await waitedSecondsOf(id.pid)
-  if (!(await isAlive(id))) return undefined
-  const [stat, status, io] = ['stat', 'status', 'io'].map((name) => countersOf(id.pid, name))
-  if (!stat || !status) return undefined
-  const fields = statFields(stat)
+export function usageOf({ pid, startTime }: ProcessId): ProcessUsage | undefined {
+  const waitedSeconds = waitedSecondsOf(pid)
+  const [status, io] = [countersOf(pid, 'status'), countersOf(pid, 'io')]
+  // This file is read last, because it proves that the others were of the same process.
+  const fields = statFields(countersOf(pid, 'stat'))
+  if (status === '' || 'ZX'.includes(stateIn(fields, startTime))) return undefined
   return {
     cpuSeconds: (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND,
     memoryBytes: numberAfter(status, 'VmRSS') * 1024,
-    diskReadBytes: numberAfter(io ?? '', 'read_bytes'),
-    diskWrittenBytes: numberAfter(io ?? '', 'write_bytes'),
+    diskReadBytes: numberAfter(io, 'read_bytes'),
+    diskWrittenBytes: numberAfter(io, 'write_bytes'),
     ...(waitedSeconds !== undefined && { waitedSeconds }),
   }
 }
 
 /** The second number of schedstat, in ns. Each virtual CPU is a thread. */
-async function waitedSecondsOf(pid: number): Promise<number | undefined> {
-  const threads = await readdir(`/proc/${pid}/task`).catch(() => [])
-  const texts = threads.map((thread) => countersOf(pid, `task/${thread}/schedstat`))
+function waitedSecondsOf(pid: number): number | undefined {
+  const texts = threadsOf(pid).map((thread) => countersOf(pid, `task/${thread}/schedstat`))
   const waits = texts.flatMap((text) => (text === '' ? [] : [Number(text.split(' ')[1])]))
   return waits.length === 0 ? undefined : waits.reduce((sum, each) => sum + each, 0) / 1e9
+}
+
+function threadsOf(pid: number): string[] {
+  try {
+    return readdirSync(`/proc/${pid}/task`)
+  } catch {
+    return []
+  }
 }
 
 const numberAfter = (text: string, key: string): number =>

@@ -1,5 +1,5 @@
 /** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, knows its engine, and kills it. */
-import { setTimeout as sleep } from 'node:timers/promises'
+import { endingOnBeat } from '../../../protocols/beat.ts'
 import type { GodwitError } from '../../../protocols/errors.ts'
 import type { Engine } from '../../../protocols/move/messages.ts'
 import { isAlive, signalProcess } from '../../base/processes.ts'
@@ -13,6 +13,8 @@ import { poll, POLL_MS, turns, waitFor } from '../common/waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
+/** So many checks in a row are left out while QEMU is connected, and neither a fence nor the owner needs them. */
+const SKIPPED_CHECKS_MAX = 9
 /** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
 const EXIT_MS = 2_000
 /** A killed process may still have to write out memory, or wait for a disk. */
@@ -27,6 +29,8 @@ type Owner = {
   /** Both are called at each check of the process, and do not fail. QEMU does not answer before it can open its disks. */
   beforeConnecting(): Promise<void>
   check(): Promise<void>
+  /** Whether those two would do nothing now. Without it no check is left out. */
+  isSettled?(): boolean
   runStateChanged(): void
   /** The process is gone, or `close` was called. */
   unwatched(): void
@@ -138,14 +142,28 @@ export class GuestProcess {
       await this.#owner.beforeConnecting()
       if (this.#qmp === undefined && !this.#fence.isFrozen) await this.#connect()
       if (!this.#fence.isFrozen) await this.#owner.check()
-      const pauseMs = this.#qmp === undefined && !this.#fence.isFrozen ? POLL_MS : CHECK_MS
-      // This timer keeps Node running. With `idle`, Node could exit after QEMU has closed its connection, before `ended` settles.
-      await sleep(pauseMs, undefined, { signal }).catch(() => {})
+      await this.#rest(this.#qmp === undefined && !this.#fence.isFrozen ? POLL_MS : CHECK_MS, signal)
     }
     this.#owner.unwatched()
     if (this.#closed) return new Promise(() => {})
     const { keeper } = this.#processes
     await poll(EXIT_MS, async () => !(await isAlive(keeper)) || (await readExit(this.#folder)) !== undefined)
+  }
+
+  /** Waits until the next check. The end of a connected QEMU closes its connection, so such a guest needs few. */
+  #rest(pauseMs: number, signal: AbortSignal): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    let skipped = 0
+    const look = (): void => {
+      const isSettled = this.#qmp !== undefined && !this.#fence.isFenced && this.#owner.isSettled?.() === true
+      if (isSettled && skipped++ < SKIPPED_CHECKS_MAX) timer = setTimeout(look, endingOnBeat(CHECK_MS))
+      else resolve()
+    }
+    // This timer keeps Node running. Otherwise Node could exit after QEMU has closed its connection, before `ended` settles.
+    let timer = setTimeout(look, endingOnBeat(pauseMs))
+    if (signal.aborted) resolve()
+    signal.onabort = () => resolve()
+    return promise.finally(() => clearTimeout(timer))
   }
 
   /** Fails without effect while QEMU does not listen yet, or has ended. */

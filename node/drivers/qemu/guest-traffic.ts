@@ -13,6 +13,7 @@ const devices = new WeakMap<ProcessId, readonly string[]>()
 export async function trafficOf(guest: ProcessId, counters: string): Promise<Partial<MachineUsage>> {
   const own = devices.get(guest) ?? (await devicesOf(guest.pid))
   devices.set(guest, own)
+  if (own.length === 0) return {}
   const rows = [...counters.matchAll(/^ *([^\s:]+): *(.*)$/gm)].flatMap(([, name = '', columns = '']) =>
     own.includes(name) ? [columns.split(/\s+/)] : [],
   )

@@ -129,6 +129,12 @@ export class Guest {
         await this.#resumeFullDisk().catch(() => {})
         await this.#switchToFiles().catch(() => {})
       },
+      isSettled: () =>
+        !this.#isUnreleased &&
+        this.link.isFound &&
+        !this.#isStateUnread &&
+        this.#state.paused !== 'disk-full' &&
+        this.#served.haveSwitched,
       runStateChanged: () => void this.#refresh(),
       unwatched: () => {
         this.link.close()

@@ -15,7 +15,7 @@
  * Invariant: a VM never has two guests on this host. The keeper and its guest hold a lock in the VM's folder while they
  * live.
  */
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, readdir, rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -59,6 +59,7 @@ import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
 import { answer, pacedTurns, POLL_MS, type Starts, waitFor, withDone } from '../common/waits.ts'
+import { textOf } from '../../base/files.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
@@ -387,10 +388,9 @@ export class QemuHypervisor implements Guests<DiskFile> {
   }
 
   readonly usage = withDone(async (): Promise<MachineUsage[]> => {
-    const counters =
-      (await readFile('/proc/net/dev', 'latin1').catch(() => '')) + (this.taps?.counters() ?? '')
+    const counters = textOf('/proc/net/dev', 'utf8') + (this.taps?.counters() ?? '')
     const usages = [...this.#running].map(async ([vm, { processes }]) => {
-      const usage = await usageOf(processes.guest)
+      const usage = usageOf(processes.guest)
       return usage === undefined ? [] : [{ vm, ...usage, ...(await trafficOf(processes.guest, counters)) }]
     })
     return (await Promise.all(usages)).flat()

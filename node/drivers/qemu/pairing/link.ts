@@ -92,6 +92,11 @@ export class GuestLink {
     return this.#found !== undefined && ['catching-up', 'broken'].includes(this.#link.state)
   }
 
+  /** Whether `find` has succeeded or is in progress. */
+  get isFound(): boolean {
+    return this.#found !== undefined
+  }
+
   /** Learns the link from QEMU, once. Never fails: the next call tries again. */
   find(): Promise<void> {
     return (this.#found ??= this.#find().catch(() => (this.#found = undefined)))

@@ -34,6 +34,11 @@ export class ServedDisks {
     this.#disks = new Set(served.map((disk) => ({ ...disk, socket: disk.socket ?? socketOf(disk.base) })))
   }
 
+  /** Whether all disks read their base from its file. */
+  get haveSwitched(): boolean {
+    return this.#disks.size === 0
+  }
+
   /** Needs no QMP: QEMU may be waiting for a read. */
   async serve(): Promise<void> {
     for (const disk of this.#disks) {
