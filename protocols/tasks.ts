@@ -10,9 +10,16 @@ import { type Done, ok } from './outcome.ts'
 const LOOK_MS = 50
 const NEVER: Timer = { cancel: () => {} }
 
+/** A timer that has neither run nor been cancelled, and its place in the list of those. */
+type Open = { readonly timer: Timer; at: number }
+
 export class Tasks {
   readonly #clock: Clock
-  readonly #open = new Set<Timer>()
+  /**
+   * In any order. A `Set` would get a new table every few timers, and V8 links each table to the next. So all of them, and their timers,
+   * would stay until a full collection.
+   */
+  readonly #open: Open[] = []
   readonly #soon = new Set<string>()
   #isStopped = false
 
@@ -30,16 +37,25 @@ export class Tasks {
 
   after(delayMs: number, run: () => void): Timer {
     if (this.#isStopped) return NEVER
-    const cancel = (): void => {
-      this.#open.delete(timer)
-      timer.cancel()
-    }
     const timer = this.#clock.after(delayMs, () => {
-      this.#open.delete(timer)
+      this.#forget(open)
       run()
     })
-    this.#open.add(timer)
+    const open = { timer, at: this.#open.length }
+    this.#open.push(open)
+    const cancel = (): void => {
+      this.#forget(open)
+      timer.cancel()
+    }
     return { cancel }
+  }
+
+  #forget(open: Open): void {
+    if (this.#open[open.at] !== open) return
+    const last = this.#open.pop() as Open
+    if (last === open) return
+    last.at = open.at
+    this.#open[open.at] = last
   }
 
   /** Like `after`, but does nothing while a task of that name waits: many causes, one run. */
@@ -87,8 +103,7 @@ export class Tasks {
 
   stop(): void {
     this.#isStopped = true
-    for (const timer of this.#open) timer.cancel()
-    this.#open.clear()
+    for (const { timer } of this.#open.splice(0)) timer.cancel()
   }
 }
 
