@@ -85,7 +85,10 @@ export class Reachability {
       .filter((peer) => this.#connections.control(peer)?.direct === true)
     const order = (peer: PeerId): string =>
       `${Number(!held.has(peer))} ${Number(metered.has(peer))} ${this.#rank(peer)}`
-    const some = direct.toSorted((a, b) => (order(a) < order(b) ? -1 : 1)).slice(0, REACH_ASKED_MAX)
+    const areFew = direct.length <= REACH_ASKED_MAX
+    const some = areFew
+      ? direct
+      : direct.toSorted((a, b) => (order(a) < order(b) ? -1 : 1)).slice(0, REACH_ASKED_MAX)
     for (const peer of this.#asked.keys())
       if (!some.includes(peer)) {
         this.#asked.delete(peer)

@@ -51,7 +51,7 @@ const UPDATE_MS = 500
 /** How often it plans while nothing changes: what it then waits for takes ten seconds and more. */
 const QUIET_MS = 2_000
 /** How often it plans while the group is settled (`#isSettled`). What it then waits for takes minutes. */
-const SETTLED_MS = 5_000
+const SETTLED_MS = 10_000
 /** A peer that has been reachable for this long has had its chance to become a voter. */
 const SETTLED_AFTER_MS = 60_000
 /** Entries that a member may lack and still count as caught up: as many may be in flight in a busy group. */

@@ -277,10 +277,11 @@ class LogFollower {
   /** One timer for the next due event of both cores. */
   #schedule(): void {
     this.#timer?.cancel()
-    const nowMs = this.#ports.clock.nowMs()
+    const { clock } = this.#ports
+    const beatMs = clock.endingOnBeat?.(FOLLOW_BEAT_MS) ?? FOLLOW_BEAT_MS
     const dueMs = Math.min(source.dueMs(this.#source), follower.dueMs(this.#follower))
     // At least 1: a wait below 1 ms is rounded down, and would end before the event is due, again and again.
-    const waitMs = Math.max(1, Math.min(FOLLOW_BEAT_MS, dueMs - nowMs))
+    const waitMs = Math.max(1, Math.min(beatMs, dueMs - clock.nowMs()))
     this.#timer = this.#tasks.after(waitMs, () => this.update())
   }
 }
