@@ -162,7 +162,7 @@ export class GuestProcess {
     // This timer keeps Node running. Otherwise Node could exit after QEMU has closed its connection, before `ended` settles.
     let timer = setTimeout(look, endingOnBeat(pauseMs))
     if (signal.aborted) resolve()
-    signal.onabort = () => resolve()
+    signal.addEventListener('abort', () => resolve())
     return promise.finally(() => clearTimeout(timer))
   }
 
