@@ -222,12 +222,12 @@ const rows = {
   godwit_event_loop_longest_turn_seconds: gauge(
     'seconds',
     [],
-    'Longest time in the last five minutes for which the peer could not answer or renew a lease.',
+    'Longest time in the last five minutes for which the peer could not answer or renew a lease. A stop of the whole process may show up to 0.25 s shorter.',
   ),
   godwit_event_loop_delay_seconds: gauge(
     'seconds',
     ['stat'],
-    'Delay of the event loop since the last scrape: mean, p99 and max.',
+    'Delay of the event loop since the last scrape, as the length of its turns and the lateness of a timer: mean, p99 and max.',
   ),
   process_resident_memory_bytes: gauge('bytes', [], 'Resident memory of this process.'),
   process_cpu_seconds_total: counter('seconds', [], 'CPU time that this process has used.'),
