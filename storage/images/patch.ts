@@ -8,7 +8,7 @@ import type { ChunkId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
 import { isZeros } from '../zeros.ts'
 import { chunkIdOf, pack } from './chunk-content.ts'
-import type { ChangedExtent } from './image-reader.ts'
+import type { ChangedExtent, Extent } from './image-reader.ts'
 
 export type Chain = readonly Uint8Array[]
 
@@ -30,23 +30,15 @@ export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | u
 }
 
 /** `id`: given if the chain has no checksums. Nothing is patched on content that does not match it. */
-export type PatchBase = {
-  readonly chain: Chain
-  readonly id?: ChunkId | undefined
-  /** The share of the blocks that may differ; half, if it is absent. */
-  readonly shareMax?: number
-}
+export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefined }
 
 /** The same to content. */
-export function patchTo(
-  { chain, id, shareMax = 0.5 }: PatchBase,
-  content: Uint8Array,
-): Uint8Array | undefined {
+export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Array | undefined {
   const [before, after] = [applied(chain), Buffer.from(content.buffer, content.byteOffset, content.length)]
   try {
     if (before?.length !== after.length) return undefined
     const differs = (at: number, end: number): boolean => after.compare(before, at, end, at, end) !== 0
-    const patch = patchOf(after, differs, after.length * shareMax)
+    const patch = patchOf(after, differs, after.length / 2)
     return patch && (id === undefined || chunkIdOf(before) === id) ? patch : undefined
   } finally {
     if (before !== undefined) free(before)
@@ -58,6 +50,12 @@ export function joinedPatches(patches: readonly Uint8Array[], chunkBytes: number
   const [content, changed] = [Buffer.alloc(chunkBytes), new Set<number>()]
   if (!patches.every((frame) => applyPatch(frame, content, (at) => changed.add(at)))) return undefined
   return patchOf(content, (at) => changed.has(at), chunkBytes / 2)
+}
+
+/** The patch that gives a chunk these runs of `content` (`differingRuns`). */
+export function patchOfRuns(content: Buffer, runs: readonly Extent[]): Uint8Array {
+  const has = (at: number): boolean => runs.some(({ length, start }) => at >= start && at < start + length)
+  return patchOf(content, has, Infinity) as Uint8Array
 }
 
 function patchOf(
@@ -73,7 +71,11 @@ function patchOf(
     bits[block >> 3] = (bits[block >> 3] as number) | (1 << (block & 7))
     blocks.push(content.subarray(at, end))
   }
-  return blocks.length * BLOCK_BYTES > bytesMax ? undefined : pack(Buffer.concat([bits, ...blocks]))
+  if (blocks.length * BLOCK_BYTES > bytesMax) return undefined
+  const plain = Buffer.concat([bits, ...blocks])
+  const frame = pack(plain)
+  free(plain)
+  return frame
 }
 
 /** The runs of blocks in which two contents of one length differ. `isZeros`: in `after`. */

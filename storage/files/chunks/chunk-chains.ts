@@ -201,7 +201,7 @@ export class ChunkChains {
 }
 
 /** @param content The content of `base`. The buffers of its chain are used up. */
-export async function patched(
+async function patched(
   whole: NewRecord,
   base: ChunkId,
   content: PatchBase,

@@ -2,6 +2,7 @@
  * One job of an import: hashes a few neighbouring chunks in a worker thread, and stores those that the store lacks.
  * ingest.ts and stream-import.ts run several jobs at once.
  */
+import { failureOf } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { toPromise } from '../../images/answer-promise.ts'
 import { LEVEL } from '../../images/chunk-content.ts'
@@ -12,7 +13,8 @@ import type { DiskSize } from '../../images/merkle.ts'
 import { isZeroHash } from '../../images/runs.ts'
 import type { Salvage } from '../chunks/chunk-damage.ts'
 import type { Located } from '../in-place/in-place.ts'
-import { withWorker } from '../workers/pack-pool.ts'
+import type { ChunkAt, Overlaid } from '../in-place/overlaid-chunks.ts'
+import { type PackPool, withWorker } from '../workers/pack-pool.ts'
 
 export type Stores = {
   readonly chunks: ChunkStore & { readonly salvage?: Salvage }
@@ -27,6 +29,10 @@ export const JOB_BYTES = 2 * 1024 * 1024
 export type JobOptions = {
   /** Takes the new chunks in place of the store's `put`: they stay where they were read. */
   readonly inPlace?: (chunks: readonly Located[]) => Promise<void>
+  /** Tells the worker where it can read these chunks by itself. If there is no answer, or a bad sector, they are read as usual. */
+  readonly locate?: (chunks: readonly ChunkAt[]) => Promise<Overlaid | undefined>
+  /** The workers that run the jobs, in place of the shared ones. */
+  readonly workers?: PackPool
   /**
    * Called in any order for each chunk that is read and not zeros, with the fingerprints of its blocks
    * (images/fingerprint.ts).
@@ -64,19 +70,30 @@ export async function runJob(
   { chunks: store, level = LEVEL }: Stores,
   inProgress: Set<ChunkId>,
 ): Promise<number> {
-  const { inPlace, onFingerprints, pieces } = options
+  const { inPlace, locate, onFingerprints, pieces } = options
   const chunks = job.map((index) => ({ position: index * disk.chunkBytes, length: chunkLength(disk, index) }))
-  const content = typeof from === 'number' ? from : await readAll(chunks, from)
-  const scan = {
+  const read = async (): Promise<Uint8Array | number> =>
+    typeof from === 'number' ? from : readAll(chunks, from)
+  const located = await locate?.(chunks)
+  const content = located ?? (await read())
+  const terms = {
     chunks,
-    from: content,
     fingerprints: onFingerprints !== undefined,
     ...(pieces !== undefined && { pieces: { bytes: pieces.bytes, diskBytes: disk.bytes } }),
   }
   let newChunks: NewChunk[] = []
   let links: (NewBase['link'] | undefined)[] = []
-  const frames = await withWorker(async (ask) => {
-    const scanned = await ask('scan', scan, typeof content === 'number' ? [] : [content.buffer])
+  const frames = await (options.workers?.withWorker ?? withWorker)(async (ask) => {
+    const scan = (source: typeof content) =>
+      ask(
+        'scan',
+        { ...terms, from: source },
+        source instanceof Uint8Array ? [source.buffer as ArrayBuffer] : [],
+      )
+    const scanned = await scan(content).catch(async (error: unknown) => {
+      if (located === undefined || failureOf(error).code !== 'IO') throw error
+      return scan(await read())
+    })
     for (const [i, index] of job.entries()) {
       const list = scanned.fingerprints?.[i]
       if (list !== undefined) onFingerprints?.(index, list)
@@ -146,10 +163,7 @@ async function newChunksOf(
 type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: number }
 
 /** Reads into one buffer, which goes to the worker without a copy. Neighbouring chunks are read at once. */
-async function readAll(
-  chunks: readonly { position: number; length: number }[],
-  read: Read,
-): Promise<Uint8Array<ArrayBuffer>> {
+async function readAll(chunks: readonly ChunkAt[], read: Read): Promise<Uint8Array<ArrayBuffer>> {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
   const content = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
   const parts: { position: number; at: number; length: number }[] = []

@@ -35,6 +35,7 @@ import {
 } from '../../images/manifest.ts'
 import { type DiskSize, GROUP_CHUNKS } from '../../images/merkle.ts'
 import { fileFailure } from '../system/durable.ts'
+import type { Pace } from '../system/pace.ts'
 import { DamagedChunks, type ReadAround } from './damaged-chunks.ts'
 import { claim, type SourceTerms } from './image-source.ts'
 import { JOB_BYTES, type JobOptions, runJob, type Stores } from './ingest-job.ts'
@@ -60,6 +61,8 @@ export type ImportOptions = JobOptions & {
   readonly onProgress?: (doneBytes: number, bytes: number) => void
   /** Ends the import with the signal's reason. Chunks that are stored by then stay. */
   readonly signal?: AbortSignal
+  /** Each job is a turn of this pace. Without it the import runs at full speed. */
+  readonly pace?: Pace
   /** Called before the image exists; if it throws, there is none. */
   readonly confirm?: () => Promise<void>
 }
@@ -260,7 +263,7 @@ async function ingestChunks(
   options: ImportOptions,
   hold: Hold,
 ): Promise<Ingested> {
-  const { onProgress, signal, pieces } = options
+  const { onProgress, pace, signal, pieces } = options
   const pieceChunks = (pieces?.bytes ?? disk.chunkBytes) / disk.chunkBytes
   assert(pieceChunks * disk.chunkBytes <= PIECE_BYTES_MAX && Number.isInteger(Math.log2(pieceChunks)))
   const jobs = toRead.batches(Math.max(1, Math.floor(JOB_BYTES / disk.chunkBytes)), pieceChunks)
@@ -275,8 +278,11 @@ async function ingestChunks(
   const work = async (from: Read | number): Promise<void> => {
     const buffer = { room: new ArrayBuffer(0) }
     for (const job of jobs) {
-      signal?.throwIfAborted()
-      const jobNewBytes = await runJob({ disk, job, from, options, buffer, likeAt }, stores, inProgress)
+      const run = (): Promise<number> => {
+        signal?.throwIfAborted()
+        return runJob({ disk, job, from, options, buffer, likeAt }, stores, inProgress)
+      }
+      const jobNewBytes = await (pace === undefined ? run() : pace.turn(run))
       newBytes += jobNewBytes
       doneBytes += job.reduce((sum, index) => sum + chunkLength(disk, index), 0)
       onProgress?.(doneBytes, total)

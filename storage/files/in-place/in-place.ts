@@ -5,36 +5,43 @@
  *   new chunks refer to the overlay ─▶ old chunks become patches on them, or are given up ─▶ sync
  *     ─▶ the blocks that differ go into the base ─▶ sync ─▶ new chunks refer to the base
  *
- * A guest reads those blocks from the overlay, so it sees nothing of this. Each batch can be repeated after a crash.
+ * A guest reads those blocks from the overlay, so it sees nothing of this. Each batch can be repeated after a crash. Worker threads read,
+ * hash and write the chunks (overlaid-chunks.ts), and the main thread changes their records.
  *
  * Invariant: a block of a base is overwritten only after a sync since which no chunk refers to the old content of its place.
  */
 import { type FileHandle, open } from 'node:fs/promises'
 import { free } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { chunkIdOf, LEVEL } from '../../images/chunk-content.ts'
 import type { ChunkNames } from '../../images/chunk-names.ts'
-import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
+import type { ChunkSet } from '../../images/chunk-set.ts'
+import type { Extent } from '../../images/image-reader.ts'
 import { chunkAt, chunkLength, type Manifest } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
-import { rawFrame } from '../../images/raw-frame.ts'
-import { isZeros as hasOnlyZeros } from '../../zeros.ts'
-import { type NewRecord, patched } from '../chunks/chunk-chains.ts'
+import { isZeros } from '../../zeros.ts'
+import type { NewRecord } from '../chunks/chunk-chains.ts'
 import { writeAt } from '../export/export.ts'
 import { type CollectionPorts, entriesIn, keepBases } from '../chunks/garbage-collection.ts'
 import { Claims, type Needed } from './claims.ts'
 import { type HeldFile, NO_FILE } from './held-files.ts'
 import { punchHoles } from '../system/sparse-files.ts'
 import { readAt } from '../system/bad-sectors.ts'
+import type { Pace } from '../system/pace.ts'
+import type { ChunkAt, Compared, ComparedChunk, Writes } from './overlaid-chunks.ts'
+import { locateChunks } from './overlaid-reads.ts'
 import type { OverlayFile } from './overlay-file.ts'
-import { inWorker, WORKERS } from '../workers/pack-pool.ts'
+import { inWorker, type PackPool, WORKERS } from '../workers/pack-pool.ts'
 import { fileOf, type Place } from '../chunks/segment-frame.ts'
 
+const MIB = 1024 ** 2
+/** A worker compares this much of the disk in one job. */
+const JOB_BYTES = 2 * MIB
 /** Changed blocks that wait in memory for the sync of their batch. */
-const BATCH_BYTES = 16 * 1024 ** 2
-/** Of scattered writes: about a second of hashing. */
+const BATCH_BYTES = 16 * MIB
+/** Of scattered writes: a few seconds of hashing. */
 const BATCH_CHUNKS = 1_024
 const NOTHING = new Uint8Array(0)
 
@@ -65,7 +72,12 @@ export type Merge = {
   readonly overlay: OverlayFile
   readonly disk: DiskSize
   readonly signal: AbortSignal
+  readonly pace: Pace
+  /** These workers read and write the files. */
+  readonly workers: PackPool
 }
+
+type MergeChunks = (chunks: ChunkSet, onProgress: (doneBytes: number, bytes: number) => void) => Promise<void>
 
 /** `marked`: the chunks that manifests need. `sync` fails if the store has lost a record since the merge began. */
 type Merging = Merge & {
@@ -74,10 +86,10 @@ type Merging = Merge & {
   readonly sync: () => Promise<void>
 }
 
-/** A chunk of the overlay. With `id` it is to refer to the base. */
-type Change = Omit<Located, 'id'> & {
-  readonly id: ChunkId | undefined
-  readonly writes: readonly { readonly position: number; readonly data: Uint8Array }[]
+/** What one job changes in the base. The chunks in `located` refer to the base afterwards. */
+type Change = {
+  readonly located: readonly Located[]
+  readonly writes: readonly Writes[]
   readonly holes: readonly Extent[]
 }
 
@@ -162,7 +174,7 @@ export class InPlace {
   async merging(
     merge: Merge,
     mark: () => Promise<ChunkNames>,
-    run: (mergeChunks: (indexes: Iterable<number>) => Promise<void>) => Promise<void>,
+    run: (mergeChunks: MergeChunks) => Promise<void>,
   ): Promise<void> {
     const { files, inUse } = this.#store
     if (files.overlaysOn(merge.base).some(({ number }) => number !== merge.held.number))
@@ -180,9 +192,13 @@ export class InPlace {
     )
     const file = stack.use(await open(merge.base.path, 'r+'))
     await this.#grow({ ...merge, file, marked, sync })
-    await run(async (indexes) => {
-      const rest = Iterator.from(indexes)
-      while (await this.#mergeBatch({ ...merge, file, marked, sync }, rest));
+    const { disk } = merge
+    await run(async (chunks, onProgress) => {
+      const jobs = chunks.batches(Math.ceil(JOB_BYTES / disk.chunkBytes)).map((job) => {
+        onProgress((job[0] as number) * disk.chunkBytes, disk.bytes)
+        return job.map((index) => ({ position: index * disk.chunkBytes, length: chunkLength(disk, index) }))
+      })
+      while (await this.#mergeBatch({ ...merge, file, marked, sync }, jobs));
       await sync()
     })
   }
@@ -200,32 +216,43 @@ export class InPlace {
     await file.sync()
   }
 
-  /** @returns Whether chunks may be left. */
-  async #mergeBatch(merge: Merging, indexes: Iterator<number>): Promise<boolean> {
-    const { base, file, signal } = merge
+  /** @returns Whether jobs may be left. */
+  async #mergeBatch(merge: Merging, jobs: Iterator<readonly ChunkAt[]>): Promise<boolean> {
+    const { base, file, pace, signal, workers } = merge
     const changes: Change[] = []
-    let bytes = 0
+    const sum = { bytes: 0, chunks: 0 }
     let isFull = false
-    function* batch(): Generator<number> {
+    function* batch(): Generator<readonly ChunkAt[]> {
       for (;;) {
-        isFull = bytes >= BATCH_BYTES || changes.length >= BATCH_CHUNKS
-        const next = isFull ? undefined : indexes.next()
+        isFull = sum.bytes >= BATCH_BYTES || sum.chunks >= BATCH_CHUNKS
+        const next = isFull ? undefined : jobs.next()
         if (next === undefined || next.done === true) return
+        sum.chunks += next.value.length
         yield next.value
       }
     }
-    await atOnce(batch(), async (index) => {
-      signal.throwIfAborted()
-      const change = await this.#prepare(merge, index)
-      changes.push(change)
-      for (const { data } of change.writes) bytes += data.length
-    })
+    await atOnce(batch(), (job) =>
+      pace.turn(async () => {
+        signal.throwIfAborted()
+        const change = await this.#prepare(merge, job)
+        changes.push(change)
+        sum.bytes += bytesOf(change)
+      }),
+    )
     await merge.sync()
-    for (const { writes } of changes.toSorted((a, b) => a.position - b.position))
-      for (const { data, position } of writes) {
-        await writeAt(file, data, position)
-        free(data)
-      }
+    const wroteBlocks = pace.syncing(() => file.datasync())
+    for (const change of changes)
+      await pace.turn(async () => {
+        signal.throwIfAborted()
+        const { writes } = change
+        const bytes = bytesOf(change)
+        await workers.inWorker(
+          'write',
+          { file: file.fd, writes },
+          writes.map(({ data }) => data.buffer),
+        )
+        await wroteBlocks(bytes)
+      })
     await punchHoles(
       base.path,
       changes.flatMap(({ holes }) => holes),
@@ -234,61 +261,97 @@ export class InPlace {
     await file.datasync()
     await this.refer(
       base,
-      changes.flatMap(({ id, ...place }) => (id === undefined ? [] : { id, ...place })),
+      changes.flatMap(({ located }) => located),
     )
     return isFull
   }
 
-  /** Both contents are hashed here, so that no record rests on what a guest's QEMU may have written since. */
-  async #prepare(
-    { base, claims, disk, file, held, isInPlace, isTight, marked, overlay }: Merging,
-    index: number,
-  ): Promise<Change> {
-    const [position, chunkBytes] = [index * disk.chunkBytes, chunkLength(disk, index)]
-    const { content: read, unreadable: below } = await readAt(file, position, chunkBytes)
-    noteBulk(chunkBytes)
-    const over = new Uint8Array(read)
-    const unreadable = await overlay.readOver(position, over, below)
-    if (below.length + unreadable.length > 0) await this.#checkRecords([base, held], position)
-    const compared = await inWorker('compare', { before: read, after: over }, [read.buffer, over.buffer])
-    const {
-      after,
-      before,
-      ids: [oldId, newId],
-      runs,
-    } = compared
+  /** Compares the chunks of one job, and changes their records so that the base may be overwritten after the next sync. */
+  async #prepare(merge: Merging, chunks: readonly ChunkAt[]): Promise<Change> {
+    const { compared, mends } = await this.#compare(merge, chunks)
+    // The store combines the look-ups and the records of chunks that it gets at the same time.
+    const located = await allEnded(
+      chunks.map((chunk, at) => this.#changeRecords(merge, chunk, compared.chunks[at] as ComparedChunk)),
+    )
+    for (const { patch } of compared.chunks) if (patch !== undefined) free(patch)
+    return {
+      located: located.filter((chunk) => chunk !== undefined),
+      writes: [compared.writes, ...mends],
+      holes: compared.holes,
+    }
+  }
+
+  /** A worker reads the chunks by itself, unless one of them has a bad sector. `mends` are writes over bad sectors of the base. */
+  async #compare(
+    { base, file, held, isTight, overlay, workers }: Merging,
+    chunks: readonly ChunkAt[],
+  ): Promise<{ compared: Compared; mends: Writes[] }> {
+    // A large patch saves little, and makes its chunk depend on another one.
+    const terms = { chunks, patchShareMax: isTight ? 1 : 0.5 }
+    const located = await locateChunks(file, overlay, chunks)
+    try {
+      if (located !== undefined)
+        return { compared: await workers.inWorker('compare', { ...terms, from: located }), mends: [] }
+    } catch (error) {
+      if (failureOf(error).code !== 'IO') throw error
+    }
+    const before: Uint8Array[] = []
+    const after: Uint8Array[] = []
+    const mends: Writes[] = []
+    for (const { length, position } of chunks) {
+      const { content, unreadable: below } = await readAt(file, position, length)
+      const over = new Uint8Array(content)
+      const unreadable = await overlay.readOver(position, over, below)
+      if (below.length + unreadable.length > 0) await this.#checkRecords([base, held], position)
+      before.push(content)
+      after.push(over)
+      // A bad sector of the base that the guest has overwritten is written in any case. It is compared as zeros, which it does not have.
+      for (const bad of below)
+        if (!unreadable.includes(bad) && isZeros(over, bad.start, bad.start + bad.length))
+          mends.push({ places: [{ ...bad, start: position + bad.start }], data: new Uint8Array(bad.length) })
+    }
+    const from = { before: Buffer.concat(before), after: Buffer.concat(after) }
+    return { compared: await workers.inWorker('compare', { ...terms, from }), mends }
+  }
+
+  /** Saves the old chunk if something needs it. @returns The new chunk, if it is to refer to the base. */
+  async #changeRecords(
+    { base, claims, file, held, isInPlace, isTight, marked }: Merging,
+    { length: chunkBytes, position }: ChunkAt,
+    { newId, oldId, patch }: ComparedChunk,
+  ): Promise<Located | undefined> {
     const known = newId === undefined ? undefined : await this.#store.placeOf(newId)
     const mayTake = isInPlace && newId !== undefined && (await claims?.mayTake(newId)) !== false
     const id = mayTake || fileOf(known) === held.number ? newId : undefined
     const wholeBytes = known === undefined ? chunkBytes : this.#store.segments.frameBytes(known)
-    const chunk = { position, chunkBytes, wholeBytes }
-    if (oldId !== undefined && oldId !== newId) {
-      await this.#vacate([oldId, base.number, position], marked, async () => {
-        const whole = await frameOf(before)
-        const changedBytes = runs.reduce((sum, { length }) => sum + length, 0)
-        // A large patch saves little, and makes its chunk depend on another one.
-        const shareMax = isTight ? 1 : 0.5
-        if (id === undefined || changedBytes > chunkBytes * shareMax) return whole
-        await this.refer(held, [{ id, ...chunk }])
-        return patched(whole, id, { chain: [rawFrame(after)], shareMax }, whole.frame.length)
-      })
-      if (!isTight && (await claims?.isBorrowed(oldId))) {
-        const whole = await frameOf(before)
-        await this.#store.replace(oldId, () => whole)
-      }
+    const located = id === undefined ? undefined : { id, position, chunkBytes, wholeBytes }
+    if (oldId === undefined || oldId === newId) return located
+
+    const readWhole = async (): Promise<NewRecord> => {
+      const { content } = await readAt(file, position, chunkBytes)
+      const [frame] = await inWorker('seal', { id: oldId, content }, [content.buffer])
+      if (frame === undefined)
+        throw new GodwitError({ code: 'IO', path: base.path, why: 'it has changed while it was merged' })
+      return { frame, chunkBytes }
     }
-    // A bad sector of the base that the guest has overwritten is written in any case. It was compared as zeros, which it does not have.
-    const replaced: ChangedExtent[] = below.filter(
-      (each) => !unreadable.includes(each) && hasOnlyZeros(after, each.start, each.start + each.length),
-    )
-    const writes = [...runs, ...replaced].flatMap(({ isZeros, length, start }) =>
-      isZeros ? [] : { position: position + start, data: after.slice(start, start + length) },
-    )
-    const holes = runs.flatMap(({ isZeros, length, start }) =>
-      isZeros ? { start: position + start, length } : [],
-    )
-    for (const content of [before, after]) free(content)
-    return { id, ...chunk, writes, holes }
+    await this.#vacate([oldId, base.number, position], marked, async (place) => {
+      if (located === undefined || patch === undefined) return readWhole()
+      // The size of the old chunk's frame is only an estimate. The chunk is packed if the frame may be smaller than the patch.
+      const estimate = this.#store.segments.frameBytes(place)
+      const whole = patch.length > estimate ? await readWhole() : undefined
+      if (whole !== undefined && whole.frame.length < patch.length) return whole
+      await this.refer(held, [located])
+      return {
+        frame: patch,
+        chunkBytes,
+        link: { base: located.id, wholeBytes: whole?.frame.length ?? estimate },
+      }
+    })
+    if (!isTight && (await claims?.isBorrowed(oldId))) {
+      const whole = await readWhole()
+      await this.#store.replace(oldId, () => whole)
+    }
+    return located
   }
 
   /** The chunks at a place with a bad sector are not found by the hash of its content. Their remains are saved before it is overwritten. */
@@ -304,14 +367,15 @@ export class InPlace {
   async #vacate(
     [id, file, position]: readonly [ChunkId, number, number],
     marked: ChunkNames,
-    recordOf: () => Promise<NewRecord>,
+    recordOf: (place: Place) => Promise<NewRecord>,
   ): Promise<void> {
     const { inUse, replace } = this.#store
     let record: NewRecord | undefined
-    let isWanted = false
+    let wanted: Place | undefined
     const decide = (place: Place | undefined): NewRecord | undefined => {
       if (place === undefined || !isAt(place, file, position)) return undefined
-      isWanted = record === undefined && (marked.has(id) || inUse.isInUse(id))
+      const isWanted = record === undefined && (marked.has(id) || inUse.isInUse(id))
+      if (isWanted) wanted = place
       const gone = {
         frame: NOTHING,
         chunkBytes: place.chunkBytes,
@@ -320,8 +384,8 @@ export class InPlace {
       return isWanted ? undefined : (record ?? gone)
     }
     await replace(id, decide)
-    if (!isWanted) return
-    record = await recordOf()
+    if (wanted === undefined) return
+    record = await recordOf(wanted)
     await replace(id, decide)
   }
 }
@@ -337,12 +401,19 @@ const isAt = (place: Place | undefined, file: number, position: number): boolean
   place.link.file === file &&
   place.link.position === position
 
+const bytesOf = ({ writes }: Change): number => writes.reduce((sum, { data }) => sum + data.length, 0)
+
 /** Keeps the workers busy. All calls have ended before it fails. */
 async function atOnce<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
   const rest = Iterator.from(items).map((item) => () => work(item))
   const loops = Array.from({ length: 2 * WORKERS }, async () => {
     for (const next of rest) await next()
   })
-  await Promise.allSettled(loops)
-  await Promise.all(loops)
+  await allEnded(loops)
+}
+
+/** Works like `Promise.all`, but fails only after all calls have ended. */
+async function allEnded<T>(calls: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(calls)
+  return Promise.all(calls)
 }

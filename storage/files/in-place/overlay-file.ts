@@ -79,6 +79,11 @@ export class OverlayFile implements AsyncDisposable {
     this.#entryBytes = sizes.entryBytes
   }
 
+  /** The descriptor of the file, for a worker thread that reads pieces. */
+  get fd(): number {
+    return this.#file.fd
+  }
+
   /** What it has in a part of the disk, ascending. @throws GodwitError UNSUPPORTED at a compressed cluster. */
   async *pieces({ start, length }: Extent = { start: 0, length: this.bytes }): AsyncGenerator<Piece> {
     const end = Math.min(start + length, this.bytes)

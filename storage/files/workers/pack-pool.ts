@@ -1,7 +1,8 @@
 /**
  * The process's worker threads for hashing and compression: half a second of CPU for 64 MiB must not run on a peer's
- * main thread, nor in libuv's pool, where Raft's fsync would wait for it. There is one pool, because all such work
- * shares the cores. pack-worker.ts lists the tasks.
+ * main thread, nor in libuv's pool, where Raft's fsync would wait for it. Nearly all such work shares one pool, as it
+ * shares the cores. Merges have a pool for each folder of disks, because their workers read files, and would hang with that file system.
+ * pack-worker.ts lists the tasks.
  *
  *   none ──work──▶ started ──▶ busy ◀──work──▶ free ──IDLE_MS──▶ ended
  *
@@ -30,43 +31,49 @@ const HEAP_MIB = 32
 /** An idle worker takes 10 MiB of memory, a new one 30 ms of CPU. */
 const IDLE_MS = 5_000
 
-/** The last one is taken first, so that the others can end. */
-const free = new Map<Thread, NodeJS.Timeout>()
-const waiting: ((thread: Thread) => void)[] = []
-let users = 0
+export class PackPool {
+  /** The last one is taken first, so that the others can end. */
+  readonly #free = new Map<Thread, NodeJS.Timeout>()
+  readonly #waiting: ((thread: Thread) => void)[] = []
+  #users = 0
 
-/** Runs `use` with a worker of its own, so that a task finds what the previous one left there. */
-export async function withWorker<T>(use: (ask: RunTask) => Promise<T>): Promise<T> {
-  const thread =
-    users < WORKERS ? takeThread() : await new Promise<Thread>((resolve) => waiting.push(resolve))
-  try {
-    return await use((task, input, transfer) => thread.calls.call('task', { task, input }, transfer))
-  } finally {
-    const next = waiting.shift()
-    if (next === undefined) park(thread)
-    else next(thread.isEnded ? startThread() : thread)
+  /** Runs `use` with a worker of its own, so that a task finds what the previous one left there. */
+  readonly withWorker = async <T>(use: (ask: RunTask) => Promise<T>): Promise<T> => {
+    const thread =
+      this.#users < WORKERS
+        ? this.#take()
+        : await new Promise<Thread>((resolve) => this.#waiting.push(resolve))
+    try {
+      return await use((task, input, transfer) => thread.calls.call('task', { task, input }, transfer))
+    } finally {
+      const next = this.#waiting.shift()
+      if (next === undefined) this.#park(thread)
+      else next(thread.isEnded ? startThread() : thread)
+    }
+  }
+
+  /** Runs one task on the next free worker. */
+  readonly inWorker: RunTask = (task, input, transfer) => this.withWorker((ask) => ask(task, input, transfer))
+
+  #take(): Thread {
+    const thread = [...this.#free.keys()].findLast(({ isEnded }) => !isEnded) ?? startThread()
+    clearTimeout(this.#free.get(thread))
+    this.#free.delete(thread)
+    this.#users++
+    return thread
+  }
+
+  #park(thread: Thread): void {
+    this.#users--
+    const end = (): void => {
+      this.#free.delete(thread)
+      void thread.end(new Error('the worker was idle'))
+    }
+    this.#free.set(thread, setTimeout(end, IDLE_MS).unref())
   }
 }
 
-/** Runs one task on the next free worker. */
-export const inWorker: RunTask = (task, input, transfer) => withWorker((ask) => ask(task, input, transfer))
+export const { inWorker, withWorker } = new PackPool()
 
 const startThread = (): Thread =>
   new Thread({ file: new URL('pack-worker.ts', import.meta.url), heapMiB: HEAP_MIB })
-
-function takeThread(): Thread {
-  const thread = [...free.keys()].findLast(({ isEnded }) => !isEnded) ?? startThread()
-  clearTimeout(free.get(thread))
-  free.delete(thread)
-  users++
-  return thread
-}
-
-function park(thread: Thread): void {
-  users--
-  const end = (): void => {
-    free.delete(thread)
-    void thread.end(new Error('the worker was idle'))
-  }
-  free.set(thread, setTimeout(end, IDLE_MS).unref())
-}

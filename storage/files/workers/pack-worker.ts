@@ -13,11 +13,9 @@ import { encodeDelta } from '../../images/delta.ts'
 import { fingerprintsOf } from '../../images/fingerprint.ts'
 import { free } from '../../../protocols/buffers.ts'
 import { CHUNK_FRAME_SLACK } from '../../../protocols/limits.ts'
-import type { ChangedExtent } from '../../images/image-reader.ts'
 import { HASH_BYTES } from '../../images/manifest.ts'
 import {
   type Chain,
-  differingRuns,
   joinedPatches,
   type PatchBase,
   patchBetween,
@@ -26,13 +24,23 @@ import {
 } from '../../images/patch.ts'
 import { storedContent } from '../../images/stored-content.ts'
 import { isZeros, zeroPieces } from '../../zeros.ts'
+import {
+  type ChunkAt,
+  compareChunks,
+  type Compared,
+  type Comparison,
+  type Overlaid,
+  readOverlaid,
+  writeBlocks,
+  type Writes,
+} from '../in-place/overlaid-chunks.ts'
 import { serve } from './thread.ts'
 
 type Scan = {
   /** Position of each chunk on the disk, ascending. */
-  readonly chunks: readonly { readonly position: number; readonly length: number }[]
-  /** The chunks, concatenated, or the open file to read them from. */
-  readonly from: Uint8Array | number
+  readonly chunks: readonly ChunkAt[]
+  /** The chunks, concatenated, or the open files to read them from. */
+  readonly from: Uint8Array | number | Overlaid
   readonly fingerprints: boolean
   /** Pieces of `bytes` of a disk of `diskBytes`; gaps between the chunks in a piece are zeros. */
   readonly pieces?: { readonly bytes: number; readonly diskBytes: number }
@@ -53,15 +61,6 @@ type Packed = {
   readonly room: ArrayBuffer
 }
 
-/** A chunk before and after its overlay. Both are handed back. */
-type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
-
-type Compared = Contents & {
-  /** Of both; undefined for zeros. */
-  readonly ids: readonly (ChunkId | undefined)[]
-  readonly runs: readonly ChangedExtent[]
-}
-
 type Tasks = {
   readonly scan: (scan: Scan) => Scanned
   /**
@@ -75,7 +74,9 @@ type Tasks = {
     /** In the order of `wanted`. A chunk becomes a patch on its base, if that has at most `bytesMax`. */
     readonly bases?: readonly ((PatchBase & { readonly bytesMax: number }) | undefined)[]
   }) => Packed
-  readonly compare: (contents: Contents) => Compared
+  /** Tasks for merges (../in-place/overlaid-chunks.ts). */
+  readonly compare: (comparison: Comparison) => Compared
+  readonly write: (job: { readonly file: number; readonly writes: readonly Writes[] }) => void
   /** Makes one zstd frame. */
   readonly compress: (job: {
     readonly content: Uint8Array
@@ -145,9 +146,12 @@ const TASKS: Tasks = {
     })
     return { frames, arePatches, room: into }
   },
-  compare({ before, after }) {
-    const ids = [before, after].map((content) => (isZeros(content) ? undefined : chunkIdOf(content)))
-    return { before, after, ids, runs: differingRuns(Buffer.from(before.buffer), Buffer.from(after.buffer)) }
+  compare: compareChunks,
+  write({ file, writes }) {
+    for (const each of writes) {
+      writeBlocks(file, each)
+      free(each.data)
+    }
   },
   compress({ content, level, dictionary }) {
     const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
@@ -182,9 +186,11 @@ const TASKS: Tasks = {
 
 function contentsOf({ chunks, from }: Scan): Uint8Array[] {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
-  if (typeof from === 'number' && room.length < bytes) room = Buffer.alloc(bytes)
+  const isGiven = from instanceof Uint8Array
+  if (!isGiven && room.length < bytes) room = Buffer.alloc(bytes)
   if (typeof from === 'number') readAll(from, chunks)
-  const content = typeof from === 'number' ? room : from
+  else if (!isGiven) readOverlaid(from, room)
+  const content = isGiven ? from : room
   let at = 0
   return chunks.map(({ length }) => content.subarray(at, (at += length)))
 }
@@ -236,8 +242,12 @@ function piecesOf(
 
 /** Large buffers are handed back without a copy. */
 function transferOf(value: Output<Task>): ArrayBuffer[] {
+  if (value === undefined) return []
   if ('room' in value) return [value.room]
-  if ('after' in value) return [value.before.buffer, value.after.buffer] as ArrayBuffer[]
+  if ('writes' in value)
+    return [value.writes.data, ...value.chunks.flatMap(({ patch }) => patch ?? [])].map(
+      ({ buffer }) => buffer as ArrayBuffer,
+    )
   return value instanceof Uint8Array ? [value.buffer as ArrayBuffer] : []
 }
 

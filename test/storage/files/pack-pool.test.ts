@@ -5,7 +5,7 @@ import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
 import { failureOf } from '../../../protocols/errors.ts'
 import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
-import { inWorker, withWorker, WORKERS } from '../../../storage/files/workers/pack-pool.ts'
+import { inWorker, PackPool, withWorker, WORKERS } from '../../../storage/files/workers/pack-pool.ts'
 import { noise } from '../../noise.ts'
 
 test('queues tasks beyond the number of workers, and answers each', async (t) => {
@@ -15,6 +15,16 @@ test('queues tasks beyond the number of workers, and answers each', async (t) =>
   )
   for (const [i, [frame]] of frames.entries())
     t.true(zstdDecompressSync(frame as Uint8Array).equals(jobs[i] as Uint8Array))
+})
+
+test('a pool whose workers are all held up does not hold up the shared pool', async (t) => {
+  const pool = new PackPool()
+  const hang = Promise.withResolvers<void>()
+  const held = Array.from({ length: WORKERS }, () => pool.withWorker(() => hang.promise))
+  const content = noise(1024, 1)
+  t.is((await inWorker('seal', { id: chunkIdOf(content), content })).length, 1)
+  hang.resolve()
+  await Promise.all(held)
 })
 
 test('reports the error of a failed task, and the worker continues', async (t) => {

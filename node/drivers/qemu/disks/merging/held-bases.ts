@@ -14,6 +14,7 @@ import type { HeldFile, Orphan, Pinned } from '../../../../../storage/files/in-p
 import type { Claims } from '../../../../../storage/files/in-place/claims.ts'
 import type { Stores } from '../../../../../storage/files/import/ingest.ts'
 import { fileOf } from '../../../../../storage/files/chunks/segment-frame.ts'
+import { PackPool } from '../../../../../storage/files/workers/pack-pool.ts'
 import { toPromise } from '../../../../../storage/images/answer-promise.ts'
 import type { ChunkNames } from '../../../../../storage/images/chunk-names.ts'
 import {
@@ -45,6 +46,8 @@ export class HeldBases {
   readonly stores: Stores & { readonly chunks: FileChunkStore }
   readonly folder: string
   readonly sizes: MergeSizes
+  /** The workers of this folder's merges. If its file system hangs, no other work waits for them. */
+  readonly workers = new PackPool()
   #access: StoreAccess | undefined
   /** A host with pools sets this function, which tells the images that this folder's VMs and points need from those that others need. */
   imagesByOwner: ((access: StoreAccess) => ImagesByOwner) | undefined

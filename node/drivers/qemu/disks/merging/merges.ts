@@ -23,6 +23,9 @@ import type { Located } from '../../../../../storage/files/in-place/in-place.ts'
 import { materialise } from '../../../../../storage/files/export/export.ts'
 import type { ReadAround } from '../../../../../storage/files/import/damaged-chunks.ts'
 import { readAround } from '../../../../../storage/files/system/bad-sectors.ts'
+import type { Pace } from '../../../../../storage/files/system/pace.ts'
+import type { ChunkAt } from '../../../../../storage/files/in-place/overlaid-chunks.ts'
+import { locateChunks } from '../../../../../storage/files/in-place/overlaid-reads.ts'
 import { ingestRanges } from '../../../../../storage/files/import/ingest.ts'
 import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.ts'
 import { lastLine, runToEnd } from '../../../../../storage/files/workers/subprocess.ts'
@@ -73,6 +76,7 @@ export type DiskToMerge = {
   /** Runs `work` while nothing opens or captures the disk, with what writes it, if anything does. @throws GodwitError BUSY */
   readonly alone: (work: (writer: Writer | undefined) => Promise<void>) => Promise<void>
   readonly signal: AbortSignal
+  readonly pace: Pace
   readonly onProgress: OnProgress
 }
 
@@ -184,7 +188,7 @@ export class Merge {
 
   async #hash(): Promise<number> {
     const { held } = this.#ports
-    const { onProgress, signal } = this.#disk
+    const { onProgress, pace, signal } = this.#disk
     const [{ layers }, paths] = [this.#layered(), this.#paths()]
     using base = await held.pin(paths.base)
     using frozen = await held.pin(paths.frozen, base)
@@ -192,17 +196,19 @@ export class Merge {
     await using file = await open(paths.base)
     // An encrypted store takes a copy of each chunk, unless it lacks the room. The merge must end all the same.
     const isInPlace = held.isInPlace || (await this.#isTight())
-    const read: ReadAround = async (position, into) => {
+    const locate = async (chunks: readonly ChunkAt[]) => {
       if (!isInPlace) await keepReserve(held.stores.chunks.segmentFiles.home)
-      return overlay.readOver(position, into, await readAround(file, position, into))
+      return locateChunks(file, overlay, chunks)
     }
+    const read: ReadAround = async (position, into) =>
+      overlay.readOver(position, into, await readAround(file, position, into))
     const changed: ChangedExtents = async (each) => {
       for await (const piece of overlay.pieces()) each(piece)
     }
     const inPlace = (chunks: readonly Located[]): Promise<void> =>
       held.stores.chunks.inPlace.refer(frozen, chunks)
     const part = { base: await manifestOf(layers.content, held.stores), bytes: overlay.bytes, changed }
-    const options = { signal, onProgress, ...(isInPlace && { inPlace }) }
+    const options = { signal, onProgress, locate, pace, workers: held.workers, ...(isInPlace && { inPlace }) }
     const ingested = await ingestRanges(part, read, held.stores, options)
     if (!ingested.ok) throw new GodwitError(ingested.failure)
     await this.#disk.save({ ...layers, state: 'hashed', content: ingested.value.manifest.image })
@@ -262,7 +268,7 @@ export class Merge {
   }
 
   async #mergeSteps(hidden: ChunkSet | undefined): Promise<void> {
-    const { name, onProgress, signal, slot } = this.#disk
+    const { name, onProgress, pace, signal, slot } = this.#disk
     const { held, isRead, refillReserves } = this.#ports
     const { inPlace } = held.stores.chunks
     const [disk, paths] = [this.#layered(), this.#paths()]
@@ -274,7 +280,7 @@ export class Merge {
     held.discard([...outgrownBy(disk), disk.layers.before ?? disk.image])
     await this.#freeEarlierOverlays(base, frozen)
     const terms = { isInPlace: held.isInPlace, isTight: await this.#isTight(), claims: await held.claims() }
-    const merge = { base, held: frozen, overlay, disk: image, signal, ...terms }
+    const merge = { base, held: frozen, overlay, disk: image, pace, signal, workers: held.workers, ...terms }
     await inPlace.merging(
       merge,
       () => unlessAborted(signal, held.mark()),
@@ -289,10 +295,7 @@ export class Merge {
             hidden,
             bytes: await this.#stepBytes(),
           })
-          const indexes = chunks.batches(1).flatMap((batch) => batch)
-          await mergeChunks(
-            indexes.map((index) => (onProgress(index * image.chunkBytes, image.bytes), index)),
-          )
+          await mergeChunks(chunks, onProgress)
           await this.#alone(async (writer) => {
             // The base may have grown since QEMU opened it.
             if (writer !== undefined && start === 0) await relink(writer, slot, paths.frozen, paths.base)

@@ -66,10 +66,13 @@ export function needOf(
   { baseBytes, coveredBytes, isBusy, isShared, spareBytes }: Facts,
   sizes: MergeSizes,
 ): 'urgent' | 'due' | undefined {
-  if (coveredBytes >= STEP_BYTES_MIN && coveredBytes > SHORT_SHARE * spareBytes) return 'urgent'
+  if (isShortOfRoom(coveredBytes, spareBytes)) return 'urgent'
   const least = Math.max(sizes.afterBytes, baseBytes * (isShared ? SHARED_SHARE : OWN_SHARE))
   return coveredBytes >= least * (isBusy && !isShared ? BUSY_FACTOR : 1) ? 'due' : undefined
 }
+
+export const isShortOfRoom = (overlayBytes: number, spareBytes: number): boolean =>
+  overlayBytes >= STEP_BYTES_MIN && overlayBytes > SHORT_SHARE * spareBytes
 
 /** The copy of a shared base takes room for good. So it is made only if the overlay has outgrown it, and much room is left. */
 export const mayCopy = ({ baseBytes, coveredBytes, spareBytes }: Omit<Facts, 'isBusy'>): boolean =>

@@ -9,6 +9,7 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import { spareBytes } from '../../../common/host-files.ts'
+import { FULL_SPEED, Pace } from '../../../../../storage/files/system/pace.ts'
 import { turnsByKey, unlessAborted } from '../../../common/waits.ts'
 import type { WorkInProgress } from '../../../common/work.ts'
 import { writtenBytes, writtenBytesIn } from '../files/overlay-tables.ts'
@@ -17,7 +18,7 @@ import type { Disk } from '../folder/staged-disks.ts'
 import type { Writer } from './graph.ts'
 import { layerName, type Layers } from '../files/layers.ts'
 import { Merge, type MergePorts } from './merges.ts'
-import { mayCopy, needOf, reserveBytesFor } from './policy.ts'
+import { isShortOfRoom, mayCopy, needOf, reserveBytesFor } from './policy.ts'
 import type { MergeReserve } from './reserve.ts'
 
 /** The tables of an overlay that changes are read for this share of the time at most. Only they show a TRIM. */
@@ -172,13 +173,23 @@ export class DiskUpkeep {
     due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.overlayBytes - a.overlayBytes)
     for (const { set, slot } of due)
       try {
-        await this.#run(set, slot, (merge) => merge.seal())
-        if (await this.#run(set, slot, (merge) => merge.complete())) return true
+        const pace = new Pace(() => this.#isPressing(set, sets))
+        await this.#run(set, slot, (merge) => merge.seal(), pace)
+        if (await this.#run(set, slot, (merge) => merge.complete(), pace)) return true
       } catch (error) {
         if (failureOf(error).code !== 'BUSY') failure ??= error
       }
     if (failure !== undefined) throw failure
     return false
+  }
+
+  /** Whether the merge of `set` must not give way to guests: a capture waits for it, or room is short for one of the overlays. */
+  async #isPressing({ folder, name }: DiskSet, sets: readonly DiskSet[]): Promise<boolean> {
+    if ([...this.#runs].filter((run) => run.name === name).length > 1) return true
+    const { home } = this.#ports.held.stores.chunks.segmentFiles
+    const spare = Math.min(await spareBytes(folder), await spareBytes(home))
+    const sizes = sets.flatMap((set) => set.disks().map((_, slot) => overlayBytesOf(set, slot)))
+    return (await Promise.all(sizes)).some((bytes) => isShortOfRoom(bytes, spare))
   }
 
   /** Gives the reserve of this folder the size that the merges of these disks need. */
@@ -254,7 +265,7 @@ export class DiskUpkeep {
     return facts.isShared && !mayCopy(facts) ? undefined : need
   }
 
-  #run<T>(set: DiskSet, slot: number, work: (merge: Merge) => Promise<T>): Promise<T> {
+  #run<T>(set: DiskSet, slot: number, work: (merge: Merge) => Promise<T>, pace = FULL_SPEED): Promise<T> {
     const run = { name: set.name, stopping: new AbortController() }
     const { signal } = run.stopping
     this.#runs.add(run)
@@ -263,7 +274,7 @@ export class DiskUpkeep {
       if (set.disks()[slot] === undefined)
         throw new GodwitError({ code: 'BUSY', vm: set.name, by: 'a change of its disks' })
       return this.#work.track(set.name, 'reading', (onProgress) =>
-        this.#withRoom(signal, () => work(this.#merge(set, slot, signal, onProgress))),
+        this.#withRoom(signal, () => work(this.#merge(set, slot, signal, pace, onProgress))),
       )
     }).finally(() => {
       this.#runs.delete(run)
@@ -275,6 +286,7 @@ export class DiskUpkeep {
     set: DiskSet,
     slot: number,
     signal: AbortSignal,
+    pace = FULL_SPEED,
     onProgress: (done: number, total: number) => void = () => {},
   ): Merge {
     const { folder, name } = set
@@ -294,7 +306,7 @@ export class DiskUpkeep {
       }
     }
     const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
-    return new Merge({ name, folder, slot, read, save, alone, signal, onProgress }, this.#ports)
+    return new Merge({ name, folder, slot, read, save, alone, signal, pace, onProgress }, this.#ports)
   }
 }
 

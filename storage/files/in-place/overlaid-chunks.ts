@@ -1,0 +1,142 @@
+/**
+ * What a worker thread does for a merge (../workers/pack-worker.ts): it reads chunks of a base with a frozen overlay on top, compares
+ * them with the base's own, and writes the blocks that differ. It uses blocking calls on files that the main thread has open, because
+ * a chunk has up to 64 scattered blocks, and an asynchronous call costs several times as much as the block that it reads.
+ */
+import { readSync, writeSync } from 'node:fs'
+import { free } from '../../../protocols/buffers.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
+import { chunkIdOf } from '../../images/chunk-content.ts'
+import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
+import { differingRuns, patchOfRuns } from '../../images/patch.ts'
+import { isZeros } from '../../zeros.ts'
+
+/** The place of a chunk on its disk. */
+export type ChunkAt = { readonly position: number; readonly length: number }
+
+/** Fills a part of a buffer from `offset` in a file, or with zeros if there is no offset. */
+export type Part = Extent & { readonly offset: number | undefined }
+
+type FileParts = { readonly file: number; readonly parts: readonly Part[] }
+
+/** Tells how to read some chunks into one buffer, one after the other: first the parts of the base, and then those of the overlay. */
+export type Overlaid = { readonly base: FileParts; readonly overlay: FileParts }
+
+/** The chunks as the base has them, and with the overlay on top. */
+type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
+
+export type Comparison = {
+  readonly chunks: readonly ChunkAt[]
+  readonly from: Overlaid | Contents
+  /** A patch is made of a chunk in which at most this share of the bytes differs. */
+  readonly patchShareMax: number
+}
+
+export type ComparedChunk = {
+  /** A chunk of zeros has no id. */
+  readonly oldId: ChunkId | undefined
+  readonly newId: ChunkId | undefined
+  /** Turns the new content into the old content. */
+  readonly patch: Uint8Array | undefined
+}
+
+/** `data` has the new bytes of all `places` on the disk, one after the other. */
+export type Writes = { readonly places: readonly Extent[]; readonly data: Uint8Array<ArrayBuffer> }
+
+/** `holes`: the parts of the disk that have become zeros. */
+export type Compared = {
+  readonly chunks: readonly ComparedChunk[]
+  readonly writes: Writes
+  readonly holes: readonly Extent[]
+}
+
+/** Each thread keeps this buffer, because the pages of a new one would cost as much as reading into them. */
+let room = Buffer.alloc(0)
+
+/** @throws An error with the code EIO at a bad sector. The caller then reads around it (../system/bad-sectors.ts). */
+export function readOverlaid({ base, overlay }: Overlaid, into: Uint8Array): void {
+  readParts(base, into)
+  readParts(overlay, into)
+}
+
+/** Both contents are hashed here, so that no record of the store rests on what a guest's QEMU may have written since the seal. */
+export function compareChunks({ chunks, from, patchShareMax }: Comparison): Compared {
+  const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
+  const contents = 'base' in from ? readBoth(from, bytes) : from
+  const places: Extent[] = []
+  const holes: Extent[] = []
+  const blocks: Buffer[] = []
+  let at = 0
+  const compared = chunks.map(({ length, position }): ComparedChunk => {
+    const before = Buffer.from(contents.before.buffer, contents.before.byteOffset + at, length)
+    const after = Buffer.from(contents.after.buffer, contents.after.byteOffset + at, length)
+    at += length
+    const runs = differingRuns(before, after)
+    for (const run of runs) {
+      const place = { start: position + run.start, length: run.length }
+      if (run.isZeros) holes.push(place)
+      else {
+        places.push(place)
+        blocks.push(after.subarray(run.start, run.start + run.length))
+      }
+    }
+    const oldId = idOf(before)
+    if (runs.length === 0) return { oldId, newId: oldId, patch: undefined }
+    const newId = idOf(after)
+    const isPatched = oldId !== undefined && newId !== undefined && bytesIn(runs) <= length * patchShareMax
+    return { oldId, newId, patch: isPatched ? movedOut(patchOfRuns(before, runs)) : undefined }
+  })
+  const data = Buffer.allocUnsafeSlow(bytesIn(places))
+  blocks.reduce((filled, block) => filled + block.copy(data, filled), 0)
+  return { chunks: compared, writes: { places, data }, holes }
+}
+
+/** The writes are not synced. */
+export function writeBlocks(file: number, { data, places }: Writes): void {
+  let from = 0
+  for (const { length, start } of places) {
+    for (let done = 0; done < length;) done += writeSync(file, data, from + done, length - done, start + done)
+    from += length
+  }
+}
+
+function readBoth({ base, overlay }: Overlaid, bytes: number): Contents {
+  if (room.length < 2 * bytes) room = Buffer.allocUnsafeSlow(2 * bytes)
+  const before = room.subarray(0, bytes)
+  const after = room.subarray(bytes, 2 * bytes)
+  readParts(base, before)
+  after.set(before)
+  readParts(overlay, after)
+  return { before, after }
+}
+
+/** Zeros stand for what lies past the end of the file. */
+function readParts({ file, parts }: FileParts, into: Uint8Array): void {
+  for (const { length, offset, start } of parts) {
+    const part = into.subarray(start, start + length)
+    part.fill(0, offset === undefined ? 0 : readFully(file, offset, part))
+  }
+}
+
+/** @returns The number of bytes read, which is less than asked for only at the end of the file. */
+function readFully(file: number, offset: number, into: Uint8Array): number {
+  let done = 0
+  while (done < into.length) {
+    const bytes = readSync(file, into, done, into.length - done, offset + done)
+    if (bytes === 0) break
+    done += bytes
+  }
+  return done
+}
+
+/** Moves bytes into a buffer of their own, which the thread can hand over. */
+function movedOut(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(bytes)
+  free(bytes)
+  return copy
+}
+
+const idOf = (content: Uint8Array): ChunkId | undefined => (isZeros(content) ? undefined : chunkIdOf(content))
+
+const bytesIn = (extents: readonly ChangedExtent[]): number =>
+  extents.reduce((sum, { length }) => sum + length, 0)

@@ -1,0 +1,34 @@
+/** Looks chunks up in the tables of a frozen overlay, so that a worker thread can read them by itself (overlaid-chunks.ts). */
+import type { FileHandle } from 'node:fs/promises'
+import { noteBulk } from '../../../protocols/engine-flags.ts'
+import type { ChunkAt, Overlaid, Part } from './overlaid-chunks.ts'
+import type { OverlayFile } from './overlay-file.ts'
+
+/**
+ * Both files must stay open until the worker has answered.
+ *
+ * @param chunks In ascending order.
+ * @returns Undefined if a table of the overlay has a bad sector there.
+ */
+export async function locateChunks(
+  base: FileHandle,
+  overlay: OverlayFile,
+  chunks: readonly ChunkAt[],
+): Promise<Overlaid | undefined> {
+  const runs: { start: number; length: number; offset: number }[] = []
+  let bytes = 0
+  for (const { length, position } of chunks) {
+    const last = runs.at(-1)
+    if (last !== undefined && last.offset + last.length === position) last.length += length
+    else runs.push({ start: bytes, length, offset: position })
+    bytes += length
+  }
+  noteBulk(bytes)
+  const parts: Part[] = []
+  for (const run of runs)
+    for await (const piece of overlay.pieces({ start: run.offset, length: run.length })) {
+      if (piece.isUnreadable) return undefined
+      parts.push({ start: run.start + piece.start - run.offset, length: piece.length, offset: piece.offset })
+    }
+  return { base: { file: base.fd, parts: runs }, overlay: { file: overlay.fd, parts } }
+}
